@@ -53,18 +53,19 @@ pub static LEVELS: &[Row] = &[
     Row {
         level: Level(2),
         release: "0.2.0",
-        unlocks: &[
-            (
-                Ability::MarkedDirectories,
-                "data directories that say which level they were written at, so that an earlier release refuses them with \
+        unlocks: &[(
+            Ability::MarkedDirectories,
+            "data directories that say which level they were written at, so that an earlier release refuses them with \
                  one clear line",
-            ),
+        )],
+    },
+    Row {
+        level: Level(3),
+        release: "0.3.0",
+        unlocks: &[
             (Ability::Security, "users and access control lists, which an earlier release would not enforce"),
             (Ability::Quotas, "client quotas, which an earlier release would not enforce"),
-            (
-                Ability::DelegationTokens,
-                "delegation tokens, by which an earlier release would let nobody log in",
-            ),
+            (Ability::DelegationTokens, "delegation tokens, which an earlier release would refuse"),
         ],
     },
 ];
@@ -73,7 +74,7 @@ impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(2);
+    pub const NEWEST: Level = Level(3);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -160,9 +161,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(3), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(4), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 3, this release ({RELEASE}) knows levels up to 2: start a later release here, \
+            "the cluster writes at level 4, this release ({RELEASE}) knows levels up to 3: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);
