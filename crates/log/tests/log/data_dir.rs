@@ -57,12 +57,12 @@ fn directory_says_its_level_and_a_later_one_is_no_damage() {
     let text = "version=2 (written at level 2 of Milena: start release 0.2.0 or later here and keep this file)\n\
                 cluster.id=c\nnode.id=3\ndirectory.id=d\nmilena.level=2\nmilena.release=0.2.0\n";
     assert_eq!(self::text(&fs, "meta.properties"), text);
-    let knows = format!("this release ({}) knows levels up to 2", milena_levels::RELEASE);
+    let knows = format!("this release ({}) knows levels up to {}", milena_levels::RELEASE, Level::NEWEST);
     for (release, start) in [("milena.release=0.9.0\n", "release 0.9.0 or later"), ("", "a later release")] {
-        let later = format!("version=3\ncluster.id=c\nnode.id=3\nmilena.level=3\n{release}");
+        let later = format!("version=3\ncluster.id=c\nnode.id=3\nmilena.level=99\n{release}");
         fs.edit(path, |bytes| *bytes = later.clone().into());
         let error = dir.meta_properties().unwrap_err().to_string();
-        assert_eq!(error, format!("/var/data was written at level 3, {knows}: start {start} here"));
+        assert_eq!(error, format!("/var/data was written at level 99, {knows}: start {start} here"));
     }
 }
 

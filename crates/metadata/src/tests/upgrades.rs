@@ -12,6 +12,8 @@ use crate::decide::upgrade::{Member, Said, due, patience};
 use crate::records::FeatureSet;
 
 const HOUR: Duration = Duration::from_secs(3600);
+const NEWEST: i16 = Level::NEWEST.0;
+const LATER: i16 = NEWEST + 1;
 
 fn member(id: i32, newest: i16, hours: u32) -> Member {
     let release = if newest == 1 { String::new() } else { "0.2.0".to_owned() };
@@ -45,7 +47,7 @@ fn with_later_field(decided_at: u64) -> Bytes {
 fn command_of_a_later_release_is_an_error_and_changes_nothing() {
     let mut lab = Lab::of(1);
     let before = lab.image().clone();
-    let raised = vec![Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: 3 })];
+    let raised = vec![Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: LATER })];
     let raised = Command { decided_at: before.index(), records: raised }.encode();
     let unknown = |found: &str| LaterRelease {
         cluster: Level(1),
@@ -57,7 +59,7 @@ fn command_of_a_later_release_is_an_error_and_changes_nothing() {
         (with_later_field(before.index()), unknown(fields)),
         // Applied or not: who cannot read it cannot know.
         (of_later_release(0), unknown(fields)),
-        (raised, LaterRelease { cluster: Level(3), found: String::new() }),
+        (raised, LaterRelease { cluster: Level(LATER), found: String::new() }),
     ] {
         let mut changes = Changes::default();
         assert_eq!(lab.state.apply(99, &command, &mut changes), Err(want));
@@ -69,12 +71,12 @@ fn command_of_a_later_release_is_an_error_and_changes_nothing() {
 fn state_of_a_later_release_is_an_error() {
     let pair =
         |key: &'static [u8], value: &'static [u8]| (Bytes::from_static(key), Bytes::from_static(value));
-    let level = pair(b"f/milena.level", &[0, 3]);
+    let level = pair(b"f/milena.level", &[0, LATER as u8]);
     let found = |found: &str| format!("stored cluster metadata: metadata message without a valid {found}");
     for (pairs, cluster, found) in [
-        (vec![level.clone()], 3, String::new()),
+        (vec![level.clone()], LATER, String::new()),
         // The level is named though it comes later.
-        (vec![pair(b"A/1", b""), level], 3, found("key")),
+        (vec![pair(b"A/1", b""), level], LATER, found("key")),
         (vec![pair(b"z/1", b"")], 1, found("key")),
     ] {
         let refusal = State::restore(pairs).map(|_| ());
@@ -129,10 +131,10 @@ fn level_rises_when_every_member_knows_it() {
         ),
         (2, UpgradeType::UnsafeDowngrade, vec![], Err("A level can only be raised.".to_owned())),
         (
-            3,
+            LATER,
             UpgradeType::Upgrade,
-            vec![member(1, 3, 0), member(2, 3, 0)],
-            Err(format!("This release ({}) knows levels up to 2.", milena_levels::RELEASE)),
+            vec![member(1, LATER, 0), member(2, LATER, 0)],
+            Err(format!("This release ({}) knows levels up to {NEWEST}.", milena_levels::RELEASE)),
         ),
     ] {
         let decided = update(lab.image(), BrokerId(1), &to_level(level, upgrade), &members, false);
@@ -172,19 +174,19 @@ fn level_rises_by_itself_when_all_have_run_long_enough_and_are_well() {
     let mut lab = Lab::of(2);
     let after = 72 * HOUR;
     for (members, want) in [
-        (vec![member(1, 2, 72), member(2, 2, 100)], Some(Level(2))),
-        (vec![member(1, 2, 71), member(2, 2, 100)], None),
-        (vec![member(1, 1, 72), member(2, 2, 72)], None),
-        (vec![member(1, 2, 72), silent(2)], None),
-        (vec![member(1, 2, 72)], None),
+        (vec![member(1, NEWEST, 72), member(2, NEWEST, 100)], Some(Level::NEWEST)),
+        (vec![member(1, NEWEST, 71), member(2, NEWEST, 100)], None),
+        (vec![member(1, NEWEST - 1, 72), member(2, NEWEST, 72)], None),
+        (vec![member(1, NEWEST, 72), silent(2)], None),
+        (vec![member(1, NEWEST, 72)], None),
     ] {
         assert_eq!(due(lab.image(), &members, after), want, "{members:?}");
     }
-    let members = [member(1, 2, 72), member(2, 2, 72)];
+    let members = [member(1, NEWEST, 72), member(2, NEWEST, 72)];
     lab.fence(2);
     assert_eq!(due(lab.image(), &members, after), None, "a broker is fenced");
     lab.unfence(2);
-    let raised = update(lab.image(), BrokerId(1), &to_level(2, UpgradeType::Upgrade), &members, false);
+    let raised = update(lab.image(), BrokerId(1), &to_level(NEWEST, UpgradeType::Upgrade), &members, false);
     lab.commit(raised.unwrap());
     assert_eq!(due(lab.image(), &members, after), None, "it has risen");
 }
