@@ -32,7 +32,7 @@ def main():
     parser.add_argument("--transactions", action="store_true", help="one broker on each side: transactions, the cleaner, many producer ids")
     parser.add_argument("--tls", action="store_true", help="one broker on each side: the same load with and without TLS, the memory of encrypted connections")
     parser.add_argument("--all", action="store_true", help="one broker, then three, then transactions, then TLS")
-    parser.add_argument("--only", help="only measures whose name begins so: start, idle, produce, 'produce 1024 none', latency, end to end, commits, flush; replication, full load; transactions, ready-made, cleaner, producer ids; tls, connections")
+    parser.add_argument("--only", help="only measures whose name begins so: start, idle, produce, 'produce 1024 none', latency, end to end, commits, flush; replication, full load; transactions, ready-made, cleaner, producer ids; tls, connections, failover")
     parser.add_argument("--out", default=str(REPO / "target/bench.json"))
     arguments = parser.parse_args()
     bench = Bench(arguments.driver, arguments)

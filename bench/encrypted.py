@@ -1,12 +1,19 @@
 """What TLS costs: one broker beside one broker, each with an unencrypted and an encrypted listener."""
 
+import json
+import pathlib
+import secrets
 import ssl
+import statistics
+import subprocess
 
 import confluent_kafka
 from harness.broker import Broker, free_port
 from harness.certificates import Authority
+from harness.cluster import MILENA
 from harness.wire import Peer
 from host import back_memory, cpu_seconds, memory_mib
+from table import Bench
 
 GIB = float(1 << 30)
 # Both brokers and the client have it, and on most machines it costs the least.
@@ -23,6 +30,8 @@ def run(bench, folder):
             cpu(bench, (kafka, milena), authority)
         if bench.wanted("connections"):
             connections(bench, milena, authority)
+    if bench.wanted("failover"):
+        failover(bench, folder, authority)
 
 
 def start(folder, kind, authority):
@@ -97,3 +106,24 @@ def connections(bench, broker, authority):
     bench.judge(f"memory of {CONNECTIONS:,} idle TLS connections", "MiB", memory_mib(broker, "VmRSS") - before, aim=200)
     for client in clients:
         client.socket.close()
+
+
+def failover(bench: Bench, folder: pathlib.Path, authority: Authority) -> None:
+    """Kills the controller, which also leads partitions: with no connection encrypted and with all, in turn."""
+    settings = (
+        "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+        f"ssl.keystore.location={authority.issue('drill')}",
+        f"milena.peer.secret={secrets.token_hex(16)}",
+        "milena.peer.security=require",
+    )
+    flags = {"unencrypted": [], "TLS": [f"--ca={authority.pem}", *(f"--set={it}" for it in settings)]}
+    summaries = {name: [] for name in flags}
+    for _ in range(bench.rounds):
+        for name, more in flags.items():
+            bench.say(f"failover: {name}")
+            drill = [MILENA, "drill", "kill-both", "-n", "5", "--format", "json", "--directory", folder, *more]
+            summaries[name].append(json.loads(subprocess.check_output(drill, timeout=300))["summary"])
+    for key, seen in (("led_server_us", "server side"), ("led_client_us", "at the producer")):
+        for name, rounds in summaries.items():
+            bench.judge(f"failover {seen}, {name}, median", "ms", statistics.median(it[key]["p50"] for it in rounds) / 1000)
+            bench.judge("  longest", "ms", max(it[key]["max"] for it in rounds) / 1000)

@@ -95,7 +95,6 @@ pub struct DrillArgs {
     own: OwnCluster,
     #[command(flatten)]
     foreign: ForeignCluster,
-    // Of another cluster: the drill's own brokers have neither TLS nor logins.
     #[command(flatten)]
     security: SecurityArgs,
 }
@@ -145,7 +144,11 @@ impl DrillArgs {
             Some(bootstrap) => (None, self.find_cluster(bootstrap).await?),
             None => {
                 let land = self.prepare()?;
-                let nodes = Nodes::start(self.own.brokers, &self.own.set, &land)?;
+                let mut nodes = Nodes::start(self.own.brokers, &self.own.set, &land)?;
+                // Otherwise a login in the environment, meant for another cluster, would fail the drill.
+                if self.own.set.iter().any(|pair| pair.starts_with("listener.security.protocol.map=")) {
+                    nodes.access.security = self.security.read()?;
+                }
                 (Some(land), nodes)
             }
         };
