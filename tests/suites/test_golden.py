@@ -5,10 +5,13 @@ tests/upgrades/README.md says how a further one is made.
 """
 
 import json
+import subprocess
 import tarfile
 
 import pytest
 from harness.broker import KIND, REPO
+from harness.cluster import MILENA
+from harness.drivers import until
 from harness.golden import Writer, brokers
 from harness.inventory import differences, inventory
 from harness.releases import LAST
@@ -52,4 +55,44 @@ def test_the_last_release_takes_its_directory_back(tmp_path, last_release):
             broker.stop()
             broker.binary = last_release
         cluster.start()
+        assert differences(expected, inventory(cluster.bootstrap)) == []
+
+
+def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release):
+    archive = next(
+        path for path in ARCHIVES if LAST[:7] in path.name and "cluster" in path.name
+    )
+    cluster, expected = unpacked(archive, tmp_path)
+    late = cluster.brokers[3]
+    late.binary = last_release
+
+    def milena(*words):
+        command = [MILENA, *words, "-b", cluster.brokers[1].address]
+        return subprocess.run(
+            command, input="password\n", capture_output=True, text=True, timeout=60
+        )
+
+    with cluster:
+        refused = milena("cluster", "upgrade", "finalize")
+        assert refused.returncode == 1 and "node 3 runs release" in refused.stderr
+        assert milena("security", "user", "add", "early").returncode == 1
+
+        late.stop()
+        late.binary = None
+        late.start()
+        cluster.wait_all_alive()
+        refused = milena("security", "user", "add", "early")
+        assert refused.returncode == 1 and "upgrade finalize" in refused.stderr
+        assert milena("cluster", "upgrade", "finalize").returncode == 0
+        assert milena("security", "user", "add", "shop").returncode == 0
+        meta = late.data / "meta.properties"
+        until(lambda: "milena.level" in meta.read_text(), 30, meta.read_text)
+
+        late.stop()
+        late.binary = last_release
+        with pytest.raises(RuntimeError, match="exit code 1(?s:.*)start release"):
+            late.start()
+        late.binary = None
+        late.start()
+        cluster.wait_all_alive()
         assert differences(expected, inventory(cluster.bootstrap)) == []
