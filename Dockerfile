@@ -24,6 +24,14 @@ RUN apt-get update -q && apt-get install -y -q --no-install-recommends busybox-s
     sh -eu /image-files.sh /image
 
 FROM scratch
+# A label cannot be read from a file; a test compares this version with the binary's.
+ARG VERSION=0.3.0
+ARG REVISION=
+LABEL org.opencontainers.image.title="Milena" \
+      org.opencontainers.image.description="A Kafka broker in one binary" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION"
 COPY --from=files /image /
 ENV PATH=/opt/kafka/bin:/bin
 WORKDIR /opt/kafka

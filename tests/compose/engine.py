@@ -4,6 +4,7 @@ Nothing here needs a registry: where none answers, debootstrap makes the images 
 """
 
 import atexit
+import contextlib
 import json
 import os
 import pathlib
@@ -77,6 +78,23 @@ class Engine:
 
     def inspect(self, what, template):
         return json.loads(self.docker("inspect", "--format", "{{json " + template + "}}", what))
+
+    @contextlib.contextmanager
+    def network(self):
+        """A network that is gone afterwards with its containers; what they printed is shown if the test fails."""
+        name = f"milena-test-{os.getpid()}"
+        members = ("ps", "--all", "--quiet", "--filter", f"network={name}")
+        self.docker("network", "create", name)
+        try:
+            yield name
+        except BaseException:
+            for member in self.docker(*members).split():
+                print(self.docker("logs", "--tail", "20", member))
+            raise
+        finally:
+            for member in self.docker(*members).split():
+                self.docker("rm", "-f", "-v", member)
+            self.docker("network", "rm", name)
 
     def _start(self):
         if not shutil.which("dockerd") and not install("docker.io"):

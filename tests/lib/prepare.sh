@@ -117,6 +117,17 @@ prepare_release() {
 # A container engine, running or to be started. Returns 3 where the kernel lets none run.
 prepare_engine() { "$cache/venv-current/bin/python" "$repo/tests/compose/run" --probe; }
 
+# What builds the packages and renders the chart. Helm is no package of Debian.
+prepare_packaging() {
+    command -v dpkg-deb >/dev/null && command -v rpmbuild >/dev/null || return 2
+    command -v helm >/dev/null || [ -x "$cache/helm/bin/helm" ] && return 0
+    if command -v micromamba >/dev/null; then
+        micromamba create --yes --quiet --prefix "$cache/helm" --channel conda-forge kubernetes-helm </dev/null && return 0
+    fi
+    command -v go >/dev/null || return 2
+    GOBIN=$cache/helm/bin go install helm.sh/helm/v3/cmd/helm@v3.19.0
+}
+
 archive_classes() { "$cache/venv-current/bin/python" "$repo/tests/lib/archive_classes.py" "$1"; }
 
 # Makes Apache's tools start faster (tests/harness/jvm.py). Needs prepare_java and the broker.

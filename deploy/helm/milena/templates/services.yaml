@@ -1,0 +1,48 @@
+{{- $name := include "milena.name" . }}
+# The address that clients begin with.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- include "milena.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "milena.selector" . | nindent 4 }}
+  ports:
+    - {name: inside, port: 9092}
+---
+# The addresses of single brokers. They must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-brokers
+  labels: {{- include "milena.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "milena.selector" . | nindent 4 }}
+  ports:
+    - {name: inside, port: 9092}
+    - {name: peer, port: 9093}
+{{- if .Values.external.type }}
+{{- range $n := until (int .Values.replicas) }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-{{ $n }}-outside
+  labels: {{- include "milena.labels" $ | nindent 4 }}
+  annotations: {{- toJson $.Values.external.annotations | replace "{ordinal}" (toString $n) | nindent 4 }}
+spec:
+  type: {{ $.Values.external.type }}
+  # A broker that lags in one partition is not ready, and still leads others.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $n }}
+  ports:
+    - name: outside
+      port: 9094
+      {{- if eq $.Values.external.type "NodePort" }}
+      nodePort: {{ add $.Values.external.firstNodePort $n }}
+      {{- end }}
+{{- end }}
+{{- end }}

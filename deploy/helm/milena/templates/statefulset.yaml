@@ -1,0 +1,135 @@
+{{- $name := include "milena.name" . }}
+{{- $domain := include "milena.domain" . }}
+{{- $external := .Values.external }}
+{{- $protocol := empty .Values.securitySecret | ternary "PLAINTEXT" "SASL_SSL" }}
+{{- if and (eq $external.type "LoadBalancer") (not (contains "{ordinal}" $external.host)) }}
+{{- fail "external.host must contain {ordinal}, as in kafka-{ordinal}.example.org: each broker needs a name of its own" }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "milena.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-brokers
+  # No broker is ready before a majority runs.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "milena.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "milena.labels" . | nindent 8 }}
+      annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
+    spec:
+      # A service named kafka would set KAFKA_PORT, which the broker reads as a setting.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 60
+      imagePullSecrets: {{- toYaml .Values.image.pullSecrets | nindent 8 }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      topologySpreadConstraints:
+        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "milena.selector" $ | nindent 14 }}
+        {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: kafka
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - /bin/bash
+            - -euc
+            - |
+              ordinal=${POD_NAME##*-}
+              advertised=INSIDE://$POD_NAME.{{ $domain }}:9092
+              {{- if $external.type }}
+              {{- $host := $external.host | replace "{ordinal}" "${ordinal}" | default "$NODE_IP" }}
+              {{- if eq $external.type "NodePort" }}
+              [[ $NODE_IP != *:* ]] || NODE_IP=[$NODE_IP]
+              advertised+=,OUTSIDE://{{ $host }}:$(({{ $external.firstNodePort }} + ordinal))
+              {{- else }}
+              advertised+=,OUTSIDE://{{ $host }}:9094
+              {{- end }}
+              {{- end }}
+              exec /etc/kafka/docker/run "KAFKA_NODE_ID=$ordinal" "KAFKA_ADVERTISED_LISTENERS=$advertised" \
+                ${ZONE:+"KAFKA_BROKER_RACK=$ZONE"}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: NODE_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            # Kubernetes copies this label from the node since 1.35. Without it the broker has no rack.
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: KAFKA_CONTROLLER_QUORUM_VOTERS
+              value: "{{ range $n := until 3 }}{{ if $n }},{{ end }}{{ $n }}@{{ $name }}-{{ $n }}.{{ $domain }}:9093{{ end }}"
+            - name: KAFKA_LISTENERS
+              value: INSIDE://:9092,CONTROLLER://:9093{{ if $external.type }},OUTSIDE://:9094{{ end }}
+            - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
+              value: INSIDE:{{ $protocol }},OUTSIDE:{{ $protocol }},CONTROLLER:{{ trimPrefix "SASL_" $protocol }}
+            - {name: KAFKA_INTER_BROKER_LISTENER_NAME, value: INSIDE}
+            - {name: KAFKA_CONTROLLER_LISTENER_NAMES, value: CONTROLLER}
+            {{- if .Values.securitySecret }}
+            - {name: KAFKA_SSL_KEYSTORE_LOCATION, value: /mnt/shared/config/broker.pem}
+            # For commands in the pod.
+            - {name: MILENA_COMMAND_CONFIG, value: /mnt/shared/config/client.properties}
+            - {name: MILENA_CA_FILE, value: /mnt/shared/config/ca.pem}
+            {{- end }}
+            {{- range $key, $value := .Values.settings }}
+            - name: {{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper | print "KAFKA_" | quote }}
+              {{- /* Helm prints large numbers as 6.048e+08, and Kubernetes expands $(NAME). */}}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | quote }}
+            {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: inside, containerPort: 9092}
+            - {name: peer, containerPort: 9093}
+            - {name: outside, containerPort: 9094}
+            - {name: http, containerPort: 9644}
+          # Ready means in sync, so that neither an update nor an eviction takes the next broker too early.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kafka/data}
+            {{- if .Values.securitySecret }}
+            - {name: security, mountPath: /mnt/shared/config, readOnly: true}
+            {{- end }}
+      {{- with .Values.securitySecret }}
+      volumes:
+        - name: security
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}

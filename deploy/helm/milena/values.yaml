@@ -1,0 +1,50 @@
+# Brokers. The first three vote on metadata. Drain a broker before you lower this number: docs/kubernetes.md.
+replicas: 3
+
+image:
+  repository: milena
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Settings of every broker, under Kafka's names.
+settings:
+  default.replication.factor: 3
+  min.insync.replicas: 2
+
+# Further variables of the brokers, as in a pod.
+env: []
+
+# A secret with the files of `milena security init`: clients then need TLS and a login. Empty: everyone is let in.
+securitySecret: ""
+
+storage:
+  size: 20Gi
+  # Empty: the cluster's default.
+  className: ""
+
+# No limit on CPU: a throttled broker falls silent and is fenced.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+# Clients outside of Kubernetes: a service for each broker.
+external:
+  # NodePort or LoadBalancer. Empty: none.
+  type: ""
+  # The name that clients use, such as kafka-{ordinal}.example.org. Empty with NodePort: the address of the pod's node.
+  host: ""
+  # With NodePort, broker N has this port plus N. Load balancers have port 9094.
+  firstNodePort: 31090
+  annotations: {}
+
+# Lets only these brokers reach the port for other nodes.
+networkPolicy: true
+
+# Needs the Prometheus operator.
+podMonitor: false
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []

@@ -1,0 +1,219 @@
+"""The Helm chart: linted, checked against Kubernetes' schemas, and its pods run as containers."""
+
+import json
+import shutil
+import tempfile
+
+import kubernetes_validate
+import yaml
+from client import metadata, round_trip, until
+from engine import CACHE, REPO, sh
+from single import healthy
+
+CHART = REPO / "deploy/helm/milena"
+HELM = shutil.which("helm") or CACHE / "helm/bin/helm"
+DOMAIN = "shop-kafka-brokers.prod.svc"
+BALANCERS = {
+    "type": "LoadBalancer",
+    "host": "kafka-{ordinal}.example.org",
+    "annotations": {"name": "{ordinal}.a"},
+}
+
+
+def helm(values, *command, **options):
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump(values, file)
+        file.flush()
+        return sh(
+            HELM,
+            *command,
+            CHART,
+            "--namespace",
+            "prod",
+            "--values",
+            file.name,
+            **options,
+        )
+
+
+def render(**values):
+    """The objects of the release `shop`, by kind and name."""
+    objects = yaml.safe_load_all(helm(values, "template", "shop").stdout)
+    return {(it["kind"], it["metadata"]["name"]): it for it in objects if it}
+
+
+def container_of(objects):
+    return objects["StatefulSet", "shop-kafka"]["spec"]["template"]["spec"][
+        "containers"
+    ][0]
+
+
+def start_pods(engine, network, objects, *flags):
+    """Does what Kubernetes would do with the StatefulSet and its services. Returns the containers, all ready."""
+    spec, container = (
+        objects["StatefulSet", "shop-kafka"]["spec"],
+        container_of(objects),
+    )
+    started = []
+    for ordinal in range(spec["replicas"]):
+        pod = f"shop-kafka-{ordinal}"
+        address = f"{pod}.{spec['serviceName']}.prod.svc"
+        fields = {"metadata.name": pod, "status.hostIP": "127.0.0.1"}
+        run = [
+            "run",
+            "-d",
+            "--read-only",
+            "--cap-drop=ALL",
+            "--hostname",
+            pod,
+            "--network",
+            network,
+            "--network-alias",
+            address,
+        ]
+        for variable in container["env"]:
+            value = variable.get("value") or fields.get(
+                variable["valueFrom"]["fieldRef"]["fieldPath"], ""
+            )
+            run += ["-e", f"{variable['name']}={value}"]
+        if service := objects.get(("Service", f"{pod}-outside")):
+            run += [
+                "-p",
+                "127.0.0.1:{nodePort}:{port}".format(**service["spec"]["ports"][0]),
+            ]
+        started.append(engine.docker(*run, *flags, "milena", *container["command"]))
+    for name in started:
+        healthy(engine, name)
+    return started
+
+
+def the_chart_passes_the_linter_and_the_schemas(_):
+    for values in (
+        {},
+        {"replicas": 5, "external": {"type": "NodePort"}, "networkPolicy": False},
+        {
+            "external": BALANCERS,
+            "securitySecret": "files",
+            "storage": {"className": "fast"},
+        },
+        {
+            "env": [{"name": "MILENA_LOG", "value": "debug"}],
+            "tolerations": [{"operator": "Exists"}],
+        },
+    ):
+        helm(values, "lint", "--strict")
+        for rendered in render(**values).values():
+            kubernetes_validate.validate(rendered, "1.35", strict=True)
+
+
+def the_chart_passes_its_values_on_as_they_are(engine):
+    settings = {
+        "log.retention.ms": 604_800_000,
+        "listener.name.a_b-c.x": 'a: "$(b)"',
+        "delete.topic.enable": False,
+    }
+    objects = render(settings=settings, external=BALANCERS, podMonitor=True)
+    container = container_of(objects)
+    variables = {it["name"]: it.get("value") for it in container["env"]}
+    assert variables["KAFKA_LOG_RETENTION_MS"] == "604800000"
+    assert variables["KAFKA_LISTENER_NAME_A__B___C_X"] == 'a: "$$(b)"'
+    assert variables["KAFKA_DELETE_TOPIC_ENABLE"] == "false"
+    assert "OUTSIDE://kafka-${ordinal}.example.org:9094" in container["command"][2]
+    assert objects["Service", "shop-kafka-2-outside"]["metadata"]["annotations"] == {
+        "name": "2.a"
+    }
+    assert (
+        objects["PodMonitor", "shop-kafka"]["spec"]["podMetricsEndpoints"][0]["port"]
+        == "http"
+    )
+    version = engine.inspect("milena", ".Config.Labels")[
+        "org.opencontainers.image.version"
+    ]
+    assert container["image"] == f"milena:{version}"
+    assert container_of(render(replicas=5)) == container_of(render()), (
+        "growing would restart the brokers"
+    )
+
+
+def the_chart_refuses_values_that_cannot_work(_):
+    for values, named in (
+        ({"replicas": 2}, "replicas"),
+        ({"replicaCount": 5}, "replicaCount"),
+        (
+            {"external": {"type": "LoadBalancer", "host": "kafka.example.org"}},
+            "must contain {ordinal}",
+        ),
+        ({"external": {"type": "NodePort", "host": "a; b"}}, "host"),
+    ):
+        done = helm(values, "template", "shop", check=False)
+        assert done.returncode == 1 and named in done.stderr, done.stderr
+
+
+def the_chart_s_pods_serve_clients_from_outside(engine):
+    with engine.network() as network:
+        # Below the ports that other suites choose from.
+        objects = render(
+            replicas=4, external={"type": "NodePort", "firstNodePort": 10_090}
+        )
+        pods = start_pods(engine, network, objects)
+        until(
+            "all brokers are known",
+            lambda: sorted(metadata("127.0.0.1:10090").brokers) == [0, 1, 2, 3],
+        )
+        engine.docker(
+            "exec", pods[3], "milena", "topic", "create", "orders", "--partitions", "4"
+        )
+        round_trip("127.0.0.1:10093", "orders")
+
+
+def the_chart_s_pods_with_a_secret_are_for_their_users_alone(engine):
+    volume = engine.docker("volume", "create")
+    try:
+        # As on an operator's machine, the files are made at another path than the pods have.
+        init = [
+            "milena",
+            "security",
+            "init",
+            "--dir",
+            "/etc/kafka/secrets",
+            "--user",
+            "admin",
+        ]
+        hosts = ["--host=shop-kafka.prod.svc", f"--host=*.{DOMAIN}", "--host=localhost"]
+        engine.docker(
+            "run", "--rm", "-v", f"{volume}:/etc/kafka/secrets", "milena", *init, *hosts
+        )
+        with engine.network() as network:
+            pods = start_pods(
+                engine,
+                network,
+                render(securitySecret="files"),
+                "-v",
+                f"{volume}:/mnt/shared/config:ro",
+            )
+            engine.docker("exec", pods[0], "milena", "cluster", "health", "--wait")
+            assert (
+                engine.docker("exec", pods[1], "milena", "topic", "create", "t")
+                == "topic t created"
+            )
+            engine.docker(
+                "exec",
+                pods[1],
+                "sh",
+                "-c",
+                "unset MILENA_COMMAND_CONFIG; ! milena topic list --timeout 1s",
+            )
+            assert "nodes that know milena.peer.secret" in engine.docker(
+                "exec", pods[2], "milena", "security", "check"
+            )
+    finally:
+        engine.docker("volume", "rm", volume)
+
+
+TESTS = [
+    the_chart_passes_the_linter_and_the_schemas,
+    the_chart_passes_its_values_on_as_they_are,
+    the_chart_refuses_values_that_cannot_work,
+    the_chart_s_pods_serve_clients_from_outside,
+    the_chart_s_pods_with_a_secret_are_for_their_users_alone,
+]
