@@ -3,6 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
+/// What to say about a certificate whose signature rustls cannot check. Its own text is a list of numbers.
+pub const WEAK_SIGNATURE: &str =
+    "it is signed by an algorithm that is not supported, such as SHA-1; sign it again with SHA-256";
+
 /// A setting from which no TLS configuration can be made. Its text never contains a password or a key.
 #[derive(Debug, thiserror::Error)]
 #[error("{setting}: {}{problem}", .file.as_ref().map(|file| format!("{}: ", file.display())).unwrap_or_default())]
@@ -25,24 +29,27 @@ pub enum Problem {
     #[error("is empty")]
     Empty,
     /// The file has none of the known formats.
-    #[error("is neither PEM nor PKCS12")]
+    #[error("is neither PEM nor PKCS12 nor JKS")]
     UnknownFormat,
-    /// A key store of the format that Java wrote up to release 8.
+    /// A key store of Java's format for secret keys.
     #[error(
-        "is a key store of Java's old format; convert it with: keytool -importkeystore -srckeystore OLD -destkeystore \
+        "is a key store of the format JCEKS; convert it with: keytool -importkeystore -srckeystore OLD -destkeystore \
          NEW -deststoretype PKCS12"
     )]
-    JavaKeyStore,
+    Jceks,
+    /// A JKS file cannot be read to its end.
+    #[error("is an incomplete or damaged JKS file")]
+    Jks,
     /// A section of a PEM text is damaged.
     #[error("the PEM section {0:?} is incomplete or damaged")]
     Pem(String),
     /// A PKCS12 file is damaged or uses an unknown cipher.
     #[error("is damaged, or encrypted in a way that is not supported: {0}")]
     Pkcs12(String),
-    /// The password of a PKCS12 file or of an encrypted key is missing.
+    /// The password of a store or of an encrypted key is missing.
     #[error("needs a password; set {0}")]
     PasswordMissing(&'static str),
-    /// The password of a PKCS12 file or of an encrypted key is wrong.
+    /// The password of a store or of an encrypted key is wrong.
     #[error("cannot be opened with the password in {0}")]
     PasswordWrong(&'static str),
     /// An encrypted key in a format that is too old.

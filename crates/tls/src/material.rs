@@ -10,7 +10,7 @@ use crate::settings::{
     KEY_PASSWORD, KEYSTORE, KEYSTORE_CHAIN, KEYSTORE_KEY, KEYSTORE_PASSWORD, TRUSTSTORE,
     TRUSTSTORE_CERTIFICATES, TRUSTSTORE_PASSWORD,
 };
-use crate::{Error, Problem, Settings, pem, pkcs12};
+use crate::{Error, Problem, Settings, jks, pem, pkcs12};
 
 /// What a file or a setting contains.
 #[derive(Default)]
@@ -23,9 +23,11 @@ pub(crate) struct Material {
 }
 
 /// The setting with the password of a store, and the one with the password of its key.
-struct Passwords<'a> {
-    store: (&'static str, Option<&'a str>),
-    key: Option<&'a str>,
+pub(crate) struct Passwords<'a> {
+    pub(crate) store: (&'static str, Option<&'a str>),
+    pub(crate) key: Option<&'a str>,
+    /// False for a truststore: it may be the same file as the keystore, but has no setting for the key's password.
+    pub(crate) opens_keys: bool,
 }
 
 impl Settings {
@@ -34,6 +36,7 @@ impl Settings {
         let passwords = Passwords {
             store: (KEYSTORE_PASSWORD, self.get(KEYSTORE_PASSWORD)),
             key: self.get(KEY_PASSWORD),
+            opens_keys: true,
         };
         let inline = (self.get(KEYSTORE_KEY), self.get(KEYSTORE_CHAIN));
         match (self.get(KEYSTORE), inline) {
@@ -59,7 +62,7 @@ impl Settings {
             }
             (Some(file), None) => {
                 let store = (TRUSTSTORE_PASSWORD, self.get(TRUSTSTORE_PASSWORD));
-                (TRUSTSTORE, self.read(TRUSTSTORE, file, &Passwords { store, key: None })?)
+                (TRUSTSTORE, self.read(TRUSTSTORE, file, &Passwords { store, key: None, opens_keys: false })?)
             }
             (None, Some(text)) => {
                 let material =
@@ -85,13 +88,15 @@ impl Settings {
 fn parse(bytes: &[u8], passwords: &Passwords<'_>) -> Result<Material, Problem> {
     match bytes {
         [] => Err(Problem::Empty),
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(Problem::JavaKeyStore),
+        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, passwords),
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(Problem::Jceks),
         [0x30, ..] if parse_x509_certificate(bytes).is_ok() => {
             Ok(Material { certificates: vec![bytes.to_vec().into()], ..Material::default() })
         }
         [0x30, ..] => pkcs12::parse(bytes, passwords.store.1, passwords.store.0),
         _ => {
-            let text = String::from_utf8_lossy(bytes);
+            // PowerShell writes UTF-16, in which every other byte of a PEM text is zero.
+            let text = String::from_utf8_lossy(bytes).replace('\0', "");
             if !text.contains("-----BEGIN ") {
                 return Err(Problem::UnknownFormat);
             }

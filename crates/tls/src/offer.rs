@@ -21,9 +21,7 @@ impl Settings {
     /// The versions and cipher suites of the settings that are supported. Copied lists often contain old ones, which are
     /// no reason to refuse the rest.
     pub(crate) fn offer(&self) -> Result<Offer, Error> {
-        // Deprecated for its lack of post-quantum key exchange, which only the provider that takes minutes to build has.
-        #[allow(deprecated)]
-        let mut provider = ring::default_provider();
+        let mut provider = provider();
         let known: Vec<_> = provider.cipher_suites.iter().map(|suite| java_name(*suite)).collect();
         let wanted = self.list(CIPHERS);
         if !wanted.is_empty() {
@@ -55,6 +53,13 @@ impl Settings {
         let value = self.get(key).unwrap_or_default().to_owned();
         self.error(key, Problem::Value { value, valid: valid.to_owned() })
     }
+}
+
+/// All that is supported.
+pub(crate) fn provider() -> CryptoProvider {
+    // Deprecated for its lack of post-quantum key exchange, which only the provider that takes minutes to build has.
+    #[allow(deprecated)]
+    ring::default_provider()
 }
 
 /// rustls begins the names of TLS 1.3 with `TLS13_`.

@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 
-use crate::Problem;
 use crate::material::Material;
 use crate::settings::KEY_PASSWORD;
+use crate::{Problem, pkcs12};
 
 /// Reads the keys and certificates of a text, in any order; other sections are skipped. `password` decrypts the key.
 pub(crate) fn parse(text: &str, password: Option<&str>) -> Result<Material, Problem> {
@@ -49,11 +49,11 @@ fn decode(body: &str) -> Option<Vec<u8>> {
 }
 
 fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, Problem> {
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(|_| Problem::OldEncryption)?;
     let password = password.ok_or(Problem::PasswordMissing(KEY_PASSWORD))?;
-    if encrypted.encryption_algorithm.pbes2().is_none() {
-        return Err(Problem::OldEncryption);
-    }
+    let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).ok();
+    let Some(encrypted) = encrypted.filter(|it| it.encryption_algorithm.pbes2().is_some()) else {
+        return pkcs12::decrypt_key(der, password);
+    };
     let key = encrypted.decrypt(password).map_err(|_| Problem::PasswordWrong(KEY_PASSWORD))?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }

@@ -2,10 +2,19 @@
 
 use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error;
-use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::Problem;
+use crate::der::{FIELD_0, OBJECT_ID, OCTET_STRING, SEQUENCE, value};
 use crate::material::Material;
+use crate::settings::KEY_PASSWORD;
+
+/// The version of a store.
+const VERSION: &[u8] = &[2, 1, 3];
+/// 1.2.840.113549.1.7.1: content that is not encrypted.
+const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
+/// 1.2.840.113549.1.12.10.1.2: an encrypted key.
+const ENCRYPTED_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1, 2];
 
 /// Reads the keys and certificates. `setting` is the one that has the password.
 pub(crate) fn parse(
@@ -31,4 +40,19 @@ pub(crate) fn parse(
         certificates: archive.certs.iter().map(|it| der(it.cert.as_der())).collect(),
         trusted: archive.certs.iter().filter(|it| it.trusted).map(|it| der(it.cert.as_der())).collect(),
     })
+}
+
+/// Decrypts a key that has a cipher of PKCS12, as from `openssl pkcs8 -v1 PBE-SHA1-3DES`, which guides to Kafka recommend.
+/// The library has these ciphers only for whole stores, so the key is put into one.
+pub(crate) fn decrypt_key(key: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Problem> {
+    let typed =
+        |id, content: &[u8]| value(SEQUENCE, &[&value(OBJECT_ID, &[id]), &value(FIELD_0, &[content])]);
+    let list = |member: &[u8]| typed(DATA, &value(OCTET_STRING, &[&value(SEQUENCE, &[member])]));
+    let store = value(SEQUENCE, &[VERSION, &list(&list(&typed(ENCRYPTED_KEY, key)))]);
+    let archive = Pkcs12Archive::from_pkcs12(&store, password).map_err(|error| match error {
+        Error::UnsupportedEncryptionScheme => Problem::OldEncryption,
+        _ => Problem::PasswordWrong(KEY_PASSWORD),
+    })?;
+    let found = archive.keys.first().ok_or(Problem::OldEncryption)?;
+    Ok(PrivatePkcs8KeyDer::from(found.key.as_der().to_vec()).into())
 }

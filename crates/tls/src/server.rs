@@ -67,7 +67,7 @@ impl Settings {
                     self.truststore()?.ok_or_else(|| self.error(CLIENT_AUTH, Problem::Needs(TRUSTSTORE)))?;
                 let required = client_auth == ClientAuth::Required;
                 let verifier = Trust::new(trusted, &offer.provider)
-                    .and_then(|trust| ClientTrust::new(trust, required, Arc::clone(&offer.provider)))
+                    .and_then(|trust| ClientTrust::new(trust, required, &offer.provider))
                     .map_err(|problem| self.store_error(key, problem))?;
                 config.with_client_cert_verifier(Arc::new(verifier))
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
@@ -17,12 +17,17 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
 
+use crate::certificate::{check_name, is_authority};
+use crate::version_one::{ALGORITHMS, as_version_3};
 use crate::{Certificate, Problem};
 
 /// The trusted certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
+    /// Only the authorities: a client whose own certificate is trusted must not sign one with another name.
     roots: Arc<RootCertStore>,
+    /// Of all certificates. Clients choose theirs by them.
+    subjects: Vec<DistinguishedName>,
     certificates: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -33,12 +38,14 @@ impl Trust {
         certificates: Vec<CertificateDer<'static>>,
         provider: &CryptoProvider,
     ) -> Result<Self, Problem> {
-        let mut roots = RootCertStore::empty();
-        if roots.add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
+        let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
+        if all.add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
             return Err(Problem::Certificate);
         }
-        let algorithms = provider.signature_verification_algorithms;
-        Ok(Self { roots: Arc::new(roots), certificates, algorithms })
+        roots.add_parsable_certificates(certificates.iter().filter(|it| is_authority(it)).cloned());
+        let algorithms =
+            WebPkiSupportedAlgorithms { all: &ALGORITHMS, ..provider.signature_verification_algorithms };
+        Ok(Self { roots: Arc::new(roots), subjects: all.subjects(), certificates, algorithms })
     }
 
     /// Whether the certificate itself is in the truststore; fails if it is and has expired.
@@ -60,26 +67,31 @@ impl Trust {
 #[derive(Debug)]
 pub(crate) struct ClientTrust {
     trust: Trust,
-    authorities: Arc<dyn ClientCertVerifier>,
+    required: bool,
+    /// `None` if only single certificates are trusted.
+    authorities: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl ClientTrust {
     /// Clients without a certificate are refused if it is `required`.
-    pub(crate) fn new(trust: Trust, required: bool, provider: Arc<CryptoProvider>) -> Result<Self, Problem> {
-        let authorities = WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider);
-        let authorities = if required { authorities } else { authorities.allow_unauthenticated() };
-        let authorities = authorities.build().map_err(|error| Error::General(error.to_string()))?;
-        Ok(Self { trust, authorities })
+    pub(crate) fn new(trust: Trust, required: bool, provider: &CryptoProvider) -> Result<Self, Problem> {
+        let provider =
+            CryptoProvider { signature_verification_algorithms: trust.algorithms, ..provider.clone() };
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), Arc::new(provider));
+        let authorities = (!trust.roots.is_empty()).then(|| builder.build()).transpose();
+        let authorities = authorities.map_err(|error| Error::General(error.to_string()))?;
+        Ok(Self { trust, required, authorities })
     }
 }
 
 impl ClientCertVerifier for ClientTrust {
     fn client_auth_mandatory(&self) -> bool {
-        self.authorities.client_auth_mandatory()
+        self.required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.authorities.root_hint_subjects()
+        &self.trust.subjects
     }
 
     fn verify_client_cert(
@@ -88,10 +100,11 @@ impl ClientCertVerifier for ClientTrust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.trust.contains(certificate, now)? {
-            true => Ok(ClientCertVerified::assertion()),
-            false => self.authorities.verify_client_cert(certificate, intermediates, now),
+        if self.trust.contains(certificate, now)? {
+            return Ok(ClientCertVerified::assertion());
         }
+        let authorities = self.authorities.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+        authorities.verify_client_cert(&as_version_3(certificate), intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -100,7 +113,7 @@ impl ClientCertVerifier for ClientTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -109,11 +122,11 @@ impl ClientCertVerifier for ClientTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
+        self.trust.algorithms.supported_schemes()
     }
 }
 
@@ -136,12 +149,13 @@ impl ServerCertVerifier for ServerTrust {
     ) -> Result<ServerCertVerified, Error> {
         let is_known = self.trust.contains(certificate, now)?;
         let (roots, algorithms) = (&self.trust.roots, self.trust.algorithms.all);
-        let parsed = ParsedCertificate::try_from(certificate)?;
+        let readable = as_version_3(certificate);
+        let parsed = ParsedCertificate::try_from(&readable)?;
         if !is_known {
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
         }
         if self.checks_name {
-            verify_server_name(&parsed, server_name)?;
+            check_name(certificate, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -152,7 +166,7 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.trust.algorithms)
+        verify_tls12_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -161,7 +175,7 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.trust.algorithms)
+        verify_tls13_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

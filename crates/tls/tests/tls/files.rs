@@ -13,7 +13,7 @@ fn read(given: &[(&str, &str)]) -> String {
 
 #[test]
 fn keystores_of_every_format_are_read_whatever_their_type_setting_says() {
-    for name in ["openssl.p12", "old-ciphers.p12", "java.jks"] {
+    for name in ["openssl.p12", "old-ciphers.p12", "java.jks", "java8.jks"] {
         for kind in ["JKS", "PKCS12", "PEM"] {
             let subject = read(&[
                 ("ssl.keystore.location", &file(name)),
@@ -28,7 +28,7 @@ fn keystores_of_every_format_are_read_whatever_their_type_setting_says() {
 #[test]
 fn pem_keys_of_every_form_are_read_before_and_after_their_certificate() {
     let directory = tempfile::tempdir().unwrap();
-    for key in ["ec.pkcs8", "ec.sec1", "ec.encrypted", "ec.3des", "rsa.pkcs1"] {
+    for key in ["ec.pkcs8", "ec.sec1", "ec.encrypted", "ec.3des", "ec.pbes1", "rsa.pkcs1"] {
         let certificate = text(&format!("{}.certificate.pem", &key[..key.find('.').unwrap()]));
         let (key_text, authority) = (text(&format!("{key}.pem")), text("ca.pem"));
         let path = directory.path().join("broker.txt");
@@ -57,7 +57,15 @@ fn errors_name_the_setting_and_the_file_and_say_what_to_do() {
     for (given, want) in [
         (&[][..], "ssl.keystore.location: needs"),
         (&[("ssl.keystore.location", "/nowhere/at.all")], "/nowhere/at.all: cannot be read: No such file"),
-        (&[("ssl.keystore.location", &store("java8.jks"))], "convert it with: keytool -importkeystore"),
+        (&[("ssl.keystore.location", &store("java8.jks"))], "needs a password; set ssl.keystore.password"),
+        (
+            &[("ssl.keystore.location", &store("java8.jks")), ("ssl.keystore.password", "wrong")],
+            "cannot be opened with the password in ssl.keystore.password",
+        ),
+        (
+            &[("ssl.keystore.location", &store("v1.jks")), ("ssl.keystore.password", "secret")],
+            "needs a password; set ssl.key.password",
+        ),
         (&[("ssl.keystore.location", &store("make"))], "is neither PEM nor PKCS12"),
         (&[("ssl.keystore.location", &store("ca.pem"))], "ca.pem: contains no private key"),
         (&[("ssl.keystore.location", "")], "ssl.keystore.location: needs"),
@@ -72,7 +80,10 @@ fn errors_name_the_setting_and_the_file_and_say_what_to_do() {
             &[("ssl.keystore.location", &store("ec.encrypted.pem")), ("ssl.key.password", "wrong")],
             "cannot be opened with the password in ssl.key.password",
         ),
-        (&[("ssl.keystore.location", &store("ec.pbes1.pem"))], "convert it with: openssl pkcs8"),
+        (
+            &[("ssl.keystore.location", &store("ec.pbes1.pem")), ("ssl.key.password", "wrong")],
+            "cannot be opened with the password in ssl.key.password",
+        ),
         (&[("ssl.keystore.location", &store("ec.old-encryption.pem"))], "convert it with: openssl pkcs8"),
         (&[("ssl.keystore.key", &key)], "ssl.keystore.key: needs ssl.keystore.certificate.chain as well"),
         (
@@ -141,6 +152,17 @@ fn secrets_do_not_appear_in_debug_output() {
         format!("{settings:?}"),
         "{\"ssl.keystore.key\": [hidden], \"ssl.keystore.password\": [hidden]}"
     );
+}
+
+#[test]
+fn jks_file_that_is_cut_off_anywhere_is_refused() {
+    let (whole, cut) = (std::fs::read(file("v1.jks")).unwrap(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&cut, &whole).unwrap();
+    for length in (4..whole.len()).rev() {
+        cut.as_file().set_len(length as u64).unwrap();
+        let error = read(&[("ssl.keystore.location", cut.path().to_str().unwrap())]);
+        assert!(error.ends_with("is an incomplete or damaged JKS file"), "{length}: {error}");
+    }
 }
 
 proptest! {

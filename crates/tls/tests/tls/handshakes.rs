@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use milena_tls::rustls::pki_types::ServerName;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use milena_tls::rustls::pki_types::pem::PemObject;
+use milena_tls::rustls::pki_types::{CertificateDer, ServerName};
 use milena_tls::rustls::{ClientConnection, Error, ServerConnection};
 use milena_tls::{Certificate, Client, Server};
-use rcgen::date_time_ymd;
+use rcgen::{ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
 
 use crate::authority::{Authority, parameters, self_signed};
-use crate::settings;
+use crate::{file, settings, text};
 
 /// A listener with this key and certificate, and further settings.
 fn server(identity: &str, more: &[(&str, &str)]) -> Server {
@@ -119,4 +121,90 @@ fn certificate_in_the_truststore_is_trusted_itself() {
     };
     assert_eq!(connect(&listener, &client(&app), "localhost"), Ok(Some("CN=app".to_owned())));
     assert!(connect(&listener, &client(&self_signed("app").0), "localhost").is_err());
+}
+
+/// Connects with `identity` to a listener that requires a certificate and trusts `trusted`.
+fn admit(trusted: &str, identity: &str) -> Result<String, String> {
+    let (broker, certificate) = self_signed("broker");
+    let listener =
+        server(&broker, &[("ssl.client.auth", "required"), ("ssl.truststore.certificates", trusted)]);
+    let given = [
+        ("ssl.truststore.certificates", &*certificate),
+        ("ssl.keystore.key", identity),
+        ("ssl.keystore.certificate.chain", identity),
+    ];
+    let client = settings(&given).client().map_err(|error| error.to_string())?;
+    connect(&listener, &client, "localhost").map(Option::unwrap).map_err(|error| format!("{error:?}"))
+}
+
+#[test]
+fn both_ends_can_have_a_certificate_of_version_1_from_a_jks_file() {
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let both = settings(&[
+            ("ssl.keystore.location", &file("v1.jks")),
+            ("ssl.keystore.password", "secret"),
+            ("ssl.key.password", "other-secret"),
+            ("ssl.truststore.location", &file("v1.jks")),
+            ("ssl.client.auth", "required"),
+            ("ssl.enabled.protocols", version),
+        ]);
+        let connect = |host| connect(&both.server().unwrap(), &both.client().unwrap(), host);
+        assert_eq!(connect("broker.example"), Ok(Some("CN=broker.example".to_owned())));
+        assert!(format!("{:?}", connect("other.example")).contains("NotValidForName"));
+    }
+}
+
+#[test]
+fn common_name_is_a_host_only_without_alternative_ones() {
+    let authority = Authority::new("one");
+    for (common, alternatives, want) in [
+        ("A.example", &[][..], true),
+        ("a.example", &["127.0.0.1"], true),
+        ("*.example", &[], true),
+        ("*", &[], false),
+        ("a.example", &["b.example"], false),
+    ] {
+        let listener = server(&authority.issue(common, alternatives), &[]);
+        assert_eq!(listener.is_for("a.example"), want, "{common} {alternatives:?}");
+    }
+}
+
+#[test]
+fn certificates_that_prove_nothing_are_refused() {
+    let old = |certificate| text("ec.pkcs8.pem") + &text(certificate);
+    let by_client = text("rsa.pkcs1.pem") + &text("v1.by-client.pem");
+    let authority = Authority::new("one");
+    let mut for_servers = parameters("app", &[]);
+    for_servers.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let (app, key) = (parameters("app", &[]), KeyPair::generate().unwrap());
+    let by_app = parameters("admin", &[]).signed_by(&key, &Issuer::from_params(&app, &key)).unwrap();
+    let app = app.self_signed(&key).unwrap().pem();
+    assert_eq!(admit(&app, &(key.serialize_pem() + &app)), Ok("CN=app".to_owned()));
+    for (trusted, identity, want) in [
+        (text("v1.ca.pem"), old("v1.expired.pem"), "Expired"),
+        (text("ca.pem"), old("v1.pem"), "UnknownIssuer"),
+        (text("v1.ca.pem"), by_client.clone() + &text("v1.pem"), "UnsupportedCertVersion"),
+        (text("v1.pem"), by_client, "UnknownIssuer"),
+        (app, key.serialize_pem() + &by_app.pem(), "UnknownIssuer"),
+        (authority.pem(), authority.issue_with(for_servers), "InvalidPurpose"),
+    ] {
+        let error = admit(&trusted, &identity).unwrap_err();
+        assert!(error.contains(want), "{error} should contain {want}");
+    }
+}
+
+#[test]
+fn certificate_of_version_1_with_any_byte_changed_is_refused() {
+    let (whole, trusted, key) =
+        (CertificateDer::from_pem_file(file("v1.pem")).unwrap(), text("v1.ca.pem"), text("ec.pkcs8.pem"));
+    let admit = |der: &[u8]| {
+        let body = BASE64_STANDARD.encode(der);
+        admit(&trusted, &format!("{key}-----BEGIN CERTIFICATE-----{body}-----END CERTIFICATE-----")).ok()
+    };
+    assert_eq!(admit(&whole).as_deref(), Some("CN=broker.example"));
+    for at in 0..whole.len() {
+        let mut changed = whole.to_vec();
+        changed[at] ^= 1;
+        assert_eq!(admit(&changed), None, "byte {at}");
+    }
 }
