@@ -86,7 +86,7 @@ fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {
 fn password(path: &Path) -> Outcome<String> {
     let name = path.display();
     let text = read_text(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
-    match text.trim_end_matches(['\r', '\n']) {
+    match milena_config::text::secret(&text) {
         "" => Err(Failure::new(format!("{name} is empty, but must contain a password"))),
         password => Ok(password.to_owned()),
     }

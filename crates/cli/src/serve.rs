@@ -82,11 +82,23 @@ fn take_all_descriptors() {
 /// Writes log lines to standard output from now on.
 pub fn start_logging(format: LogFormat) {
     let filter = ["MILENA_LOG", "RUST_LOG"].iter().find_map(|name| std::env::var(name).ok());
-    let filter = EnvFilter::new(filter.unwrap_or_else(|| DEFAULT_LOG.to_owned()));
+    let filter = EnvFilter::new(filter.unwrap_or_else(default_log));
     let lines = tracing_subscriber::fmt().with_env_filter(filter);
     match format {
         LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).init(),
         LogFormat::Json => lines.json().init(),
+    }
+}
+
+/// The usual levels, with all decisions of the authorizer if the variable of Kafka's images asks for them.
+fn default_log() -> String {
+    const ALL_DECISIONS: &str = "kafka.authorizer.logger=debug";
+    let loggers =
+        std::env::var("KAFKA_LOG4J_LOGGERS").unwrap_or_default().to_lowercase().replace("=trace", "=debug");
+    if loggers.contains(ALL_DECISIONS) {
+        format!("{DEFAULT_LOG},{ALL_DECISIONS}")
+    } else {
+        DEFAULT_LOG.to_owned()
     }
 }
 

@@ -27,6 +27,9 @@ const FIRST_USER: &str = "MILENA_BOOTSTRAP_USER";
 /// The file that contains it.
 pub(crate) const FIRST_USER_FILE: &str = "MILENA_BOOTSTRAP_USER_FILE";
 
+/// The option of the Java machine that names the JAAS file.
+const JAAS_OPTION: &str = "java.security.auth.login.config";
+
 /// Variables that begin with `KAFKA_` and are not settings: the Java machine's, and those of the images' scripts.
 const NOT_SETTINGS: &[&str] = &[
     "KAFKA_VERSION",
@@ -40,6 +43,7 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_HOME",
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_ENABLE_KRAFT",
+    "KAFKA_CLIENT_LISTENER_NAME",
 ];
 
 /// Beginnings of further ones: those of log4j, and those with which Kubernetes tells every pod of a service named kafka.
@@ -55,7 +59,8 @@ where
         match name.as_str() {
             "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID" | "KAFKA_CLUSTER_ID" => found.cluster_id = Some(value),
             "KAFKA_CREATE_TOPICS" => found.create_topics = topic_list::parse(&value)?,
-            "KAFKA_OPTS" => jaas_file = java_option(&value, "java.security.auth.login.config"),
+            "KAFKA_OPTS" => jaas_file = java_option(&value, JAAS_OPTION).or(jaas_file),
+            "EXTRA_ARGS" => jaas_file = jaas_file.or_else(|| java_option(&value, JAAS_OPTION)),
             FIRST_USER => found.first_user = first_user::parse(FIRST_USER, &value)?,
             FIRST_USER_FILE => found.first_user_file = Some(value).filter(|file| !file.is_empty()),
             _ => {

@@ -23,7 +23,7 @@ impl fmt::Debug for FirstUser {
 /// Reads `name:password`, the value of `variable`; an empty value names nobody. The password may contain colons. Files
 /// end with a line end that is not part of it.
 pub(crate) fn parse(variable: &'static str, text: &str) -> Result<Option<FirstUser>, StartError> {
-    let text = text.trim_end_matches(['\r', '\n']);
+    let text = crate::text::secret(text);
     if text.is_empty() {
         return Ok(None);
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::providers::Outside;
-use crate::{Invalid, Overrides};
+use crate::{Invalid, Overrides, text};
 
 /// Folder of these files in Kafka's images.
 const FOLDER: &str = "/etc/kafka/secrets";
@@ -24,7 +24,7 @@ pub(crate) fn adopt(settings: &mut Overrides, outside: &dyn Outside) -> Result<(
         let path = format!("{FOLDER}/{}", file.trim());
         let password =
             outside.read(Path::new(&path)).map_err(|reason| Invalid::value(&name, file.trim(), reason))?;
-        let password = String::from_utf8_lossy(&password).trim_end().to_owned();
+        let password = text::decode(password).trim_end().to_owned();
         settings.entry(format!("ssl.{part}.password")).or_insert(password);
     }
     Ok(())

@@ -11,6 +11,7 @@
 //!
 //! Absent on purpose: files, sockets, the process environment. Their contents arrive as arguments.
 
+mod bitnami;
 mod broker_config;
 mod check;
 pub mod container;
@@ -22,6 +23,7 @@ pub mod first_user;
 pub mod host_numbers;
 mod key_files;
 pub mod kind;
+mod listener_variables;
 pub mod listeners;
 pub mod load;
 mod of_listener;

@@ -3,7 +3,9 @@
 //!
 //! Listener names are free (`BROKER`, `TC-0`) and compared without regard to case.
 
-use crate::{BrokerConfig, StartError};
+use std::collections::BTreeMap;
+
+use crate::{BrokerConfig, Overrides, StartError};
 
 /// Security protocol of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -129,6 +131,22 @@ impl Listeners {
         let inter_broker = inter_broker(config, &bind)?;
         Ok(Self { bind, advertised, controller, controller_protocol, controller_advertised, inter_broker })
     }
+}
+
+/// The listeners that unchecked settings use, by their names in lower case. Mistakes are left to [`Listeners::resolve`].
+pub(crate) fn named(settings: &Overrides) -> BTreeMap<String, SecurityProtocol> {
+    let entries = |setting: &str| {
+        let entries = settings.get(setting).into_iter().flat_map(|list| list.split(','));
+        entries
+            .map(|it| it.split_once(':').unwrap_or((it, "")))
+            .map(|(name, rest)| (name.trim().to_lowercase(), rest.trim()))
+    };
+    let map: BTreeMap<_, _> = entries("listener.security.protocol.map").collect();
+    let with_protocol = |(name, _): (String, _)| {
+        let protocol = SecurityProtocol::from_name(map.get(&name).copied().unwrap_or(&name))?;
+        Some((name, protocol))
+    };
+    entries("listeners").chain(entries("controller.listener.names")).filter_map(with_protocol).collect()
 }
 
 /// Whether the broker can serve clients with the protocol that a listener asks for. Otherwise it does not start: its

@@ -10,8 +10,8 @@ use crate::first_user::{self, FirstUser};
 use crate::providers::{self, Nothing, Outside};
 use crate::topic_list::TopicToCreate;
 use crate::{
-    BrokerConfig, Effect, Invalid, Overrides, StartError, container, key_files, of_listener, older_names,
-    properties, tables, text,
+    BrokerConfig, Effect, Invalid, Overrides, StartError, bitnami, container, key_files, listener_variables,
+    of_listener, older_names, properties, tables, text,
 };
 
 const FIRST_USER_SETTING: &str = "milena.bootstrap.user";
@@ -46,6 +46,8 @@ pub struct Loaded {
     pub create_topics: Vec<TopicToCreate>,
     /// The administrator of a new cluster.
     pub first_user: Option<FirstUser>,
+    /// Further users of a new cluster, without any permission.
+    pub other_users: Vec<FirstUser>,
 }
 
 impl Sources {
@@ -76,18 +78,22 @@ impl Sources {
             settings.insert("log.dirs".to_owned(), directory);
             settings.remove("metadata.log.dir");
         }
+        refuse_torn_pem(&settings)?;
         // A secret that lies elsewhere may well contain what looks like a comment.
         let comments: Vec<String> = properties::comments_in_values(&settings).collect();
         providers::resolve(&mut settings, outside)?;
         key_files::adopt(&mut settings, outside)?;
         adopt_relatives(&mut settings, &variables);
         let replaced = older_names::replace(&mut settings)?;
+        let renamed = listener_variables::rename(&mut settings, &variables);
+        let other_users = if bitnami { bitnami::adopt(&mut settings, outside)? } else { Vec::new() };
         if self.container {
             container::add_defaults(&mut settings, bitnami, self.apache_volume);
         }
         refuse_what_protects_in_vain(&settings)?;
         let mut warnings: Vec<String> = settings.keys().filter_map(|name| warning(name)).collect();
         warnings.extend(replaced);
+        warnings.extend(renamed);
         warnings.extend(comments);
         warnings.extend(without_effect(&settings));
         // Not from the finished settings, which have no blanks at the end: a password may.
@@ -96,7 +102,7 @@ impl Sources {
             (first_user, _) => first_user,
         };
         let broker = BrokerConfig::new(settings)?;
-        Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user })
+        Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user, other_users })
     }
 }
 
@@ -147,6 +153,17 @@ fn warning(name: &str) -> Option<String> {
         return None;
     }
     Some(format!("{name} is not a setting of this broker and is ignored{}", suggestion(name)))
+}
+
+/// Stops a start if a PEM text is spread over lines that are not joined. Each line of a private key would be logged as an
+/// unknown setting.
+fn refuse_torn_pem(settings: &Overrides) -> Result<(), Invalid> {
+    let torn = settings.iter().find(|(_, value)| value.contains("-----BEGIN") && !value.contains("-----END"));
+    torn.map_or(Ok(()), |(name, _)| {
+        Err(Invalid::Conflict(format!(
+            "{name}: the PEM text has no end; in a properties file, each of its lines but the last must end with a backslash"
+        )))
+    })
 }
 
 /// Stops a start whose settings ask for a protection that this broker does not have.

@@ -2,7 +2,7 @@
 
 use crate::{BrokerConfig, Effect, Layer, tables};
 
-const PREFIX: &str = "listener.name.";
+pub(crate) const PREFIX: &str = "listener.name.";
 
 impl BrokerConfig {
     /// The value of `key` for a listener, from its own setting or else from the general one, with the name under which it
@@ -12,7 +12,11 @@ impl BrokerConfig {
     pub fn of_listener(&self, listener: &str, key: &str) -> Option<(String, &str)> {
         let own = format!("{PREFIX}{}.{key}", listener.to_lowercase());
         let settings = self.layer(Layer::Static);
-        [own, key.to_owned()].into_iter().find_map(|name| {
+        // KIP-684. Many files have the general setting beside SASL_SSL, and clients without certificates.
+        let has_logins =
+            || self.listeners().bind.iter().any(|it| it.name == listener && it.protocol.is_sasl());
+        let general = (key != "ssl.client.auth" || !has_logins()).then(|| key.to_owned());
+        [own].into_iter().chain(general).find_map(|name| {
             let value = settings.get(&name)?;
             Some((name, value.as_str()))
         })

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::{Invalid, Overrides, properties, text};
+use crate::{Invalid, Overrides, properties, tables, text};
 
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -52,7 +52,12 @@ pub fn configures_provider(setting: &str) -> bool {
 pub fn resolve(settings: &mut Overrides, outside: &dyn Outside) -> Result<(), Invalid> {
     let providers = configured(settings, outside)?;
     for (name, value) in settings.iter_mut().filter(|(_, value)| value.contains("${")) {
-        let refuse = |reason: String| Invalid::value(name, value, reason);
+        // Only the variables are shown: the rest may be a secret, as in a JAAS text.
+        let variables = value.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
+        let shown: Vec<_> = variables.map(|(variable, _)| format!("${{{variable}}}")).collect();
+        let is_public = tables::broker(name).is_some_and(|(_, _, setting)| !setting.is_sensitive());
+        let shown = if is_public { value.clone() } else { shown.join(" ") };
+        let refuse = |reason: String| Invalid::value(name, &shown, reason);
         let (resolved, missing) = replace(value, &providers, outside).map_err(refuse)?;
         match missing {
             Some(reason) if resolved.starts_with("${") => return Err(refuse(reason)),

@@ -42,9 +42,22 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
+/// The secret in a file: without its line end and the blank lines after it. Blanks on its own line are part of it.
+pub fn secret(text: &str) -> &str {
+    let content = text.trim_end().len();
+    text[content..].find(['\r', '\n']).map_or(text, |blanks| &text[..content + blanks])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secret_ends_with_its_last_line() {
+        for (text, want) in [("a", "a"), ("a \r\n", "a "), ("a\n  \n", "a"), ("a\nb\n", "a\nb"), ("\n", "")] {
+            assert_eq!(secret(text), want, "{text:?}");
+        }
+    }
 
     #[test]
     fn every_encoding_gives_the_same_text() {

@@ -42,7 +42,7 @@ pub fn ask(user: &str) -> Outcome<String> {
 }
 
 fn without_line_end(text: &str) -> Outcome<String> {
-    match text.trim_end_matches(['\r', '\n']) {
+    match milena_config::text::secret(text) {
         "" => Err(Failure::new("the password is empty")),
         password => Ok(password.to_owned()),
     }

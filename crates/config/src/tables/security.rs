@@ -24,9 +24,10 @@ settings! { BrokerConfig part 6 SECURITY:
     sasl_server_max_receive_size: "sasl.server.max.receive.size", Int = 524_288, AtLeast(1), ReadOnly, Now;
     /// Time after which a SASL client must authenticate again; 0 for never.
     connections_max_reauth_ms: "connections.max.reauth.ms", Long = 0, Any, ReadOnly, Now;
-    /// Whether TLS clients show a certificate. Its subject is the name of the client.
+    /// Whether TLS clients show a certificate. Its subject is the name of the client. A listener with `SASL_SSL`
+    /// obeys only its own setting, `listener.name.<listener>.ssl.client.auth`.
     ssl_client_auth: "ssl.client.auth", Text = "none", OneOfAnyCase(&["required", "requested", "none"]), PerBroker, Now;
-    /// File with the broker's key and certificates, as PEM or PKCS12. It is read again when it changes, at most ten seconds
+    /// File with the broker's key and certificates, as PEM, PKCS12 or JKS. It is read again when it changes, at most ten seconds
     /// later; other changes of TLS need a restart. Each of these settings can be made for one listener:
     /// `listener.name.outside.ssl.keystore.location`.
     ssl_keystore_location: "ssl.keystore.location", MaybeText = null, Any, PerBroker, Now;
@@ -38,9 +39,9 @@ settings! { BrokerConfig part 6 SECURITY:
     ssl_keystore_key: "ssl.keystore.key", Password = null, Any, PerBroker, Now;
     /// The broker's certificates in PEM form.
     ssl_keystore_certificate_chain: "ssl.keystore.certificate.chain", Password = null, Any, PerBroker, Now;
-    /// Password of an encrypted key in PEM form.
+    /// Password of an encrypted key in PEM form or in a JKS file.
     ssl_key_password: "ssl.key.password", Password = null, Any, PerBroker, Now;
-    /// File with the certificates that are trusted, as PEM or PKCS12: authorities, or those of single clients. It is read
+    /// File with the certificates that are trusted, as PEM, PKCS12 or JKS: authorities, or those of single clients. It is read
     /// again when it changes.
     ssl_truststore_location: "ssl.truststore.location", MaybeText = null, Any, PerBroker, Now;
     /// Password of the file with trusted certificates.
