@@ -1,13 +1,14 @@
-//! What clients may do: the authorizer with the cluster's access control lists, and its audit log.
+//! What clients may do: the authorizer with the cluster's access control lists.
 
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
 use milena_metadata::Image;
-use milena_security::{Authorizer, Client, Operation, ResourceType, Rule, super_users};
+use milena_security::{Authorizer, Client, Operation, ResourceType, super_users};
 use milena_wire::{Text, Uuid};
-use tracing::{debug, info, warn};
+use tracing::warn;
 
+use crate::audit::{Action, DecisionLog};
 use crate::view::View;
 
 /// The classes of Kafka that stand for its authorizer. The second and third are of earlier releases, and in many files.
@@ -37,6 +38,7 @@ pub(crate) struct Access {
     /// None: every client may do everything.
     authorizer: Option<Authorizer>,
     view: Arc<View>,
+    log: DecisionLog,
 }
 
 impl Access {
@@ -49,18 +51,21 @@ impl Access {
         if !CLASSES.contains(&class) {
             return Err(AccessError::Class(class.to_owned()));
         }
+        if class != CLASSES[0] {
+            warn!("authorizer.class.name: {class} went with Kafka 4.0 and is read as {}", CLASSES[0]);
+        }
         let (users, warnings) =
             super_users(config.super_users()).map_err(|error| AccessError::SuperUsers(error.to_string()))?;
         for warning in warnings {
-            warn!("super.users: {warning}");
+            warn!("{warning}");
         }
         let authorizer = Authorizer::new(users, config.allow_everyone_if_no_acl_found());
-        Ok(Self { authorizer: Some(authorizer), view })
+        Ok(Self { authorizer: Some(authorizer), view, log: DecisionLog::default() })
     }
 
     /// Every client may do everything.
     pub(crate) fn without_rules(view: Arc<View>) -> Self {
-        Self { authorizer: None, view }
+        Self { authorizer: None, view, log: DecisionLog::default() }
     }
 
     /// The name of the topic with this id, if there is one.
@@ -79,11 +84,11 @@ impl Access {
     }
 
     /// Whether a client may do this. The decision is written to the audit log.
-    pub(crate) fn may(&self, client: &Client, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        !self.has_rules() || self.may_by(&self.view.image(), client, operation, kind, name)
+    pub(crate) fn may(&self, client: &Client, action: Action<'_>) -> bool {
+        !self.has_rules() || self.decide(&self.view.image(), client, action)
     }
 
-    /// The same by the lists in `image`.
+    /// The same for a request at the HTTP port, by the lists in `image`.
     pub(crate) fn may_by(
         &self,
         image: &Image,
@@ -92,9 +97,13 @@ impl Access {
         kind: ResourceType,
         name: &str,
     ) -> bool {
+        self.decide(image, client, Action { request: "Http", operation, kind, name })
+    }
+
+    fn decide(&self, image: &Image, client: &Client, action: Action<'_>) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
-        let rule = authorizer.decide(image.acls(), client, operation, kind, name);
-        audit(client, operation, kind, name, rule);
+        let rule = authorizer.decide(image.acls(), client, action.operation, action.kind, action.name);
+        self.log.write(client, action, rule);
         rule.allows()
     }
 
@@ -129,21 +138,4 @@ impl Access {
             None => kind.operations().iter().fold(0, |field, operation| field | operation.bit()),
         }
     }
-}
-
-/// Writes a decision as Apache Kafka does: other programs read these lines.
-fn audit(client: &Client, operation: Operation, kind: ResourceType, name: &str, rule: Rule<'_>) {
-    let Client { principal, host } = client;
-    let (operation, kind, name) = (operation.name(), kind.title(), name.escape_debug());
-    let allowed = if rule.allows() { "Allowed" } else { "Denied" };
-    macro_rules! write {
-        ($level:ident) => {
-            $level!(
-                target: "kafka.authorizer.logger",
-                "Principal = {principal} is {allowed} operation = {operation} from host = {host} on resource = \
-                 {kind}:LITERAL:{name} based on rule {rule}"
-            )
-        };
-    }
-    if rule.allows() { write!(debug) } else { write!(info) }
 }

@@ -6,6 +6,7 @@
 
 mod access;
 mod api;
+mod audit;
 mod clock;
 mod controller;
 mod coordinators;

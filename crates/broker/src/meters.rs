@@ -107,6 +107,10 @@ pub(crate) struct Meters {
     requests: [Counter; API_KEYS],
     connections: AtomicI64,
     accepted: Counter,
+    /// Clients that were let in by a listener with TLS or logins.
+    pub(crate) successful_authentications: Counter,
+    /// Clients that such a listener has refused.
+    pub(crate) failed_authentications: Counter,
 }
 
 impl Default for Meters {
@@ -115,6 +119,8 @@ impl Default for Meters {
             requests: std::array::from_fn(|_| Counter::default()),
             connections: AtomicI64::new(0),
             accepted: Counter::default(),
+            successful_authentications: Counter::default(),
+            failed_authentications: Counter::default(),
         }
     }
 }

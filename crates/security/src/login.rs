@@ -156,6 +156,8 @@ pub enum Reason {
     UnknownDelegationToken,
     #[error("the delegation token has expired")]
     ExpiredDelegationToken,
+    #[error("the user was deleted or got another password during the login")]
+    Revoked,
     #[error("the login is over")]
     Over,
 }
@@ -193,6 +195,9 @@ impl Reason {
     }
 }
 
+/// The stored credential against which a password was checked.
+pub(crate) type Proved = (ScramHash, ScramCredential);
+
 /// One client's login by one mechanism.
 pub struct Login {
     mechanism: Mechanism,
@@ -201,6 +206,7 @@ pub struct Login {
     user: Option<String>,
     /// The delegation token that a client of SCRAM names in place of a user.
     token: Option<Arc<DelegationToken>>,
+    credential: Option<Proved>,
 }
 
 enum State {
@@ -216,7 +222,7 @@ enum State {
 impl Login {
     /// A login that waits for the client's first token. The random bytes must be new for each.
     pub fn new(mechanism: Mechanism, random: [u8; RANDOM_BYTES]) -> Self {
-        Self { mechanism, state: State::Started { random }, user: None, token: None }
+        Self { mechanism, state: State::Started { random }, user: None, token: None, credential: None }
     }
 
     /// Judges the client's next token.
@@ -224,13 +230,17 @@ impl Login {
         let judged = match (std::mem::replace(&mut self.state, State::Over), self.mechanism) {
             (State::Started { .. }, Mechanism::Plain) => {
                 self.user = plain::named_user(token);
-                plain::check(token, accounts).map(|user| (user, Vec::new()))
+                plain::check(token, accounts).map(|(user, credential)| {
+                    self.credential = credential;
+                    (user, Vec::new())
+                })
             }
             (State::Started { random }, Mechanism::Scram(hash)) => {
                 match Exchange::begin(hash, token, &random_text(random), accounts) {
                     Ok((exchange, answer)) => {
                         self.user = Some(exchange.user().to_owned());
                         self.token = exchange.token();
+                        self.credential = exchange.credential();
                         self.state = State::Proof(Box::new(exchange));
                         return Step::Continue(answer);
                     }
@@ -253,7 +263,14 @@ impl Login {
                 Err(reason) => Err(reason),
             },
             (State::Denied(fault), _) => Err(Reason::Token(fault)),
-            (State::Proof(exchange), _) => exchange.finish(token),
+            (State::Proof(exchange), _) => exchange.finish(token).and_then(|(user, answer)| {
+                let is_kept = |(hash, known): &Proved| accounts.scram(&user, *hash).as_ref() == Some(known);
+                if self.credential.as_ref().is_none_or(is_kept) {
+                    Ok((user, answer))
+                } else {
+                    Err(Reason::Revoked)
+                }
+            }),
             (State::Over, _) => Err(Reason::Over),
         };
         match judged {
@@ -286,6 +303,11 @@ impl Login {
     /// The user whom the client has named, for the log: it need not be the client.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
+    }
+
+    /// The stored credential by which the client has logged in, if by one. Its session ends when that is gone.
+    pub fn credential(&self) -> Option<&(ScramHash, ScramCredential)> {
+        self.credential.as_ref()
     }
 
     /// The mechanism.

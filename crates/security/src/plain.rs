@@ -1,7 +1,7 @@
 //! Tokens of the mechanism PLAIN (RFC 4616): `authorization id NUL user NUL password`.
 
 use crate::Secret;
-use crate::login::{Accounts, Reason};
+use crate::login::{Accounts, Proved, Reason};
 use crate::scram::{ScramCredential, ScramHash};
 use crate::secret::same;
 
@@ -12,12 +12,14 @@ pub(crate) fn token(user: &str, password: &Secret) -> Vec<u8> {
 
 /// The user whom the token names, true or not.
 pub(crate) fn named_user(token: &[u8]) -> Option<String> {
-    let user = token.split(|byte| *byte == 0).nth(1)?;
+    // In a token of two parts the second may be the password.
+    let mut parts = token.split(|byte| *byte == 0);
+    let (user, _password) = (parts.nth(1)?, parts.next()?);
     std::str::from_utf8(user).ok().map(str::to_owned)
 }
 
-/// The user whom the token proves.
-pub(crate) fn check(token: &[u8], accounts: &dyn Accounts) -> Result<String, Reason> {
+/// The user whom the token proves, and the credential that fits unless the user is one of the JAAS text.
+pub(crate) fn check(token: &[u8], accounts: &dyn Accounts) -> Result<(String, Option<Proved>), Reason> {
     let parts: Vec<&[u8]> = token.splitn(4, |byte| *byte == 0).collect();
     let [authorization_id, user, password] = parts[..] else { return Err(Reason::Parts(parts.len())) };
     let user = std::str::from_utf8(user).map_err(|_| Reason::Malformed)?;
@@ -27,19 +29,19 @@ pub(crate) fn check(token: &[u8], accounts: &dyn Accounts) -> Result<String, Rea
     if password.is_empty() {
         return Err(Reason::NoPassword);
     }
-    check_password(user, password, accounts)?;
+    let proved = check_password(user, password, accounts)?;
     if !authorization_id.is_empty() && authorization_id != user.as_bytes() {
         return Err(Reason::OtherAuthorizationId);
     }
-    Ok(user.to_owned())
+    Ok((user.to_owned(), proved))
 }
 
-fn check_password(user: &str, password: &[u8], accounts: &dyn Accounts) -> Result<(), Reason> {
+fn check_password(user: &str, password: &[u8], accounts: &dyn Accounts) -> Result<Option<Proved>, Reason> {
     let stored = accounts.password(user);
     // An unknown user costs a comparison, too: the time does not tell who exists.
     let fits = same(password, stored.as_ref().unwrap_or(&accounts.decoy_secret()).expose());
     if fits && stored.is_some() {
-        return Ok(());
+        return Ok(None);
     }
     let mut known = stored.is_some();
     if accounts.plain_for_scram_users() {
@@ -53,7 +55,7 @@ fn check_password(user: &str, password: &[u8], accounts: &dyn Accounts) -> Resul
             (hash, ScramCredential::decoy(hash, &secret, user, accounts.decoy_iterations()))
         });
         if credential.verify(hash, &password.to_vec().into()) && in_scram {
-            return Ok(());
+            return Ok(Some((hash, credential)));
         }
         known |= in_scram;
     }

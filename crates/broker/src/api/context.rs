@@ -4,13 +4,18 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use milena_metadata::decide::Decision;
+use milena_metadata::{Image, Refusal};
 use milena_quotas::QuotaKind;
 use milena_security::{Client, Operation, Principal, ResourceType};
-use milena_wire::{Text, Uuid};
+use milena_wire::{ApiKey, Text, Uuid};
 
 use crate::access::Access;
 use crate::api::response::Responder;
 use crate::api::services::{Part, Services};
+use crate::audit::{Action, Change};
+use crate::controller::cluster::Cluster;
+use crate::error::Explained;
 use crate::quotas::mutations::MutationQuota;
 use crate::quotas::{ClientQuotas, Quota};
 
@@ -69,6 +74,7 @@ impl Session {
 
 /// A request without its body.
 pub(crate) struct Caller {
+    pub(crate) api: ApiKey,
     /// Version of the request. Handlers evaluate it once and pass named values on.
     pub(crate) version: i16,
     /// The client id; empty if the client sends none.
@@ -82,7 +88,9 @@ pub(crate) struct Caller {
 impl Caller {
     /// Whether the client may do this. A refusal stands in the audit log.
     pub(crate) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.session.access.may(&self.session.client, operation, kind, name)
+        self.session
+            .access
+            .may(&self.session.client, Action { request: self.api.name(), operation, kind, name })
     }
 
     /// The quota of this kind that holds for the client, if there is one.
@@ -118,6 +126,25 @@ impl Context {
     /// Adds the parts that the handler uses.
     pub(crate) fn with<P: Part>(self, services: &Arc<Services>) -> Context<P> {
         Context { caller: self.caller, parts: P::of(services) }
+    }
+}
+
+impl Context<Arc<Cluster>> {
+    /// As [`Cluster::change`], and writes to the audit log what the client has changed.
+    pub(crate) async fn audited_change<T>(
+        &self,
+        timeout_ms: i32,
+        mut decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
+    ) -> Result<T, Explained> {
+        let mut change = Change { client: &self.session.client, records: Vec::new(), is_confirmed: false };
+        let noting = |image: &Image| {
+            let decision = decide(image);
+            change.records = decision.as_ref().map(|it| it.records.clone()).unwrap_or_default();
+            decision
+        };
+        let outcome = self.parts.change(timeout_ms, noting).await;
+        change.is_confirmed = outcome.is_ok();
+        outcome
     }
 }
 

@@ -17,6 +17,7 @@ use milena_wire::ErrorCode;
 use tracing::{debug, info, warn};
 
 use super::{Committed, Controller, Members, levels};
+use crate::NodeProof;
 use crate::error::Explained;
 use crate::settings::Settings;
 
@@ -26,6 +27,8 @@ pub(crate) const SETTING: &str = "milena.peer.security";
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Interval at which nodes check whether others can protect connections by now.
 const LOOK: Duration = Duration::from_secs(5);
+/// Checks after which a node that still accepts unprotected connections says so.
+const LOOKS_TO_WARNING: u32 = 6;
 /// Kafka's code of the resource type for settings of brokers.
 pub(crate) const BROKER: i8 = 4;
 
@@ -35,9 +38,16 @@ pub(crate) const BROKER: i8 = 4;
 pub(crate) fn at_start(config: &BrokerConfig, returns: bool) -> Mode {
     match config.peer_security().parse() {
         Ok(mode) => mode,
-        Err(_) if !returns && config.peer_secret().is_some() => Mode::Require,
+        Err(_) if !returns && (config.peer_secret().is_some() || has_common_login(config)) => Mode::Require,
         Err(_) => Mode::Prefer,
     }
+}
+
+/// Whether every node must have a login that this one accepts: the controllers ask for it, or there is no other node yet.
+fn has_common_login(config: &BrokerConfig) -> bool {
+    let is_asked = config.listeners().controller_protocol.as_ref().is_some_and(|(_, it)| it.is_sasl());
+    (is_asked || !config.quorum().names_others(config.node_id()))
+        && matches!(NodeProof::of(config), Ok(Some(NodeProof::Login)))
 }
 
 /// What the cluster's metadata says for `node`, if anything.
@@ -155,12 +165,21 @@ pub(crate) async fn require_when_possible(
     let Some(peers) = members.peers.clone().filter(|peers| peers.security().has_credentials()) else {
         return;
     };
+    let mut looks = 0_u32;
     loop {
         tokio::time::sleep(LOOK).await;
+        looks = looks.saturating_add(1);
         let image = committed.image();
         let is_open = settings.broker().peer_security() == "auto"
             && image.overrides(&Resource::ALL_BROKERS).get(SETTING).is_none()
             && peers.security().mode() >= Mode::Prefer;
+        if is_open && looks == LOOKS_TO_WARNING && peers.security().mode() == Mode::Prefer {
+            let reason = obstacle(&ask(&members, &image).await, Some(Mode::Require));
+            warn!(
+                reason,
+                "the port for other nodes stays open to everyone until all nodes recognise each other"
+            );
+        }
         if !is_open || image.cluster_id().is_none() || !members.groups[0].leader().borrow().is_self {
             continue;
         }

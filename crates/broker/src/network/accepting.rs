@@ -24,6 +24,7 @@ use crate::network::listener_tls::ListenerTls;
 use crate::network::login::{self, Refused};
 use crate::network::pending_logins::PendingLogin;
 use crate::network::session_login::SessionLogin;
+use crate::network::unserved_clients::UnservedClients;
 
 /// Pause after a failed accept, for example when no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -38,6 +39,8 @@ pub(crate) struct Entrance {
     pub(crate) sasl: Option<Arc<ListenerSasl>>,
     /// Makes names of the subjects of clients' certificates.
     pub(crate) names: MappingRules,
+    /// When each of these names was last logged.
+    pub(crate) principals: UnservedClients,
     /// Counts the connections of this listener alone.
     pub(crate) connection_limit: Arc<ConnectionLimit>,
     /// Its own `max.connections`, if it has one.
@@ -108,6 +111,7 @@ pub(crate) async fn accept(
                     if let Err(refusal) =
                         serve(accepted, &entrance, services, &limits, pending, shutdown).await
                     {
+                        counted.meters.failed_authentications.add(refusal.is_failure().into());
                         log_refusal(&refusal, peer, &entrance.name, &limits);
                     }
                 });
@@ -143,7 +147,15 @@ async fn serve(
         Dispatcher::new(Arc::clone(&services), session, Arc::clone(&limits.unserved))
     };
     let Some(sasl) = &entrance.sasl else {
-        let dispatcher = dispatcher(principal_of(&stream, &entrance.names)?, false);
+        let principal = principal_of(&stream, &entrance.names)?;
+        if stream.peer_certificate().is_some()
+            && entrance.principals.is_due(principal.to_string(), Instant::now())
+        {
+            // openssl prints a subject in another order than access control lists need it.
+            info!(%peer, listener = &*entrance.name, principal = principal.as_str(), "client with a certificate connected");
+        }
+        let dispatcher = dispatcher(principal, false);
+        services.meters.successful_authentications.add(entrance.has_logins().into());
         drop(pending);
         let frames = FrameReader::new(limits.request_max_bytes, &limits.budget);
         connection::serve(stream, frames, dispatcher, limits.clone(), shutdown).await;
@@ -157,6 +169,7 @@ async fn serve(
     let login = Box::pin(login::login(peer.ip(), &pending, &mut stream, &mut frames, sasl, versions));
     let Some(identity) = pending.end.run_until_cancelled(login).await else { return Ok(()) };
     let identity = identity?;
+    services.meters.successful_authentications.add(1);
     drop(pending);
     let (principal, has_token) = (identity.principal.clone(), identity.delegation_token.is_some());
     let login = Arc::new(SessionLogin::new(peer.ip(), Arc::clone(sasl), identity));

@@ -89,6 +89,7 @@ impl Dispatcher {
             }
         };
         let mut caller = Caller {
+            api: key,
             version: header.api_version,
             client_id: header.client_id.unwrap_or_default(),
             session: Arc::clone(&self.session),

@@ -6,11 +6,11 @@
 use std::io;
 use std::time::Duration;
 
-use milena_tls::rustls::{AlertDescription, Error};
+use milena_tls::rustls::{AlertDescription, CertificateError, Error};
 use milena_transport::{Accepted, Stream};
 use tokio::time::timeout;
 
-use crate::network::frames::foreign_protocol;
+use crate::network::frames::{FrameError, foreign_protocol};
 use crate::network::listener_tls::ListenerTls;
 use crate::network::login::Refused;
 
@@ -42,6 +42,17 @@ pub(crate) enum Refusal {
     Login(#[from] Refused),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl Refusal {
+    /// Whether the client was refused, and has not just left.
+    pub(crate) fn is_failure(&self) -> bool {
+        match self {
+            Self::Silent | Self::Io(_) | Self::Login(Refused::Silent | Refused::Output(_)) => false,
+            Self::Login(Refused::Input(error)) => matches!(error, FrameError::Size { .. }),
+            Self::NotTls(_) | Self::Tls(_) | Self::Slow | Self::Nameless(_) | Self::Login(_) => true,
+        }
+    }
 }
 
 /// Prepares a connection for requests: encrypted, if the listener is.
@@ -95,6 +106,9 @@ fn explain(error: &Error) -> String {
         // Some clients, such as librdkafka, show no certificate of an authority that is not in the truststore.
         Error::NoCertificatesPresented => {
             "the client shows no certificate of a trusted authority, and ssl.client.auth is required"
+        }
+        Error::InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext { .. }) => {
+            return format!("the client's certificate is not accepted ({})", milena_tls::WEAK_SIGNATURE);
         }
         Error::InvalidCertificate(_) => {
             "the client's certificate is not accepted; ssl.truststore names the trusted ones"

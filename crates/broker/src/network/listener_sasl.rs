@@ -46,7 +46,7 @@ pub(crate) struct Identity {
     /// When its token expires, in milliseconds since 1970.
     ends_ms: Option<u64>,
     /// What was kept of its password then; none for a user of the JAAS text or of a token.
-    credentials: Vec<(ScramHash, Arc<ScramCredential>)>,
+    credential: Option<(ScramHash, ScramCredential)>,
     /// Id of its delegation token, if it has logged in by one.
     pub(crate) delegation_token: Option<String>,
 }
@@ -97,22 +97,12 @@ impl ListenerSasl {
     pub(crate) fn identity(
         &self,
         principal: Principal,
-        mechanism: Mechanism,
+        login: &Login,
         ends_ms: Option<u64>,
         delegation_token: Option<String>,
     ) -> Identity {
-        let image = self.committed.image();
-        let user = principal.name();
-        let hashes: &[ScramHash] = match &mechanism {
-            _ if delegation_token.is_some() => &[],
-            Mechanism::Scram(hash) => std::slice::from_ref(hash),
-            Mechanism::OAuthBearer => &[],
-            Mechanism::Plain if self.settings.users.contains_key(user) => &[],
-            Mechanism::Plain => &ScramHash::ALL,
-        };
-        let credentials =
-            hashes.iter().filter_map(|hash| Some((*hash, Arc::clone(image.credential(user, *hash)?))));
-        Identity { credentials: credentials.collect(), principal, mechanism, ends_ms, delegation_token }
+        let (mechanism, credential) = (login.mechanism(), login.credential().cloned());
+        Identity { principal, mechanism, ends_ms, credential, delegation_token }
     }
 
     /// How long a client's login lasts from now on, if not for ever: no longer than its token.
@@ -127,12 +117,12 @@ impl ListenerSasl {
     /// Whether the user still exists with the password that the client has shown, or the delegation token does.
     pub(crate) fn is_valid(&self, identity: &Identity) -> bool {
         let (user, image) = (identity.principal.name(), self.committed.image());
-        let is_kept = |(hash, known): &(ScramHash, Arc<ScramCredential>)| {
-            image.credential(user, *hash).is_some_and(|now| now == known)
+        let is_kept = |(hash, known): &(ScramHash, ScramCredential)| {
+            image.credential(user, *hash).is_some_and(|now| **now == *known)
         };
         match &identity.delegation_token {
             Some(id) => image.delegation_token(id).is_some(),
-            None => identity.credentials.is_empty() || identity.credentials.iter().any(is_kept),
+            None => identity.credential.as_ref().is_none_or(is_kept),
         }
     }
 

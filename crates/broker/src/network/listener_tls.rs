@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 
 /// Interval at which the files are looked at. Notifications of the kernel would miss network file systems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const DAY: i64 = 24 * 60 * 60;
 /// Days before the end of a certificate at which the log warns.
 const WARNING_DAYS: [i64; 3] = [1, 7, 30];
@@ -32,6 +33,12 @@ impl ListenerTls {
             return Ok(None);
         }
         let find = |key: &str| config.of_listener(&listener.name, key);
+        if find(CLIENT_AUTH).is_none() && !config.ssl_client_auth().eq_ignore_ascii_case("none") {
+            let own = format!("listener.name.{}.{CLIENT_AUTH}", listener.name.to_lowercase());
+            warn!(
+                "{CLIENT_AUTH} does not apply to SASL_SSL, as in Apache Kafka; to ask for certificates there, set {own}"
+            );
+        }
         let settings = Settings::collect(|key| find(key).map(|(name, value)| (name, value.to_owned())));
         Self::new(&listener.name, settings).map(Some)
     }
@@ -43,6 +50,8 @@ impl ListenerTls {
             let names = server.unsupported.join(", ");
             warn!(listener, "TLS versions and cipher suites that are not supported: {names}");
         }
+        let (subject, files) = (&server.certificate.subject, settings.files());
+        info!(listener, subject, ?files, client_auth = ?server.client_auth, "certificates read");
         let current = ArcSwap::from_pointee(server);
         Ok(Arc::new(Self { listener: listener.to_owned(), settings, current }))
     }

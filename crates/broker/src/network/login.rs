@@ -197,7 +197,7 @@ impl<V: Fn(Bytes) -> Started> Exchange<'_, V> {
                 (framed(token), Next::GoOn)
             }
             Step::Done { principal, token, ends_ms, delegation_token } => {
-                let identity = self.sasl.identity(principal, login.mechanism(), ends_ms, delegation_token);
+                let identity = self.sasl.identity(principal, &login, ends_ms, delegation_token);
                 (framed(token), Next::LoggedIn(identity))
             }
             Step::Refused(refusal) => (Vec::new(), Next::Refuse(failed(&login, &refusal))),
@@ -244,7 +244,7 @@ pub(super) async fn authenticate(
     match step {
         Step::Continue(token) => (response(token), Judged::Continued(login)),
         Step::Done { principal, token, ends_ms, delegation_token } => {
-            let identity = sasl.identity(principal, login.mechanism(), ends_ms, delegation_token);
+            let identity = sasl.identity(principal, &login, ends_ms, delegation_token);
             let lifetime = sasl.lifetime(&identity).unwrap_or_default();
             let response = SaslAuthenticateResponse {
                 session_lifetime_ms: lifetime.as_millis() as i64,

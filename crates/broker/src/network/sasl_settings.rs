@@ -1,6 +1,6 @@
 //! What the settings say about the logins of a listener.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use milena_config::listeners::Listener;
 use milena_config::{BrokerConfig, text};
 use milena_security::jaas::{BrokerLogins, JaasFile, JaasModule};
 use milena_security::{Mechanism, Secret};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::network::tokens::{TokenError, Tokens};
 
@@ -99,10 +99,10 @@ impl SaslSettings {
         if mechanisms.is_empty() {
             return Err(SaslError::NoMechanism(listener.name.clone()));
         }
-        let users = users(config, listener)?;
+        let users = users(config, listener, &mechanisms)?;
         let tokens = match mechanisms.contains(&Mechanism::OAuthBearer) {
             true => {
-                let (_, modules) = modules(config, listener, Mechanism::OAuthBearer)?;
+                let (_, modules) = modules(config, &listener.name, Mechanism::OAuthBearer)?;
                 Some(Tokens::load(config, listener, &modules)?)
             }
             false => None,
@@ -134,25 +134,41 @@ fn failure_delay(config: &BrokerConfig) -> Duration {
     Duration::from_millis(config.connection_failed_authentication_delay_ms().max(0) as u64)
 }
 
-/// The users of PLAIN.
-fn users(config: &BrokerConfig, listener: &Listener) -> Result<BTreeMap<String, Secret>, SaslError> {
-    let (from, modules) = modules(config, listener, Mechanism::Plain)?;
-    let logins = BrokerLogins::new(&modules)
-        .map_err(|error| SaslError::Jaas { from: from.clone(), source: error.into() })?;
-    for warning in logins.warnings {
-        warn!(listener = listener.name, from, "{warning}");
+/// The users of PLAIN. Only the JAAS texts of enabled mechanisms are read: Kafka's images demand the name of a JAAS file
+/// even where nothing needs it.
+fn users(
+    config: &BrokerConfig,
+    listener: &Listener,
+    mechanisms: &[Mechanism],
+) -> Result<BTreeMap<String, Secret>, SaslError> {
+    let (name, mut users, mut warnings) = (&listener.name, BTreeMap::new(), BTreeSet::new());
+    for mechanism in mechanisms {
+        let (from, modules) = modules(config, name, *mechanism)?;
+        let logins = BrokerLogins::new(&modules)
+            .map_err(|error| SaslError::Jaas { from: from.clone(), source: error.into() })?;
+        warnings.extend(logins.warnings.into_iter().map(|warning| (from.clone(), warning)));
+        if *mechanism == Mechanism::Plain && !logins.users.is_empty() {
+            users = logins.users;
+            info!(listener = name, from, count = users.len(), "users of PLAIN read");
+        }
     }
-    Ok(logins.users.into_iter().collect())
+    for (from, warning) in warnings {
+        warn!(listener = name, from, "{warning}");
+    }
+    if !users.is_empty() && !listener.protocol.is_tls() {
+        warn!(listener = name, "PLAIN without TLS lets passwords be read on the way; use SASL_SSL or SCRAM");
+    }
+    Ok(users)
 }
 
 /// The login modules for a mechanism, and where they are written. They come from a setting of the listener, or else from the
 /// JAAS file.
-fn modules(
+pub(crate) fn modules(
     config: &BrokerConfig,
-    listener: &Listener,
+    listener: &str,
     mechanism: Mechanism,
 ) -> Result<(String, Vec<JaasModule>), SaslError> {
-    let find = |key: &str| config.of_listener(&listener.name, key);
+    let find = |key: &str| config.of_listener(listener, key);
     let own = find(&format!("{}.sasl.jaas.config", mechanism.name().to_lowercase()));
     let (from, modules) = match (own, config.jaas_file(), find("sasl.jaas.config")) {
         (Some((setting, text)), ..) | (None, None, Some((setting, text))) => {
@@ -160,7 +176,7 @@ fn modules(
             let modules = module.map(|module| vec![module]).map_err(|error| error.into());
             (setting, modules)
         }
-        (None, Some(file), _) => (file.to_owned(), read(file, &listener.name)),
+        (None, Some(file), _) => (file.to_owned(), read(file, listener)),
         (None, None, None) => return Ok(Default::default()),
     };
     match modules {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
-use milena_config::first_user::FirstUser;
 use milena_config::topic_list::TopicToCreate;
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint};
 use milena_peer::liveness::Lease;
@@ -33,7 +32,7 @@ use crate::network::sending_away::send_away;
 use crate::node::controlled_shutdown::{ControlledShutdown, DISCONNECT_DELAY};
 use crate::node::coordinators::{CoordinatorParts, Coordinators};
 use crate::node::first_topics::FirstTopics;
-use crate::node::first_users;
+use crate::node::first_users::{self, FirstUsers};
 use crate::node::formation::Peering;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::memory;
@@ -68,7 +67,7 @@ impl Broker {
         member: &mut Member,
         bound: Vec<Bound>,
         create_topics: Vec<TopicToCreate>,
-        first_user: Option<FirstUser>,
+        users: FirstUsers,
         control: &Handle,
     ) -> Result<Self, StartError> {
         let (config, settings) = (member.config.clone(), Arc::clone(&member.settings));
@@ -215,11 +214,11 @@ impl Broker {
         );
         tasks.spawn(Housekeeping { partitions, data_dirs, settings }.run(stop()));
         member.view.applied(unfenced).await;
-        match first_users::create(&controller, member.data_dirs.first(), first_user.as_ref()).await? {
+        match first_users::create(&controller, member.data_dirs.first(), &users).await? {
             Some(created) => member.view.applied(created).await,
             None => {
                 let (stop, data_dirs) = (stop(), Arc::clone(&member.data_dirs));
-                let waiting = first_users::await_level(controller.clone(), data_dirs, first_user);
+                let waiting = first_users::await_level(controller.clone(), data_dirs, users);
                 tasks.spawn(async move { _ = stop.run_until_cancelled(waiting).await });
             }
         }
@@ -327,6 +326,7 @@ impl Broker {
             let entrance = Arc::new(Entrance {
                 name: listener.name,
                 tls: listener.tls,
+                principals: Default::default(),
                 sasl: listener.sasl.map(|settings| Arc::new(ListenerSasl::new(settings, committed.clone()))),
                 names: listener.names,
                 connection_limit: Arc::new(ConnectionLimit::of_listener()),

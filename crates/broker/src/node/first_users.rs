@@ -1,5 +1,5 @@
 //! Creates the first users of a cluster: those that `kafka-storage format --add-scram` has left in the data directory,
-//! and the administrator of `MILENA_BOOTSTRAP_USER`, who may do everything.
+//! those of `KAFKA_CLIENT_USERS`, and the administrator of `MILENA_BOOTSTRAP_USER`, who may do everything.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,13 @@ use crate::replicas::data_dirs::DataDirs;
 /// Interval at which the cluster's level is looked at.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// The first users that the settings name.
+pub(crate) struct FirstUsers {
+    pub(crate) administrator: Option<FirstUser>,
+    /// They get no permissions.
+    pub(crate) others: Vec<FirstUser>,
+}
+
 /// What a data directory keeps of users until the cluster exists: a command as in the metadata log.
 pub(crate) fn encode(users: &[ScramCredentialSet]) -> String {
     let records = users.iter().cloned().map(Record::from).collect();
@@ -37,15 +44,11 @@ fn decode(text: &str) -> Option<Vec<ScramCredentialSet>> {
 }
 
 /// Creates the users once the cluster's level allows it: in a new cluster as soon as every founder is there.
-pub(crate) async fn await_level(
-    controller: Controller,
-    data_dirs: Arc<DataDirs>,
-    administrator: Option<FirstUser>,
-) {
+pub(crate) async fn await_level(controller: Controller, data_dirs: Arc<DataDirs>, users: FirstUsers) {
     info!("first users of the cluster not created yet: waiting until every node knows users");
     loop {
         tokio::time::sleep(PAUSE).await;
-        match create(&controller, data_dirs.first(), administrator.as_ref()).await {
+        match create(&controller, data_dirs.first(), &users).await {
             Ok(None) => {}
             Ok(Some(_)) => return,
             Err(error) => warn!(%error, "first users of the cluster not created yet"),
@@ -58,17 +61,18 @@ pub(crate) async fn await_level(
 pub(crate) async fn create(
     controller: &Controller,
     data_dir: &DataDir,
-    administrator: Option<&FirstUser>,
+    users: &FirstUsers,
 ) -> Result<Option<u64>, StartError> {
+    let administrator = users.administrator.as_ref();
     let left = data_dir.first_users().map_err(StartError::data_dir(data_dir.root()))?;
-    if left.is_none() && administrator.is_none() {
+    if left.is_none() && administrator.is_none() && users.others.is_empty() {
         return Ok(Some(0));
     }
     let mut index = 0;
     let mut is_first = controller.image().secret().is_none();
     if is_first {
         let mut credentials = left.as_deref().and_then(decode).unwrap_or_default();
-        credentials.extend(administrator.into_iter().flat_map(credentials_of));
+        credentials.extend(users.others.iter().chain(administrator).flat_map(credentials_of));
         let entries = administrator.map(|user| Acl::for_everything(&Principal::user(&user.name)));
         let (entries, secret) = (entries.unwrap_or_default(), random::bytes::<32>().to_vec().into());
         let decide =

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
@@ -13,7 +14,7 @@ use tracing::info;
 use crate::network::listeners;
 use crate::node::broker::Broker;
 use crate::node::controller_role;
-use crate::node::first_users;
+use crate::node::first_users::{self, FirstUsers};
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
 
@@ -47,11 +48,10 @@ impl Server {
         // Bound first, so that a port that is in use is reported at once.
         let bound = if is_broker { listeners::bind(&loaded.broker)? } else { Vec::new() };
         let mut member = Member::join(&loaded, control).await?;
+        let users = FirstUsers { administrator: loaded.first_user, others: loaded.other_users };
         let role = match is_broker {
             true => {
-                let broker =
-                    Broker::start(&mut member, bound, loaded.create_topics, loaded.first_user, control)
-                        .await?;
+                let broker = Broker::start(&mut member, bound, loaded.create_topics, users, control).await?;
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "Transitioning from RECOVERY to RUNNING");
                 Role::Broker(Box::new(broker))
@@ -59,7 +59,11 @@ impl Server {
             false => {
                 let watches = controller_role::start(&member, control).await?;
                 let (controller, data_dir) = (&member.controller, member.data_dirs.first());
-                first_users::create(controller, data_dir, loaded.first_user.as_ref()).await?;
+                if first_users::create(controller, data_dir, &users).await?.is_none() {
+                    let waiting =
+                        first_users::await_level(controller.clone(), Arc::clone(&member.data_dirs), users);
+                    tokio::spawn(member.shutdown.clone().run_until_cancelled_owned(waiting));
+                }
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "controller started");
                 Role::Controller(watches)

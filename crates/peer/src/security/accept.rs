@@ -32,7 +32,10 @@ enum Refused {
         "node {0} does not know the secret of this cluster: set the same milena.peer.secret on all nodes"
     )]
     Secret(NodeId),
-    #[error("its certificate is not that of node {0}")]
+    #[error(
+        "its certificate is not that of node {0}; if it is a node, add its principal to super.users, or set the same \
+         milena.peer.secret on all nodes"
+    )]
     Certificate(NodeId),
     #[error("{0}")]
     Broken(#[from] io::Error),

@@ -97,6 +97,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn greeting_with_any_byte_changed_proves_nothing() {
+        let secrets = milena_security::NodeSecrets::new([("admin".to_owned(), "secret".into())], []);
+        let mut whole = Vec::new();
+        Greeting { node: NodeId(7), proofs: secrets.prove(&[1; 32], 7) }.send(&mut whole).await.unwrap();
+        for (at, byte) in (0..whole.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut bytes = whole.clone();
+            bytes[at] = byte;
+            let read = Greeting::receive(&mut &bytes[..]).await;
+            let is_node = read.is_ok_and(|it| secrets.judge(&[1; 32], it.node.0, &it.proofs).is_some());
+            assert_eq!(is_node, bytes == whole, "byte {at} = {byte}");
+        }
+    }
+
+    #[tokio::test]
     async fn messages_are_read_as_they_were_written() {
         let proof = |name: &str, byte| Proof { name: name.to_owned(), code: [byte; 32] };
         for proofs in [vec![], vec![proof("", 1)], vec![proof("admin", 2), proof("ä", 3)]] {

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use milena_quorum::NodeId;
+use milena_tls::names_host;
 use milena_transport::{Stream, connect, resolve};
 use tokio::time::timeout;
 
@@ -92,7 +93,10 @@ impl PeerSecurity {
                 secrets.is_answer(&material, node.0, at, &code)
             }
             (Credentials::Certificates(certificates), Answer::ByCertificate) => {
-                stream.peer_certificate().is_some_and(|certificate| certificates.is_of_node(certificate, to))
+                // The node at an address is not known before it has said who it is.
+                stream
+                    .peer_certificate()
+                    .is_some_and(|it| names_host(it, host) || certificates.is_of_node(it, to))
             }
             _ => false,
         };

@@ -34,7 +34,7 @@ impl<'a> Text<'a> {
             if let Some(rest) = continued {
                 self.rest = rest;
             } else if self.rest.starts_with("//") || self.rest.starts_with('#') {
-                self.rest = self.rest.find('\n').map_or("", |at| &self.rest[at..]);
+                self.rest = self.rest.find(['\n', '\r']).map_or("", |at| &self.rest[at..]);
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
                 let Some(end) = comment.find("*/") else { return Err(self.error(JaasFault::Comment)) };
                 self.rest = &comment[end + 2..];

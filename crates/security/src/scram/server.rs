@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use super::message::{ClientFinal, ClientFirst, server_final};
 use super::{ScramCredential, ScramHash};
 use crate::DelegationToken;
-use crate::login::{Accounts, Reason};
+use crate::login::{Accounts, Proved, Reason};
 use crate::secret::same;
 
 /// A login between its two rounds.
@@ -95,6 +95,11 @@ impl Exchange {
                 Ok((self.user, server_final(proof.as_ref())))
             }
         }
+    }
+
+    /// The credential of the user, as it was in the first round. A delegation token has none.
+    pub fn credential(&self) -> Option<Proved> {
+        (self.token.is_none() && self.unknown.is_none()).then(|| (self.hash, self.credential.clone()))
     }
 
     /// The user whom the client named.

@@ -72,10 +72,17 @@ impl Authorized for DeleteTopicsRequest {
     /// topic does not exist.
     fn authorize(&mut self, caller: &Caller) -> Verdict<DeleteTopicsResponse> {
         let (access, client) = (&caller.session.access, &caller.session.client);
+        // Only a permission is written to the audit log: most clients delete by their rights on the topic.
+        let (delete, cluster) = (Operation::Delete, ResourceType::Cluster);
+        if access.shows(client, delete, cluster, CLUSTER_NAME) && caller.may(delete, cluster, CLUSTER_NAME) {
+            return Verdict::Allowed;
+        }
         let may_describe = |name: &str| access.shows(client, Operation::Describe, TOPIC, name);
         let is_refused = |name: &str| {
             let code = refused(caller, Operation::Delete, TOPIC, name)?;
-            (access.has_topic(name) || !may_describe(name)).then_some(code)
+            // Not left to the handler, which would delete a topic that has been created meanwhile.
+            let is_absent = !access.has_topic(name) && may_describe(name);
+            Some(if is_absent { ErrorCode::UnknownTopicOrPartition.code() } else { code })
         };
         if caller.version < 6 {
             let judge = |name: &Text| {

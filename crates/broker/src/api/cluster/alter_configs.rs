@@ -30,8 +30,8 @@ pub(crate) async fn answer(
         return AlterConfigsResponse { responses, ..Default::default() };
     }
     let settings = cluster.settings().clone();
-    let outcome = cluster
-        .change(TIMEOUT_MS, |image| {
+    let outcome = context
+        .audited_change(TIMEOUT_MS, |image| {
             let receiver = cluster.broker_id;
             Ok(configs::replace(image, &settings, receiver, &replacements, request.validate_only))
         })

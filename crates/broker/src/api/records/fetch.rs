@@ -99,14 +99,19 @@ pub(crate) fn start(context: Context<(Arc<Partitions>, Arc<Settings>)>, request:
 /// Refuses replicas and fetch sessions. Responses have session id 0, after which every client sends all partitions with
 /// each request. A request within a session gets FETCH_SESSION_ID_NOT_FOUND.
 fn check_request(caller: &Caller, request: &FetchRequest) -> Result<(), ErrorCode> {
-    let replica_id = if caller.version >= 15 { request.replica_state.replica_id } else { request.replica_id };
-    if replica_id >= 0 {
+    // With an authorizer, each partition of a replica is refused by itself, as in Kafka.
+    if is_of_replica(caller, request) && !caller.session.access.has_rules() {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
     if request.session_epoch > 0 {
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
     Ok(())
+}
+
+fn is_of_replica(caller: &Caller, request: &FetchRequest) -> bool {
+    let replica_id = if caller.version >= 15 { request.replica_state.replica_id } else { request.replica_id };
+    replica_id >= 0
 }
 
 /// Whether the client may read the topic. That an id is unknown is not a secret.
@@ -154,13 +159,14 @@ impl FetchPlan {
         // Other clients would keep reading from a former leader, and get records later than from the new one.
         let from_follower = context.version >= 11 && !request.rack_id.is_empty();
         let by_id = context.version >= 13;
+        let is_replica = is_of_replica(context, &request);
         let of_quota = quota.as_ref().map_or(usize::MAX, |quota| (quota.room() as usize).max(1));
         let limit = partitions.fetch_max_bytes().min(of_quota);
         let max_bytes = (request.max_bytes.max(0) as usize).min(limit);
         let topics = request.topics.into_iter().map(|topic| {
             let reference =
                 if by_id { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.topic.clone()) };
-            let may_read = may_read(context, &topic.topic, topic.topic_id);
+            let may_read = !is_replica && may_read(context, &topic.topic, topic.topic_id);
             let plans = topic.partitions.into_iter().map(|it| PartitionPlan {
                 index: it.partition,
                 replica: match may_read {

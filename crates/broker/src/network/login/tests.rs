@@ -27,6 +27,7 @@ fn listener() -> Arc<ListenerSasl> {
         ("listeners", "SASL_PLAINTEXT://:9092"),
         ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
         ("listener.name.sasl_plaintext.plain.sasl.jaas.config", jaas),
+        ("connection.failed.authentication.delay.ms", "0"),
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let config = BrokerConfig::new(settings.into()).unwrap();
@@ -44,13 +45,17 @@ fn listener() -> Arc<ListenerSasl> {
 
 /// The client's end of a connection, and the login that runs at the other.
 async fn begun() -> (Stream, JoinHandle<Result<String, String>>) {
+    begun_at(listener()).await
+}
+
+async fn begun_at(listener: Arc<ListenerSasl>) -> (Stream, JoinHandle<Result<String, String>>) {
     let (client, accepted) = connected().await;
     let login = tokio::spawn(async move {
         let mut stream = accepted.open().await.unwrap();
         let mut frames = FrameReader::for_login(1 << 16, &MemoryBudget::new(1 << 20));
         let versions = |_| Started::Done(Outcome::Answer(vec![Bytes::from_static(&[0, 0, 0, 1, 9])]));
         let identity =
-            login([127, 0, 0, 1].into(), &alone(), &mut stream, &mut frames, &listener(), versions).await;
+            login([127, 0, 0, 1].into(), &alone(), &mut stream, &mut frames, &listener, versions).await;
         identity.map(|it| it.principal.to_string()).map_err(|refused| refused.to_string())
     });
     (client, login)
@@ -155,4 +160,37 @@ async fn nothing_but_a_login_is_served_before_it() {
             .unwrap_err()
             .starts_with("the mechanism \"GSSAPI\" is not enabled; enabled are PLAIN,")
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn login_that_trickles_in_ends_after_ten_seconds() {
+    let (mut client, broker) = begun().await;
+    client.write_all(&1000_u32.to_be_bytes()).await.unwrap();
+    for _ in 0..9 {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        client.write_all(&[0]).await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(broker.is_finished());
+    assert_eq!(broker.await.unwrap(), Err("the login took longer than 10 s".to_owned()));
+}
+
+/// Each byte of the requests of a login with a wrong password, changed in turn.
+#[tokio::test]
+async fn damaged_requests_before_a_login_let_no_client_in() {
+    let token = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0jack\0wrong") };
+    let requests = [
+        frame::encode_request(&ApiVersionsRequest::default(), 3, 7, None),
+        frame::encode_request(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1, 8, None),
+        frame::encode_request(&token, 2, 9, None),
+    ];
+    let (whole, listener) = (requests.map(|it| it.unwrap().concat()).concat(), listener());
+    for (at, mask) in (0..whole.len()).flat_map(|at| [1, 0x10, 0x80, 0xff].map(|mask| (at, mask))) {
+        let mut damaged = whole.clone();
+        damaged[at] ^= mask;
+        let (mut client, broker) = begun_at(Arc::clone(&listener)).await;
+        client.write_all(&damaged).await.unwrap();
+        client.shutdown().await.unwrap();
+        assert_eq!(broker.await.expect("no panic").ok(), None, "byte {at} ^ {mask}");
+    }
 }

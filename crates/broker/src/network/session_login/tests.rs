@@ -25,7 +25,7 @@ fn session(limits: &[(&str, &str)]) -> Result<Arc<SessionLogin>, String> {
     let settings =
         SaslSettings::load(&config, &config.listeners().bind[0]).map_err(|error| error.to_string())?;
     let sasl = Arc::new(ListenerSasl::new(settings.unwrap(), Committed::new()));
-    let identity = sasl.identity(Principal::user("jack"), PLAIN, None, None);
+    let identity = sasl.identity(Principal::user("jack"), &Login::new(PLAIN, [0; 17]), None, None);
     Ok(Arc::new(SessionLogin::new([127, 0, 0, 1].into(), sasl, identity)))
 }
 
@@ -110,7 +110,8 @@ async fn a_token_ends_a_session_unless_the_settings_do_so_before() {
         ("0", u64::MAX, 1 << 40..=1 << 42),
     ] {
         let session = session(&[("connections.max.reauth.ms", limit)]).unwrap();
-        let identity = session.sasl.identity(Principal::user("jack"), PLAIN, Some(ends_ms), None);
+        let identity =
+            session.sasl.identity(Principal::user("jack"), &Login::new(PLAIN, [0; 17]), Some(ends_ms), None);
         let lifetime = session.sasl.lifetime(&identity).unwrap().as_millis();
         assert!(want_ms.contains(&lifetime), "{limit} {ends_ms}: {lifetime}");
     }

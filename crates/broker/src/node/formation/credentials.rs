@@ -3,16 +3,17 @@
 
 use std::sync::Arc;
 
+use milena_config::BrokerConfig;
 use milena_config::listeners::SecurityProtocol;
-use milena_config::{BrokerConfig, text};
 use milena_peer::Addresses;
 use milena_peer::security::Credentials;
-use milena_security::jaas::{BrokerLogins, JaasFile, JaasModule};
-use milena_security::{NodeSecrets, Secret};
+use milena_security::jaas::BrokerLogins;
+use milena_security::{Mechanism, NodeSecrets, Principal, Secret, super_users};
 use milena_tls::RawKeys;
 use tokio_util::sync::CancellationToken;
 
 use super::node_certificates::{self, Certificates};
+use crate::network::sasl_settings;
 
 /// Fewest characters of a secret. Whoever can listen to the network could find out a shorter one by trying.
 const SHORTEST: usize = 16;
@@ -61,20 +62,20 @@ pub enum NodeProof {
 impl NodeProof {
     /// What [`load`] would take from the settings; `None` if there is nothing.
     pub fn of(config: &BrokerConfig) -> Result<Option<Self>, CredentialsError> {
-        let protected = of_kafka(config);
-        let mut by_login = protected.iter().filter(|(_, protocol)| protocol.is_sasl());
-        let mut by_certificate = protected.iter().filter(|(_, protocol)| protocol.is_tls());
-        Ok(if own_secrets(config)?.is_some() {
-            Some(Self::Secret)
-        } else if by_login.any(|(listener, _)| login(config, listener).is_some()) {
-            Some(Self::Login)
-        } else if by_certificate.any(|(listener, _)| node_certificates::settings(config, listener).is_some())
-        {
-            Some(Self::Certificate)
-        } else {
-            None
-        })
+        Ok(find(config)?.map(|found| match found {
+            Found::Secret(_) => Self::Secret,
+            Found::Login(_) => Self::Login,
+            Found::Certificate(..) => Self::Certificate,
+        }))
     }
+}
+
+/// What the settings have to prove a node with.
+enum Found<'a> {
+    Secret(NodeSecrets),
+    Login(NodeSecrets),
+    /// Of the listener with this name.
+    Certificate(&'a str, milena_tls::Settings),
 }
 
 /// The credentials in the settings; `None` if there are none. Renewed certificates are read until `closing`.
@@ -83,22 +84,33 @@ pub(super) fn load(
     addresses: &Addresses,
     closing: &CancellationToken,
 ) -> Result<Option<Credentials>, CredentialsError> {
-    if let Some(secrets) = own_secrets(config)? {
-        return Ok(Some(Credentials::Secrets(secrets, RawKeys::generate()?)));
-    }
-    let protected = of_kafka(config);
-    let with_login = protected.iter().filter(|(_, protocol)| protocol.is_sasl());
-    if let Some(secrets) = with_login.into_iter().find_map(|(listener, _)| login(config, listener)) {
-        return Ok(Some(Credentials::Secrets(secrets, RawKeys::generate()?)));
-    }
-    for (listener, _) in protected.iter().filter(|(_, protocol)| protocol.is_tls()) {
-        if let Some(certificates) = Certificates::load(config, listener, addresses)? {
-            let watching = closing.clone().run_until_cancelled_owned(Arc::clone(&certificates).watch());
-            tokio::spawn(watching);
-            return Ok(Some(Credentials::Certificates(certificates)));
+    Ok(match find(config)? {
+        Some(Found::Secret(secrets) | Found::Login(secrets)) => {
+            Some(Credentials::Secrets(secrets, RawKeys::generate()?))
         }
+        Some(Found::Certificate(listener, settings)) => {
+            let certificates = Certificates::load(config, listener, settings, addresses)?;
+            tokio::spawn(closing.clone().run_until_cancelled_owned(Arc::clone(&certificates).watch()));
+            Some(Credentials::Certificates(certificates))
+        }
+        None => None,
+    })
+}
+
+/// The listener of the controllers comes first: a dedicated controller knows no other.
+fn find(config: &BrokerConfig) -> Result<Option<Found<'_>>, CredentialsError> {
+    if let Some(secrets) = own_secrets(config)? {
+        return Ok(Some(Found::Secret(secrets)));
     }
-    Ok(None)
+    Ok(of_kafka(config).into_iter().find_map(|(listener, protocol)| {
+        if protocol.is_sasl()
+            && let Some(secrets) = login(config, listener)
+        {
+            return Some(Found::Login(secrets));
+        }
+        let settings = node_certificates::settings(config, listener).filter(|_| protocol.is_tls())?;
+        Some(Found::Certificate(listener, settings))
+    }))
 }
 
 /// `milena.peer.secret`.
@@ -126,20 +138,65 @@ fn of_kafka(config: &BrokerConfig) -> Vec<(&str, SecurityProtocol)> {
     both.filter(|(_, protocol)| *protocol != SecurityProtocol::Plaintext).collect()
 }
 
-/// The user and password with which this node would log in to others, and the users whom it would let in.
+/// The user and password with which this node would log in to others, and the users whom it lets in as nodes. A node can do
+/// everything, so these are only users who may do so as clients, too.
 fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {
     let names = [config.sasl_mechanism_controller_protocol(), config.sasl_mechanism_inter_broker_protocol()];
-    let own = names.iter().find_map(|mechanism| {
-        let key = format!("{}.sasl.jaas.config", mechanism.to_lowercase());
-        config.of_listener(listener, &key)
-    });
-    let modules = match own {
-        Some((_, text)) => vec![JaasModule::from_setting(text).ok()?],
-        None => {
-            let file = JaasFile::parse(&text::decode(std::fs::read(config.jaas_file()?).ok()?)).ok()?;
-            file.for_listener(listener)?.to_vec()
+    let mut mechanisms = names.iter().filter_map(|name| name.parse().ok()).chain(Mechanism::ALL);
+    let (own, users) = mechanisms.find_map(|mechanism| {
+        let (_, modules) = sasl_settings::modules(config, listener, mechanism).ok()?;
+        let logins = BrokerLogins::new(&modules).ok()?;
+        Some((logins.own?, logins.users))
+    })?;
+    // The authorizer reports what is wrong with them.
+    let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
+    let has_rules = !config.authorizer_class_name().trim().is_empty();
+    let nodes =
+        users.into_iter().filter(|(name, _)| !has_rules || super_users.contains(&Principal::user(name)));
+    Some(NodeSecrets::new([own], nodes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(more: &[(&str, &str)]) -> BrokerConfig {
+        let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=one password=one \
+                    user_one=one user_two=two user_shop=shop;";
+        let base = [
+            ("listeners", "SASL_PLAINTEXT://:9092"),
+            ("listener.name.sasl_plaintext.plain.sasl.jaas.config", jaas),
+        ];
+        BrokerConfig::new(
+            base.iter().chain(more).map(|(name, it)| (name.to_string(), it.to_string())).collect(),
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn password_of_a_client_with_limited_permissions_proves_no_node() {
+        let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        let config = config(&[("authorizer.class.name", class), ("super.users", "User:two")]);
+        let node = login(&config, "SASL_PLAINTEXT").unwrap();
+        for (user, want) in [("one", true), ("two", true), ("shop", false)] {
+            let proofs = NodeSecrets::new([(user.to_owned(), user.into())], []).prove(&[7; 32], 2);
+            assert_eq!(node.judge(&[7; 32], 2, &proofs).is_some(), want, "{user}");
         }
-    };
-    let logins = BrokerLogins::new(&modules).ok()?;
-    Some(NodeSecrets::new([logins.own?], logins.users))
+    }
+
+    #[test]
+    fn broker_proves_itself_as_a_dedicated_controller_expects() {
+        for (protocol, want) in [("SSL", NodeProof::Certificate), ("PLAINTEXT", NodeProof::Login)] {
+            let config = config(&[
+                ("controller.listener.names", "CONTROLLER"),
+                (
+                    "listener.security.protocol.map",
+                    &format!("SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:{protocol}"),
+                ),
+                ("ssl.keystore.location", "broker.pem"),
+                ("ssl.truststore.location", "ca.pem"),
+            ]);
+            assert_eq!(NodeProof::of(&config).unwrap(), Some(want));
+        }
+    }
 }

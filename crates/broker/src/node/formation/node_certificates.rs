@@ -19,6 +19,7 @@ use crate::network::listener_tls::ListenerTls;
 
 /// The certificate of this node, and what is known about those of others.
 pub(super) struct Certificates {
+    node: NodeId,
     tls: Arc<ListenerTls>,
     settings: Settings,
     /// For opened connections, beside the configuration for accepted ones that was read at the same time.
@@ -39,13 +40,13 @@ pub(super) fn settings(config: &BrokerConfig, listener: &str) -> Option<Settings
 }
 
 impl Certificates {
-    /// By the key and the authorities of `listener`; `None` if it has none.
+    /// By the key and the authorities in the [`settings`] of `listener`.
     pub(super) fn load(
         config: &BrokerConfig,
         listener: &str,
+        settings: Settings,
         addresses: &Addresses,
-    ) -> Result<Option<Arc<Self>>, CredentialsError> {
-        let Some(settings) = settings(config, listener) else { return Ok(None) };
+    ) -> Result<Arc<Self>, CredentialsError> {
         let find = |key: &str| config.of_listener(listener, key);
         let tls = ListenerTls::new(listener, settings.clone())?;
         let client = Mutex::new((tls.config(), settings.client()?.config));
@@ -53,7 +54,8 @@ impl Certificates {
         // The authorizer reports what is wrong with them.
         let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
         let addresses = addresses.clone();
-        Ok(Some(Arc::new(Self { tls, settings, client, addresses, super_users, names })))
+        let node = NodeId(config.node_id() as u64);
+        Ok(Arc::new(Self { node, tls, settings, client, addresses, super_users, names }))
     }
 
     /// Reads renewed certificates as long as it is polled.
@@ -90,7 +92,8 @@ impl NodeCertificates for Certificates {
 
     fn is_of_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>) -> bool {
         let Ok(Certificate { subject, .. }) = Certificate::read(certificate) else { return false };
-        let address = node.and_then(|node| self.addresses.get(node));
+        // A single node is often `localhost`, and so are the certificates of its clients.
+        let address = node.filter(|node| *node != self.node).and_then(|node| self.addresses.get(node));
         let host = address.and_then(|address| Some(split_address(&address)?.0));
         self.is_trusted_subject(&subject) || host.is_some_and(|host| names_host(certificate, &host))
     }

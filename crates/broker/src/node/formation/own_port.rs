@@ -16,7 +16,7 @@ use crate::network::listeners::{self, ListenError};
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Opens the listener for other nodes at `host` and `port`. A node that is only a broker uses any free port if a
-/// controller has that one.
+/// controller has that one, or if it is the default and a listener for clients has it.
 pub(super) async fn open(
     config: &BrokerConfig,
     host: &str,
@@ -26,7 +26,10 @@ pub(super) async fn open(
     if config.roles().controller {
         return open(port);
     }
-    let opened = match is_a_controllers(config, host, port).await {
+    // Those listeners are bound, but do not listen yet: the system would allow the port here and refuse it there.
+    let is_for_clients =
+        !config.is_set("milena.peer.listener") && config.listeners().bind.iter().any(|it| it.port == port);
+    let opened = match is_for_clients || is_a_controllers(config, host, port).await {
         true => open(0),
         false => match open(port) {
             Err(ListenError::Peers { source, .. })
@@ -78,6 +81,19 @@ mod tests {
     fn config(settings: &[(&str, &str)]) -> BrokerConfig {
         let settings = settings.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         BrokerConfig::new(settings.collect()).unwrap()
+    }
+
+    /// 9093 is the usual port for TLS.
+    #[tokio::test]
+    async fn broker_leaves_the_default_port_to_its_listener_for_clients() {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let config = config(&[
+            ("process.roles", "broker"),
+            ("node.id", "2"),
+            ("controller.quorum.bootstrap.servers", "localhost:1"),
+            ("listeners", &format!("PLAINTEXT://127.0.0.1:{port}")),
+        ]);
+        assert_ne!(open(&config, "127.0.0.1", port).await.unwrap().1, port);
     }
 
     /// As with Kafka's `broker.properties` and `controller.properties` on one machine.
