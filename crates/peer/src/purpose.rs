@@ -48,6 +48,14 @@ impl Connector {
     }
 
     async fn open(self, address: &str) -> io::Result<PeerStream> {
+        match self.attempt(address).await {
+            // A single request, such as the question for a node's mode, has no later attempt.
+            Err(_) if self.security.falls_back_at(address) => self.attempt(address).await,
+            opened => opened,
+        }
+    }
+
+    async fn attempt(&self, address: &str) -> io::Result<PeerStream> {
         let mut stream = connect(&resolve(address).await?, CONNECT).await?;
         if self.is_bulk {
             stream.write_all(&[BULK]).await?;

@@ -37,7 +37,7 @@ impl PeerSecurity {
     ) -> io::Result<PeerStream> {
         let mode = self.mode();
         let credentials = self.shared.credentials.as_ref().filter(|_| mode.opens_encrypted());
-        let is_plain = mode != Mode::Require && self.is_known_as_plain(address);
+        let is_plain = self.falls_back_at(address);
         let Some(credentials) = credentials.filter(|_| !is_plain) else {
             return Ok(PeerStream::opened(stream, to.map(|node| self.shared.links.count(node))));
         };
@@ -107,8 +107,10 @@ impl PeerSecurity {
         }
     }
 
-    fn is_known_as_plain(&self, address: &str) -> bool {
-        self.shared.plain.lock().unwrap().get(address).is_some_and(|until| *until > Instant::now())
+    /// Whether the next connection to `address` is unencrypted, because an encrypted one has just failed.
+    pub(crate) fn falls_back_at(&self, address: &str) -> bool {
+        self.mode() != Mode::Require
+            && self.shared.plain.lock().unwrap().get(address).is_some_and(|until| *until > Instant::now())
     }
 
     /// Takes note of a node that does not understand encryption, such as one of an earlier release, or does not recognise

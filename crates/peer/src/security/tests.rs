@@ -96,3 +96,16 @@ async fn unencrypted_connections_are_known_and_end_when_encryption_is_required()
     drop((opened, accepted));
     assert_eq!(one.plain_links(), []);
 }
+
+#[tokio::test]
+async fn first_request_reaches_a_node_that_cannot_encrypt() {
+    let (one, other) = (security(1, Mode::Prefer, Some("s")), security(2, Mode::Off, None));
+    let ((listener, address), mut connector) = (listener(), crate::purpose::Connector::control(&one, None));
+    let opening = tonic::codegen::Service::call(&mut connector, format!("http://{address}").parse().unwrap());
+    let (opened, first) =
+        tokio::join!(opening, async { other.admit(listener.accept().await.unwrap()).await });
+    assert!(first.is_none());
+    opened.unwrap().inner_mut().write_all(b"P").await.unwrap();
+    let mut second = other.admit(listener.accept().await.unwrap()).await.unwrap();
+    assert_eq!(second.read_u8().await.unwrap(), b'P');
+}
