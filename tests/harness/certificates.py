@@ -32,16 +32,25 @@ class Authority:
         pem.write_text(pathlib.Path(f"{made}.key").read_text() + made.read_text())
         return pem
 
+    def issue_without_extensions(self, name):
+        """The same as most guides to Kafka make it: without alternative names and, before OpenSSL 3.2, of version 1."""
+        made, pem = self.directory / f"{name}.made", self.directory / f"{name}.pem"
+        request = ("openssl", "req", "-new", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256")
+        run(*request, "-subj", f"/O=Acme/CN={name}", "-keyout", f"{made}.key", "-out", f"{made}.request")
+        run("openssl", "x509", "-req", "-in", f"{made}.request", "-CA", self.pem, "-CAkey", self.key, "-days", "60", "-out", made)
+        pem.write_text(pathlib.Path(f"{made}.key").read_text() + made.read_text())
+        return pem
+
     def pkcs12(self, pem):
         """The same key and certificate as openssl stores them, with the old ciphers of its earlier releases."""
         store = pem.with_suffix(".p12")
         run("openssl", "pkcs12", "-export", "-legacy", "-in", pem, "-passout", f"pass:{PASSWORD}", "-out", store)
         return store
 
-    def jks(self, pem):
-        """The same as Java stores them."""
+    def jks(self, pem, form="PKCS12"):
+        """The same as Java stores them; `form` was JKS up to its release 8."""
         source, store = self.pkcs12(pem), pem.with_suffix(".jks")
-        passwords = ("-srcstorepass", PASSWORD, "-deststorepass", PASSWORD)
+        passwords = ("-srcstorepass", PASSWORD, "-deststorepass", PASSWORD, "-deststoretype", form)
         run("keytool", "-importkeystore", "-noprompt", "-srckeystore", source, "-destkeystore", store, *passwords)
         return store
 

@@ -71,14 +71,16 @@ class Client(Peer):
         self.lifetime_ms = answer.number(">q")
         return token
 
-    def scram(self, user, password):
+    def scram(self, user, password, extensions=",tokenauth=true", between=lambda nonce: nonce):
+        """`between` is called between the two rounds, and returns the nonce for the second."""
+
         def code(key, content):
             return hmac.digest(key, content, "sha512")
 
-        first = f"n={user},r={os.urandom(12).hex()},tokenauth=true"
+        first = f"n={user},r={os.urandom(12).hex()}{extensions}"
         answer = self.authenticate(f"n,,{first}".encode()).decode()
         nonce, salt, iterations = (field[2:] for field in answer.split(","))
-        last = f"c=biws,r={nonce}"
+        last = f"c=biws,r={between(nonce)}"
         salted = hashlib.pbkdf2_hmac("sha512", password, base64.b64decode(salt), int(iterations))
         client_key = code(salted, b"Client Key")
         signature = code(hashlib.sha512(client_key).digest(), f"{first},{answer},{last}".encode())

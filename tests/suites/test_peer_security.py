@@ -1,4 +1,4 @@
-# suite: peer_security, alone, 60 s
+# suite: peer_security, alone, 75 s
 """Connections between brokers: encrypted and open to nodes of the cluster alone, in every way to get there."""
 
 import socket
@@ -108,6 +108,17 @@ def test_secret_in_the_files_is_enough(tmp_path):
         lost.settings["milena.peer.secret"] = f"{SECRET.upper()},{SECRET}"
         lost.start()
         cluster.wait_whole("orders")
+        # The rest of the replacement, after which the old secret is refused.
+        for i, secret in [(i, lost.settings["milena.peer.secret"]) for i in (1, 2)] + [(i, SECRET.upper()) for i in (1, 2)]:
+            cluster.brokers[i].stop()
+            cluster.brokers[i].settings["milena.peer.secret"] = secret
+            cluster.brokers[i].start()
+            cluster.wait_whole("orders")
+        lost.stop()
+        lost.settings["milena.peer.secret"] = SECRET
+        lost.launch()
+        others = list(cluster.brokers.values())[:2]
+        until(lambda: any(said.encode() in it.log.read_bytes()[it.log_end :] for it in others), 30, lambda: "the old secret is accepted")
 
 
 def test_certificates_of_nodes_are_told_from_those_of_clients(tmp_path):

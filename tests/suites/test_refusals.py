@@ -78,6 +78,7 @@ def of_topic(topic):
     yield "OffsetCommit", 8, {"group_id": "group-all", "generation_id_or_member_epoch": -1, "member_id": "", "topics": [{"name": topic, "partitions": [committed]}]}
     yield "OffsetFetch", 7, {"group_id": "group-all", "topics": [{"name": topic, "partition_indexes": [0]}], "require_stable": False}
     yield "OffsetDelete", 0, {"group_id": "group-all", "topics": [{"name": topic, "partitions": [partition]}]}
+    yield "Fetch", 11, {**reading, "replica_id": 7, "topics": [{"topic": topic, "partitions": [fetched]}]}
 
 
 def of_group(group):
@@ -139,6 +140,12 @@ def of_cluster():
     yield "DescribeLogDirs", 4, {"topics": [{"topic": "topic-none", "partitions": [0]}]}
     yield "DescribeUserScramCredentials", 0, {"users": None}
     yield "AlterUserScramCredentials", 0, {"deletions": [{"name": "nobody", "mechanism": 1}], "upsertions": []}
+    yield "DeleteTopics", 5, {"topic_names": ["topic-absent"], "timeout_ms": 5000}
+    quota = {"entity": [{"entity_type": "user", "entity_name": "u"}], "ops": [{"key": "producer_byte_rate", "value": 1.0, "remove": False}]}
+    yield "AlterClientQuotas", 1, {"entries": [quota], "validate_only": True}
+    yield "ListConfigResources", 1, {"resource_types": [16]}
+    yield "AlterReplicaLogDirs", 2, {"dirs": [{"path": "/nowhere", "topics": [{"name": "topic-none", "partitions": [0]}]}]}
+    yield "WriteTxnMarkers", 1, {"markers": [{"producer_id": 9, "producer_epoch": 0, "transaction_result": False, "coordinator_epoch": 0, "topics": [{"name": "topic-absent", "partition_indexes": [0]}]}]}
     yield "DescribeClientQuotas", 1, {"components": [], "strict": False}
     yield "OffsetForLeaderEpoch", 3, {"replica_id": -1, "topics": [{"topic": "topic-none", "partitions": [{"partition": 0, "current_leader_epoch": -1, "leader_epoch": 0}]}]}
 
@@ -187,6 +194,11 @@ def observe(address):
             ask(address, of_cluster(), f"{name} on the cluster", seen)
             cluster = {"resource_type_filter": CLUSTER, "resource_name_filter": None, "pattern_type_filter": 1, "principal_filter": None}
             change(administrator, "DeleteAcls", filters=[{**cluster, "host_filter": STRANGER, "operation": 1, "permission_type": 1}])
+        names = [f"topic-{name}" for name in OF_TOPICS]
+        deletion = [("DeleteTopics", 5, {"topic_names": names, "timeout_ms": 5000})]
+        ask(address, deletion, "topics that exist", seen)
+        administrator.ask("DeleteTopics", 5, topic_names=names, timeout_ms=5000)
+        ask(address, deletion, "topics that are gone", seen)
     return seen
 
 

@@ -14,7 +14,7 @@ var franz = commands{
 	"transform": franzTransform,
 	"transact":  franzTransact,
 	"create": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]))
+		client, err := franzClient(kgo.SeedBrokers(a[0]))
 		if err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ var franz = commands{
 		if a[4] == "0" {
 			options = append(options, kgo.DisableIdempotentWrite())
 		}
-		client, err := kgo.NewClient(options...)
+		client, err := franzClient(options...)
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ var franz = commands{
 		return nil
 	},
 	"consume": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]), kgo.ConsumeTopics(a[1]), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		client, err := franzClient(kgo.SeedBrokers(a[0]), kgo.ConsumeTopics(a[1]), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ var franz = commands{
 		return nil
 	},
 	"member": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]), kgo.ConsumerGroup(a[2]), kgo.ConsumeTopics(a[1]), kgo.DisableAutoCommit(),
+		client, err := franzClient(kgo.SeedBrokers(a[0]), kgo.ConsumerGroup(a[2]), kgo.ConsumeTopics(a[1]), kgo.DisableAutoCommit(),
 			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond),
 			kgo.Balancers(kgo.RangeBalancer()), kgo.OnPartitionsAssigned(func(ctx context.Context, client *kgo.Client, added map[string][]int32) {
 				owned := append([]int32{}, added[a[1]]...)
@@ -115,7 +115,7 @@ var franz = commands{
 		}
 	},
 	"offsets": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]))
+		client, err := franzClient(kgo.SeedBrokers(a[0]))
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ var franz = commands{
 		return listed.Error()
 	},
 	"configs": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]))
+		client, err := franzClient(kgo.SeedBrokers(a[0]))
 		if err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ var franz = commands{
 		return described[0].Err
 	},
 	"alter": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]))
+		client, err := franzClient(kgo.SeedBrokers(a[0]))
 		if err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ var franz = commands{
 		return nil
 	},
 	"delete": func(a []string) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(a[0]))
+		client, err := franzClient(kgo.SeedBrokers(a[0]))
 		if err != nil {
 			return err
 		}

@@ -24,6 +24,7 @@ func saramaConfig() *sarama.Config {
 	config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
 	config.Consumer.Group.Rebalance.Timeout = 6 * time.Second
 	config.Producer.Return.Successes = true
+	saramaSecurity(config)
 	return config
 }
 

@@ -75,6 +75,7 @@ public class Driver {
     static void produce(String[] a) throws Exception {
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", a[0], "compression.type", a[2], "acks", a[3],
             "enable.idempotence", a[4].equals("1"), "linger.ms", 5, "batch.size", 4096));
+        settings = Security.added(settings);
         long base = Long.parseLong(a[6]);
         List<Future<RecordMetadata>> sent = new ArrayList<>();
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
@@ -120,7 +121,7 @@ public class Driver {
     }
 
     static KafkaConsumer<String, String> consumer(Map<String, Object> settings) {
-        return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        return new KafkaConsumer<>(Security.added(settings), new StringDeserializer(), new StringDeserializer());
     }
 
     static List<TopicPartition> partitions(KafkaConsumer<String, String> consumer, String topic) {

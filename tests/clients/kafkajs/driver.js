@@ -1,6 +1,7 @@
 // Driver of kafkajs 2.2.4 (see ../README.md). It opens with ApiVersions 2 and writes its own batches, with no idempotence
 // unless asked, and no topic ids.
 
+const { readFileSync } = require('fs')
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
 // lz4js writes dependent blocks, which Kafka refuses; this one writes the frames that Kafka asks for.
 const lz4 = require('lz4-napi')
@@ -18,7 +19,16 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 })
 
 const say = (fields) => process.stdout.write(JSON.stringify(fields) + '\n')
-const client = (bootstrap) => new Kafka({ clientId: 'suite', brokers: bootstrap.split(','), logLevel: logLevel.NOTHING })
+const client = (bootstrap) => new Kafka({ clientId: 'suite', brokers: bootstrap.split(','), logLevel: logLevel.NOTHING, ...security() })
+
+function security() {
+  const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism, DRIVER_USER: username, DRIVER_SECRET: password } = process.env
+  const own = identity && readFileSync(identity)
+  return {
+    ssl: ca && { ca: readFileSync(ca), key: own, cert: own },
+    sasl: mechanism && { mechanism, username, password, oauthBearerProvider: async () => ({ value: password }) },
+  }
+}
 
 async function withAdmin(bootstrap, ask) {
   const admin = client(bootstrap).admin()

@@ -3,11 +3,17 @@
 import asyncio
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import CommitFailedError, IllegalGenerationError, KafkaError, ProducerFenced, RebalanceInProgressError, for_code
 
-from common import main, record, say, say_record, transactions
+from common import SECRET, main, python_security, record, say, say_record, transactions
+
+
+class Tokens(AbstractTokenProvider):
+    async def token(self):
+        return SECRET
 
 
 def with_admin(bootstrap, ask):
@@ -34,6 +40,7 @@ def create(bootstrap, topic, partitions, *configs):
 def produce(bootstrap, topic, codec, acks, idempotent, count, base_ms):
     async def run():
         producer = AIOKafkaProducer(
+            **python_security(Tokens),
             bootstrap_servers=bootstrap,
             acks=acks if acks == "all" else int(acks),
             compression_type=None if codec == "none" else codec,
@@ -56,7 +63,7 @@ def produce(bootstrap, topic, codec, acks, idempotent, count, base_ms):
 
 
 async def assigned_consumer(bootstrap, topic):
-    consumer = AIOKafkaConsumer(bootstrap_servers=bootstrap, enable_auto_commit=False, group_id=None)
+    consumer = AIOKafkaConsumer(bootstrap_servers=bootstrap, enable_auto_commit=False, group_id=None, **python_security(Tokens))
     await consumer.start()
     await consumer._client._wait_on_metadata(topic)
     partitions = [TopicPartition(topic, p) for p in sorted(consumer.partitions_for_topic(topic))]

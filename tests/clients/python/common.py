@@ -1,6 +1,8 @@
 """What the Python drivers share: the records they send and the way they answer (see ../README.md)."""
 
 import json
+import os
+import ssl
 import sys
 import threading
 import time
@@ -11,6 +13,30 @@ def record(i, base_ms):
     key = b"key-%d" % (i % 10)
     value = b"value-%d-" % i + b"x" * 100
     return key, value, [("h", b"%d" % i)], base_ms + i
+
+
+CA, IDENTITY, MECHANISM, USER, SECRET = (os.environ.get(f"DRIVER_{name}") for name in ("CA", "IDENTITY", "MECHANISM", "USER", "SECRET"))
+PROTOCOL = "SASL_SSL" if MECHANISM else "SSL"
+
+
+def librdkafka_security():
+    """Encryption and login as settings of librdkafka."""
+    tls = {"security.protocol": PROTOCOL, "ssl.ca.location": CA, "ssl.certificate.location": IDENTITY, "ssl.key.location": IDENTITY}
+    login = {"sasl.mechanism": MECHANISM, "sasl.username": USER, "sasl.password": SECRET}
+    if MECHANISM == "OAUTHBEARER":
+        login = {"sasl.mechanism": MECHANISM, "oauth_cb": lambda _: (SECRET, time.time() + 300)}
+    return {name: value for name, value in (tls | login).items() if value} if CA else {}
+
+
+def python_security(tokens):
+    """The same as arguments of kafka-python and aiokafka; `tokens` makes the client's provider of tokens."""
+    if not CA:
+        return {}
+    context = ssl.create_default_context(cafile=CA)
+    if IDENTITY:
+        context.load_cert_chain(IDENTITY)
+    login = {"sasl_mechanism": MECHANISM, "sasl_plain_username": USER, "sasl_plain_password": SECRET, "sasl_oauth_token_provider": tokens()}
+    return {"security_protocol": PROTOCOL, "ssl_context": context} | (login if MECHANISM else {})
 
 
 SPEAKING = threading.Lock()

@@ -7,7 +7,7 @@ import time
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
-from common import main, now, pace, record, say, say_record, transactions
+from common import librdkafka_security, main, now, pace, record, say, say_record, transactions
 
 
 def wait_all(futures):
@@ -30,6 +30,7 @@ def create(bootstrap, topic, partitions, *configs):
 def produce(bootstrap, topic, codec, acks, idempotent, count, base_ms):
     producer = Producer(
         {
+            **librdkafka_security(),
             "bootstrap.servers": bootstrap,
             "compression.type": codec,
             "acks": acks,
@@ -86,7 +87,7 @@ def partitions_of(client, topic):
 
 
 def consume(bootstrap, topic, count):
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False, **librdkafka_security()})
     consumer.assign([TopicPartition(topic, p, OFFSET_BEGINNING) for p in partitions_of(consumer, topic)])
     left = int(count)
     deadline = time.monotonic() + 20

@@ -7,9 +7,22 @@ from kafka import ConsumerRebalanceListener, KafkaAdminClient, KafkaConsumer, Ka
 from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.structs import OffsetAndMetadata
 
-from common import main, now, pace, record, say, say_record, transactions
+from common import SECRET, main, now, pace, python_security, record, say, say_record, transactions
 
 OLD = kafka.__version__.startswith("2.0.")
+
+
+def tokens():
+    if OLD:
+        from kafka.oauth import AbstractTokenProvider
+    else:
+        from kafka.net.sasl.oauth import AbstractTokenProvider
+
+    class Tokens(AbstractTokenProvider):
+        def token(self):
+            return SECRET
+
+    return Tokens()
 
 
 def admin(bootstrap):
@@ -29,6 +42,7 @@ def produce(bootstrap, topic, codec, acks, idempotent, count, base_ms):
         acks=acks if acks == "all" else int(acks),
         compression_type=None if codec == "none" else codec,
         linger_ms=5,
+        **python_security(tokens),
         **settings,
     )
     futures = []
@@ -70,7 +84,7 @@ def partitions_of(consumer, topic):
 
 
 def consume(bootstrap, topic, count):
-    consumer = KafkaConsumer(bootstrap_servers=[bootstrap], consumer_timeout_ms=20_000, enable_auto_commit=False, group_id=None)
+    consumer = KafkaConsumer(bootstrap_servers=[bootstrap], consumer_timeout_ms=20_000, enable_auto_commit=False, group_id=None, **python_security(tokens))
     partitions = partitions_of(consumer, topic)
     consumer.assign(partitions)
     consumer.seek_to_beginning(*partitions)

@@ -5,11 +5,12 @@ import re
 import subprocess
 import sys
 
-from common import main, record, say
+from common import librdkafka_security, main, record, say
 
 
 def kcat(bootstrap, *arguments, **options):
-    return ["kcat", "-b", bootstrap, *arguments]
+    security = [f"-X{name}={value}" for name, value in librdkafka_security().items()]
+    return ["kcat", "-b", bootstrap, *security, *arguments]
 
 
 def produce(bootstrap, topic, codec, acks, idempotent, count, base_ms):
