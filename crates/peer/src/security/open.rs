@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use milena_quorum::NodeId;
+use milena_tls::names_host;
 use milena_transport::{Stream, connect, resolve};
 use tokio::time::timeout;
 
@@ -36,7 +37,7 @@ impl PeerSecurity {
     ) -> io::Result<PeerStream> {
         let mode = self.mode();
         let credentials = self.shared.credentials.as_ref().filter(|_| mode.opens_encrypted());
-        let is_plain = mode != Mode::Require && self.is_known_as_plain(address);
+        let is_plain = self.falls_back_at(address);
         let Some(credentials) = credentials.filter(|_| !is_plain) else {
             return Ok(PeerStream::opened(stream, to.map(|node| self.shared.links.count(node))));
         };
@@ -92,7 +93,10 @@ impl PeerSecurity {
                 secrets.is_answer(&material, node.0, at, &code)
             }
             (Credentials::Certificates(certificates), Answer::ByCertificate) => {
-                stream.peer_certificate().is_some_and(|certificate| certificates.is_of_node(certificate, to))
+                // The node at an address is not known before it has said who it is.
+                stream
+                    .peer_certificate()
+                    .is_some_and(|it| names_host(it, host) || certificates.is_of_node(it, to))
             }
             _ => false,
         };
@@ -103,8 +107,10 @@ impl PeerSecurity {
         }
     }
 
-    fn is_known_as_plain(&self, address: &str) -> bool {
-        self.shared.plain.lock().unwrap().get(address).is_some_and(|until| *until > Instant::now())
+    /// Whether the next connection to `address` is unencrypted, because an encrypted one has just failed.
+    pub(crate) fn falls_back_at(&self, address: &str) -> bool {
+        self.mode() != Mode::Require
+            && self.shared.plain.lock().unwrap().get(address).is_some_and(|until| *until > Instant::now())
     }
 
     /// Takes note of a node that does not understand encryption, such as one of an earlier release, or does not recognise
