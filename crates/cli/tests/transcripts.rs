@@ -155,6 +155,11 @@ fn groups() {
 }
 
 #[test]
+fn balance() {
+    replay("balance.txt");
+}
+
+#[test]
 fn cluster_and_configs() {
     replay("cluster.txt");
 }

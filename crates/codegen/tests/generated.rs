@@ -7,8 +7,14 @@ const CRATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto");
 
 /// The files in `proto/` that define a service.
-const SERVICES: &[&str] =
-    &["raft.proto", "control.proto", "liveness.proto", "replica.proto", "transactions.proto"];
+const SERVICES: &[&str] = &[
+    "raft.proto",
+    "control.proto",
+    "liveness.proto",
+    "replica.proto",
+    "transactions.proto",
+    "balance.proto",
+];
 
 #[test]
 fn code_of_the_messages_is_current() {

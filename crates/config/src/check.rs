@@ -27,6 +27,8 @@ pub enum Check {
     ThrottledReplicas,
     /// A list of host:number.
     HostNumbers,
+    /// A list of ids of brokers; may be empty.
+    BrokerIds,
 }
 
 impl Check {
@@ -64,6 +66,11 @@ impl Check {
                 "{name} must be the literal '*' or a list of replicas in the following format: \
                  [partitionId]:[brokerId],[partitionId]:[brokerId],..."
             )),
+            (Self::BrokerIds, Value::List(list))
+                if !list.iter().all(|id| id.parse().is_ok_and(|id: i32| id >= 0)) =>
+            {
+                refuse("expected ids of brokers, such as 4,5".into())
+            }
             (Self::HostNumbers, Value::Text(it)) if host_numbers::parse(it).is_none() => {
                 refuse("expected host:number,..., such as 127.0.0.1:200".into())
             }
@@ -85,6 +92,7 @@ impl Check {
             Self::GzipLevel => "1 to 9, or -1".into(),
             Self::ThrottledReplicas => "`*` or partition:broker,...".into(),
             Self::HostNumbers => "host:number,...".into(),
+            Self::BrokerIds => "id,...".into(),
         }
     }
 }

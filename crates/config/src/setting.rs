@@ -169,8 +169,8 @@ pub(crate) use {default_text, settings};
 /// Words of the tables, so that a row fits on few lines.
 pub(crate) mod words {
     pub(crate) use crate::Check::{
-        Any, AtLeast, Between, GzipLevel, HostNumbers, Members, NotEmpty, OneOf, OneOfAnyCase, Ratio,
-        ThrottledReplicas,
+        Any, AtLeast, Between, BrokerIds, GzipLevel, HostNumbers, Members, NotEmpty, OneOf, OneOfAnyCase,
+        Ratio, ThrottledReplicas,
     };
     pub(crate) use crate::Effect::{Accepted, Later, Now, Refused};
     pub(crate) use crate::Scope::{ClusterWide, PerBroker, ReadOnly, Resource};

@@ -31,6 +31,8 @@ pub enum Ability {
     Security,
     /// Client quotas are part of the cluster's metadata.
     Quotas,
+    /// The balancer runs: its settings, its calls between nodes, and its fields in the record of a partition.
+    Balancing,
     /// Delegation tokens are part of the cluster's metadata.
     DelegationTokens,
 }
@@ -65,6 +67,7 @@ pub static LEVELS: &[Row] = &[
         unlocks: &[
             (Ability::Security, "users and access control lists, which an earlier release would not enforce"),
             (Ability::Quotas, "client quotas, which an earlier release would not enforce"),
+            (Ability::Balancing, "the balancer, whose moves an earlier release would not throttle"),
             (Ability::DelegationTokens, "delegation tokens, which an earlier release would refuse"),
         ],
     },

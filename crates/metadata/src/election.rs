@@ -8,7 +8,7 @@ use milena_bugs::{Bug, is_on};
 use milena_records::LeaderEpoch;
 
 use crate::partition::LOST_DIRECTORY;
-use crate::{BrokerId, Partition, PartitionEpoch};
+use crate::{BrokerId, MoveCause, Partition, PartitionEpoch};
 
 /// How far an election may go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +37,10 @@ pub struct PartitionChange<'a> {
     pub min_insync_replicas: i32,
     /// Whether the leader is still settling after an unclean election.
     pub recovering: bool,
+    /// Whether a client has chosen the replicas.
+    pub assigned_manually: bool,
+    /// Why the balancer is moving the partition.
+    pub moving: Option<MoveCause>,
     /// How far to go for a leader.
     pub election: Election,
     /// A broker that lost its tail: it is no longer eligible, whatever it held.
@@ -58,6 +62,8 @@ impl<'a> PartitionChange<'a> {
             removing: before.removing.clone(),
             min_insync_replicas: before.min_insync_replicas,
             recovering: before.recovering,
+            assigned_manually: before.assigned_manually,
+            moving: before.moving,
             election: Election::Online,
             unclean_shutdown: None,
             lost: before.lost(),
@@ -82,6 +88,8 @@ impl<'a> PartitionChange<'a> {
             directories: Vec::new(),
             min_insync_replicas: self.min_insync_replicas,
             recovering: self.recovering,
+            assigned_manually: self.assigned_manually,
+            moving: self.moving,
         };
         self.elect(&mut after);
         self.remember_last_leader(&mut after);
@@ -115,6 +123,7 @@ impl<'a> PartitionChange<'a> {
             self.isr = isr;
             self.adding.clear();
             self.removing.clear();
+            self.moving = None;
         }
     }
 

@@ -58,7 +58,11 @@ impl Topic {
 
     /// Replicas of its first partition, which stand for the topic's replication factor.
     pub fn replication_factor(&self) -> usize {
-        self.partitions.front().map_or(0, |partition| partition.replicas.len())
+        self.partitions.front().map_or(0, |partition| match partition.moving {
+            // Clients do not expect the additional replica of a move that they did not ask for.
+            Some(_) => partition.target().len(),
+            None => partition.replicas.len(),
+        })
     }
 
     /// Whether clients may not write to it.

@@ -3,7 +3,7 @@
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
-use crate::{BrokerId, PartitionEpoch};
+use crate::{BrokerId, MoveCause, PartitionEpoch};
 
 /// Stands for the directory of a replica that its broker has lost: Kafka's `DirectoryId.LOST`.
 pub const LOST_DIRECTORY: Uuid = {
@@ -45,6 +45,10 @@ pub struct Partition {
     pub min_insync_replicas: i32,
     /// The leader was elected uncleanly and has not yet settled.
     pub recovering: bool,
+    /// A client has chosen the replicas, at the creation or by a reassignment.
+    pub assigned_manually: bool,
+    /// Why the balancer is moving a replica or the leadership; `None` if it is not.
+    pub moving: Option<MoveCause>,
 }
 
 impl Partition {
@@ -63,6 +67,8 @@ impl Partition {
             removing: Vec::new(),
             min_insync_replicas,
             recovering: false,
+            assigned_manually: false,
+            moving: None,
         }
     }
 
@@ -74,6 +80,16 @@ impl Partition {
     /// Whether a reassignment is under way.
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
+    }
+
+    /// The replicas that remain when a reassignment under way is complete.
+    pub fn target(&self) -> Vec<BrokerId> {
+        self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
+    }
+
+    /// Whether the balancer has announced that the first replica will lead.
+    pub fn is_changing_leader(&self) -> bool {
+        self.moving.is_some() && !self.is_reassigning()
     }
 
     /// Whether the first replica leads.

@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 mod addresses;
+pub mod balance;
 mod control;
 mod control_calls;
 mod descriptor;
@@ -32,6 +33,11 @@ mod generated {
     /// `proto/replica.proto`.
     pub(crate) mod replica {
         include!("generated/milena.replica.rs");
+    }
+
+    /// `proto/balance.proto`.
+    pub(crate) mod balance {
+        include!("generated/milena.balance.rs");
     }
 
     /// `proto/liveness.proto`.

@@ -55,6 +55,7 @@ pub(crate) enum Purpose {
     Snapshots,
     Control,
     Transactions,
+    Balance,
 }
 
 /// Connections to all other nodes. Clones share them.

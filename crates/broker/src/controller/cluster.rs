@@ -11,6 +11,7 @@ use milena_metadata::{BrokerId, Image, Refusal};
 use milena_quorum::GroupHandle;
 use milena_wire::ErrorCode;
 
+use super::balancer::Balancer;
 use super::liveness::Liveness;
 use super::raft_leadership::is_followed;
 use super::{AppliedEverywhere, Committed, Controller, Members};
@@ -33,6 +34,7 @@ pub(crate) struct Cluster {
     /// The metadata that this broker has applied, and that it returns to clients.
     pub(crate) view: Arc<View>,
     pub(crate) controller: Controller,
+    pub(crate) balancer: Arc<Balancer>,
     /// The newest committed metadata; [`View`] follows it with a delay.
     pub(crate) committed: Committed,
     /// How far the other brokers have applied it.

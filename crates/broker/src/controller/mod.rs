@@ -4,6 +4,7 @@
 //! `milena-metadata` decides.
 
 mod applied_everywhere;
+pub(crate) mod balancer;
 pub(crate) mod client_service;
 pub(crate) mod cluster;
 pub(crate) mod coordination_voters;

@@ -231,6 +231,9 @@ impl Dispatcher {
             }
             AnyRequest::ApiVersions(it) => respond.now(cluster::api_versions::answer(context.with(s), it)),
             AnyRequest::Metadata(it) => topics::metadata::start(context.with(s), it),
+            AnyRequest::DescribeCluster(it) if it.include_balance => {
+                respond.later(cluster::describe_balance::answer(context.with(s), it))
+            }
             AnyRequest::DescribeCluster(it)
                 if it.include_upgrade
                     && context.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) =>

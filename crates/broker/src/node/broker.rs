@@ -35,6 +35,7 @@ use crate::node::coordinators::{CoordinatorParts, Coordinators};
 use crate::node::first_topics::FirstTopics;
 use crate::node::first_users;
 use crate::node::formation::Peering;
+use crate::node::load_samples;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::memory;
 use crate::node::registration::{self, BrokerRegistration};
@@ -155,6 +156,7 @@ impl Broker {
             controller: controller.clone(),
             committed,
             everywhere,
+            balancer: Arc::clone(&member.balancer),
             members: member.members.clone(),
             liveness: member.liveness.clone(),
             cluster_raft: member.quorum.cluster.handle(),
@@ -177,6 +179,7 @@ impl Broker {
             group_lags: Arc::default(),
             cleaner: Arc::default(),
         });
+        member.balancer.sampler.get_or_init(|| load_samples::sampler(&services));
         let lost_dirs = watch::Sender::new(None);
         let tasks = &mut member.tasks;
         let stop = || shutdown.clone();

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_log::MetaProperties;
+use milena_peer::balance::balance_service;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::controller::balancer::Balancer;
 use crate::controller::liveness::Liveness;
 use crate::controller::{
     Controller, ControllerTasks, Members, coordination_voters, expired_tokens, levels, peer_mode,
@@ -39,6 +41,7 @@ pub(crate) struct Member {
     pub(crate) peering: Option<Peering>,
     pub(crate) liveness: Option<Liveness>,
     pub(crate) controller: Controller,
+    pub(crate) balancer: Arc<Balancer>,
     /// The members of the quorums.
     pub(crate) members: Members,
     /// The metadata that the node has applied; a dedicated controller applies none.
@@ -73,6 +76,19 @@ impl Member {
             None => None,
         };
         let settings = Arc::new(Settings::new(config.clone()));
+        let balancer = Arc::new(Balancer::new(
+            &quorum.cluster,
+            &quorum.committed,
+            quorum.peers.clone(),
+            Arc::clone(&settings),
+        ));
+        if let Some(peering) = &peering
+            && let Some(identity) = peering.identity()
+        {
+            peering.routes.add(balance_service(identity, balancer.clone()));
+            let (stop, balancing) = (shutdown.clone(), Arc::clone(&balancer).run());
+            tasks.spawn(async move { _ = stop.run_until_cancelled(balancing).await });
+        }
         Ok(Self {
             config,
             settings,
@@ -82,6 +98,7 @@ impl Member {
             peering,
             liveness,
             controller,
+            balancer,
             members,
             view,
             startup,

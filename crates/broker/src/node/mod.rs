@@ -10,6 +10,7 @@ mod first_users;
 pub(crate) mod formation;
 pub mod formatting;
 pub(crate) mod joined;
+mod load_samples;
 pub(crate) mod member;
 pub(crate) mod memory;
 pub(crate) mod quorum;

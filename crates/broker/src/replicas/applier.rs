@@ -255,6 +255,7 @@ impl Applier {
             None => self.open_partition(image, lives, change)?,
         };
         let transition = replica.lead(leadership(&change.after));
+        replica.see_move(&change.after);
         match change.after.leader {
             Some(leader) if leader != self.broker => self.fetchers.follow(&replica, leader, transition),
             _ => self.fetchers.stop(key),

@@ -15,6 +15,7 @@ use crate::controller::client_service::{Clients, Position};
 use crate::memory_budget::MemoryBudget;
 use crate::meters::{Changes, Traffic};
 use crate::replicas::replica::{RETRY_WINDOW_MS, Replica};
+use crate::replicas::replication::CopyQuotas;
 use crate::view::View;
 
 /// How long producers wait after the leader lease has expired before they get an error. On a busy machine heartbeats
@@ -51,6 +52,8 @@ pub(crate) struct Partitions {
     pub(crate) traffic: Traffic,
     /// Counts leader elections of partitions that this broker leads.
     pub(crate) changes: Changes,
+    /// Limits the copies that the balancer makes of them.
+    pub(crate) copies: CopyQuotas,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -102,6 +105,7 @@ impl Partitions {
             missed: Mutex::default(),
             traffic: Traffic::default(),
             changes: Changes::default(),
+            copies: CopyQuotas::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the tools ask of a cluster, in plain values: shared by `milena` and by Apache's tools.
 
 pub mod acls;
+pub mod balance;
 pub mod cluster;
 pub mod configs;
 pub mod delegation_tokens;

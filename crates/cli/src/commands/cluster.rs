@@ -10,6 +10,8 @@ use crate::failure::Outcome;
 use crate::output::{self, Align, Format, Table};
 use crate::time;
 
+use super::cluster_balance::BalanceArgs;
+use super::cluster_drain::{DrainArgs, ReplaceArgs, UndrainArgs};
 use super::cluster_health::HealthArgs;
 use super::cluster_members::MemberArgs;
 use super::cluster_upgrade::UpgradeCommand;
@@ -30,6 +32,14 @@ pub enum ClusterCommand {
     RemoveVoter(MemberArgs),
     /// Forget a broker that will not come back.
     Unregister(MemberArgs),
+    /// Show what the balancer does and why; pause or resume it.
+    Balance(BalanceArgs),
+    /// Move everything off a broker, and say when it may be switched off.
+    Drain(DrainArgs),
+    /// End the drain of a broker; it takes its share again.
+    Undrain(UndrainArgs),
+    /// Create the replicas of a lost broker on the others now, pass its vote on, and forget it.
+    Replace(ReplaceArgs),
 }
 
 impl ClusterCommand {
@@ -42,6 +52,10 @@ impl ClusterCommand {
             ClusterCommand::AddVoter(it) => it.add_voter().await,
             ClusterCommand::RemoveVoter(it) => it.remove_voter().await,
             ClusterCommand::Unregister(it) => it.unregister().await,
+            ClusterCommand::Balance(it) => it.run().await,
+            ClusterCommand::Drain(it) => it.run().await,
+            ClusterCommand::Undrain(it) => it.run().await,
+            ClusterCommand::Replace(it) => it.run().await,
         }
     }
 }

@@ -51,7 +51,7 @@ impl MemberArgs {
     }
 }
 
-fn say(words: fmt::Arguments<'_>) -> Outcome {
+pub(super) fn say(words: fmt::Arguments<'_>) -> Outcome {
     let mut out = output::stdout();
     writeln!(out, "{words}")?;
     Ok(out.flush()?)

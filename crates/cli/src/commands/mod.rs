@@ -2,6 +2,8 @@
 
 mod check;
 mod cluster;
+mod cluster_balance;
+mod cluster_drain;
 mod cluster_health;
 mod cluster_members;
 mod cluster_upgrade;

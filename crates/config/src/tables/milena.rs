@@ -34,6 +34,34 @@ settings! { BrokerConfig part 9 MILENA:
     /// damage on. With `refetch` a log of which only unflushed records are missing after a loss of power ends before them,
     /// if it is the only copy or another broker leads.
     log_damage: "milena.log.damage", Text = "refetch", OneOf(&["refetch", "refuse", "cut"]), ReadOnly, Now;
+    /// Whether the controller moves replicas and leaderships: to new brokers, and away from brokers that are drained,
+    /// dead, short of disk space or much busier than others. Turn it off if another program balances the cluster.
+    balance_enable: "milena.balance.enable", Boolean = true, Any, ClusterWide, Now;
+    /// The balancer starts no move before this time, in milliseconds since 1970. `milena cluster balance pause` sets it.
+    balance_paused_until_ms: "milena.balance.paused.until.ms", Long = 0, AtLeast(0), ClusterWide, Now;
+    /// Ids of the brokers that the balancer empties. `milena cluster drain` adds one. Only a value that is set at run
+    /// time for all brokers has an effect.
+    balance_drain_brokers: "milena.balance.drain.brokers", List = "", BrokerIds, ClusterWide, Now;
+    /// Ids of the brokers that take their share from the others. A new broker adds itself, and the balancer removes it
+    /// when it has its share. Only a value that is set at run time for all brokers has an effect.
+    balance_fill_brokers: "milena.balance.fill.brokers", List = "", BrokerIds, ClusterWide, Now;
+    /// What the balancer does with partitions whose replicas a client has chosen: `keep` moves them only away from drained
+    /// and dead brokers, `move` treats them like all others.
+    balance_manual_assignments: "milena.balance.manual.assignments", Text = "keep", OneOf(&["keep", "move"]), ClusterWide, Now;
+    /// Interval at which the balancer samples the load of the brokers and plans.
+    balance_interval_ms: "milena.balance.interval.ms", Long = 10_000, Between(100, 600_000), ClusterWide, Now;
+    /// How long no broker must have started or stopped before the balancer evens out load, and how long a disk must be
+    /// too full before it is relieved.
+    balance_settle_ms: "milena.balance.settle.ms", Long = 120_000, AtLeast(0), ClusterWide, Now;
+    /// How long a broker must be fenced before its replicas are created anew on other brokers.
+    balance_dead_after_ms: "milena.balance.dead.after.ms", Long = 900_000, AtLeast(0), ClusterWide, Now;
+    /// How long a broker must lead a quarter more traffic than the average before it gives leaderships away.
+    balance_traffic_after_ms: "milena.balance.traffic.after.ms", Long = 1_800_000, AtLeast(0), ClusterWide, Now;
+    /// Percentage of its disk space above which a broker gives replicas away, until it is 10 points below.
+    balance_disk_percent: "milena.balance.disk.percent", Int = 80, Between(20, 100), ClusterWide, Now;
+    /// Bytes a second that a broker can send, and receive. The balancer's copies take at most half of what clients and
+    /// replication leave. Unset, it is 1 Gbit/s, or one and a half times the broker's highest traffic if that is more.
+    balance_bandwidth_bytes: "milena.balance.bandwidth.bytes", MaybeLong = null, AtLeast(1024), ClusterWide, Now;
     /// Address for other brokers, as host:port, where `listeners` names none for controllers. A node to which no other
     /// is configured opens none unless this is set.
     peer_listener: "milena.peer.listener", Text = "0.0.0.0:9093", Any, ReadOnly, Now;

@@ -142,6 +142,8 @@ fn a_setting_said_to_be_obeyed_is_read_somewhere() {
         .filter(|row| !code.contains(&format!(".{}()", row.accessor)))
         // Read by name, for each listener.
         .filter(|row| !(crate::of_listener::is_read(row.name) && code.contains(&format!("\"{}\"", row.name))))
+        // Read by name from the cluster's metadata.
+        .filter(|row| !(row.check == crate::Check::BrokerIds && code.contains(&format!("\"{}\"", row.name))))
         // Read by name, before there are settings to ask.
         .filter(|row| !["broker.id", "config.providers", "milena.bootstrap.user"].contains(&row.name))
         .map(|row| row.name)

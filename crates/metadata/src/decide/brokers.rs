@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use milena_levels::Ability;
 use milena_wire::Uuid;
 
+use crate::decide::broker_lists::BrokerList;
 use crate::decide::{Decision, directories};
 use crate::election::PartitionChange;
 use crate::records::{
@@ -103,6 +105,9 @@ pub fn register(
     if image.controller(request.id).is_some() {
         records.push(Record::ControllerUnregistered(ControllerUnregistered { id: request.id }));
     }
+    if before.is_none() && image.topic_count() > 0 && image.level().allows(Ability::Balancing) {
+        records.extend(BrokerList::Fill.change(image, &[request.id], &[]));
+    }
     let is_gone = |broker: &&Broker| {
         broker.id != request.id && !broker.fenced && request.gone.contains(&(broker.id, broker.incarnation))
     };
@@ -192,6 +197,8 @@ pub fn unregister(image: &Image, config: &BrokerConfig, id: BrokerId) -> Result<
     image.broker(id).ok_or(Refusal::BrokerNotRegistered(id))?;
     let mut records: Vec<Record> = without(image, config, &[id], Some(id));
     records.push(Record::BrokerUnregistered(BrokerUnregistered { id }));
+    records.extend(BrokerList::Drain.change(image, &[], &[id]));
+    records.extend(BrokerList::Fill.change(image, &[], &[id]));
     Ok(Decision { records, answer: () })
 }
 

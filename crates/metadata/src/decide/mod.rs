@@ -5,6 +5,7 @@
 //! image ([`Decision::foresee`]) before the next.
 
 pub mod acls;
+pub mod broker_lists;
 pub mod brokers;
 pub mod configs;
 pub mod controllers;
@@ -13,6 +14,7 @@ pub mod directories;
 pub mod elect;
 pub mod features;
 pub mod isr;
+pub mod moves;
 pub mod partitions;
 pub mod placement;
 pub mod quotas;

@@ -1,6 +1,7 @@
 //! CreatePartitions (37). Also the rules for replicas that a client assigns.
 
 use milena_config::{BrokerConfig, TopicConfig};
+use milena_levels::Ability;
 
 use crate::decide::topics::MAX_PARTITIONS;
 use crate::decide::{Decision, Random, placement};
@@ -96,7 +97,8 @@ fn create_one(
                 None => Refusal::NoActiveReplica { wanted: replication as i16 },
             });
         }
-        let partition = Partition::new(replicas, isr, min_isr);
+        let assigned_manually = request.assignments.is_some() && image.level().allows(Ability::Balancing);
+        let partition = Partition { assigned_manually, ..Partition::new(replicas, isr, min_isr) };
         added.push(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }));
     }
     records.extend(added);

@@ -3,11 +3,13 @@
 //! Racks are visited in a circle, and so are the brokers of each. The first replica of partition n comes from the n-th
 //! rack on, from a random start, so leaders alternate between racks; the further replicas come from the racks that
 //! follow, so that no rack holds two while another holds none. Fenced brokers take replicas only when the others do not
-//! suffice, and never lead. The idea is Kafka's `StripedReplicaPlacer`.
+//! suffice, and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless
+//! the others are too few.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::Random;
+use crate::decide::broker_lists::BrokerList;
 use crate::{BrokerId, Image, Refusal};
 
 /// Chooses `replication` brokers for each of `partitions` new partitions.
@@ -18,7 +20,11 @@ pub fn place(
     random: Random<'_>,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     let wanted = usize::try_from(replication).unwrap_or(0);
-    let mut racks = Racks::new(image, random);
+    let drained = BrokerList::Drain.read(image);
+    let mut racks = Racks::new(image, &drained, random);
+    if !drained.is_empty() && (racks.unfenced == 0 || racks.registered < wanted) {
+        racks = Racks::new(image, &BTreeSet::new(), random);
+    }
     if wanted == 0 {
         return Err(Refusal::NonPositiveReplicationFactor);
     }
@@ -44,10 +50,10 @@ struct Racks {
 }
 
 impl Racks {
-    fn new(image: &Image, random: Random<'_>) -> Self {
+    fn new(image: &Image, left_out: &BTreeSet<BrokerId>, random: Random<'_>) -> Self {
         let mut by_name: BTreeMap<Option<&str>, (Vec<BrokerId>, Vec<BrokerId>)> = BTreeMap::new();
         let (mut registered, mut unfenced) = (0, 0);
-        for broker in image.brokers() {
+        for broker in image.brokers().filter(|broker| !left_out.contains(&broker.id)) {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
             registered += 1;
             if !broker.is_active() {

@@ -4,6 +4,7 @@
 //! ([`crate::election`]).
 
 use milena_config::BrokerConfig;
+use milena_levels::Ability;
 
 use crate::decide::{Decision, elect, partitions};
 use crate::election::{Election, PartitionChange};
@@ -52,6 +53,11 @@ fn alter_one(
         .ok_or_else(|| Refusal::NoPartitionToReassign { name: wanted.name.clone(), index: wanted.index })?;
     let is_active = |id| image.is_active(id);
     let mut change = PartitionChange::new(partition, &is_active);
+    // The client takes the partition over from the balancer, also by cancelling its move.
+    if wanted.replicas.is_some() || partition.moving.is_some() {
+        change.assigned_manually = image.level().allows(Ability::Balancing);
+        change.moving = None;
+    }
     match &wanted.replicas {
         None => {
             let election = elect::allowed(image, config, &topic.name);
@@ -107,7 +113,7 @@ fn cancel(
 /// What an earlier reassignment was adding and this one does not want leaves at once if the partition has its minimum in
 /// sync without it. Otherwise it may hold what nobody else does, and is removed like any other: by the change that
 /// completes this reassignment.
-fn retarget(change: &mut PartitionChange<'_>, target: &[BrokerId]) {
+pub(super) fn retarget(change: &mut PartitionChange<'_>, target: &[BrokerId]) {
     let before = change.before;
     let was_adding = |id: &BrokerId| before.adding.contains(id);
     change.adding =

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
+use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::partitions::{active, check_assignment};
@@ -253,7 +254,11 @@ fn lay_out_assigned(image: &Image, topic: &NewTopic, min_isr: i32) -> Result<Vec
         if isr.is_empty() {
             return Err(Refusal::InactiveAssignment(*index));
         }
-        by_index.insert(*index, Partition::new(replicas.clone(), isr, min_isr));
+        let assigned_manually = image.level().allows(Ability::Balancing);
+        by_index.insert(
+            *index,
+            Partition { assigned_manually, ..Partition::new(replicas.clone(), isr, min_isr) },
+        );
     }
     if !by_index.keys().copied().eq(0..by_index.len() as i32) {
         return Err(Refusal::AssignmentGap);

@@ -161,6 +161,12 @@ pub struct Partition {
     pub min_insync_replicas: i32,
     #[prost(bool, tag = "12")]
     pub recovering: bool,
+    /// A client has chosen the replicas.
+    #[prost(bool, tag = "13")]
+    pub assigned_manually: bool,
+    /// Why the balancer is moving it, as the number of a MoveCause; 0 if it is not.
+    #[prost(int32, tag = "14")]
+    pub moving: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionSet {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_config::Overrides;
-use milena_levels::whole;
+use milena_levels::{Ability, whole};
 use milena_state::Changes;
 
 use super::{Kind, Record};
@@ -24,6 +24,10 @@ pub struct ConfigSet {
 
 impl Kind for ConfigSet {
     type Message = proto::ConfigSet;
+
+    fn ability(&self) -> Option<Ability> {
+        (self.name.starts_with("milena.balance.") && self.value.is_some()).then_some(Ability::Balancing)
+    }
 
     fn to_message(&self) -> proto::ConfigSet {
         proto::ConfigSet {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_levels::whole;
+use milena_levels::{Ability, whole};
 use milena_records::LeaderEpoch;
 use milena_state::Changes;
 use milena_wire::Uuid;
 
 use super::{Kind, Record, topic};
 use crate::stored::{DecodeError, encoded, number, proto, uuid};
-use crate::{BrokerId, Image, Partition, PartitionEpoch};
+use crate::{BrokerId, Image, MoveCause, Partition, PartitionEpoch};
 
 /// A partition is created or changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,10 @@ pub struct PartitionSet {
 
 impl Kind for PartitionSet {
     type Message = proto::PartitionSet;
+
+    fn ability(&self) -> Option<Ability> {
+        (self.partition.assigned_manually || self.partition.moving.is_some()).then_some(Ability::Balancing)
+    }
 
     fn to_message(&self) -> proto::PartitionSet {
         let partition = Some(to_message(&self.partition));
@@ -86,6 +90,8 @@ fn to_message(partition: &Partition) -> proto::Partition {
         directories: partition.directories.iter().map(|dir| dir.0.to_vec()).collect(),
         min_insync_replicas: partition.min_insync_replicas,
         recovering: partition.recovering,
+        assigned_manually: partition.assigned_manually,
+        moving: partition.moving.map_or(0, |cause| cause as i32),
     }
 }
 
@@ -104,5 +110,10 @@ fn from_message(partition: proto::Partition) -> Result<Partition, DecodeError> {
         directories: partition.directories.iter().map(|dir| uuid(dir)).collect::<Result<_, _>>()?,
         min_insync_replicas: partition.min_insync_replicas,
         recovering: partition.recovering,
+        assigned_manually: partition.assigned_manually,
+        moving: match partition.moving {
+            0 => None,
+            code => Some(MoveCause::from_code(code).ok_or(DecodeError::Missing("cause of the move"))?),
+        },
     })
 }

@@ -290,6 +290,7 @@ fn append_topic(
                     let bytes = batch.len() as u64;
                     // A transaction is only as durable as its least durable batch.
                     let acks = if milena_records::looks_transactional(&batch) { Acks::All } else { acks };
+                    let acks = replica.acks_in_force(acks);
                     let outcome = replica.append(batch, acks, zstd_allowed, Some(guard));
                     let appended = outcome.as_ref().ok().map(|it| (it.records(), bytes));
                     partitions.traffic.produced(appended);

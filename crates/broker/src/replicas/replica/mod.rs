@@ -11,6 +11,7 @@ mod damage;
 mod following;
 mod leading;
 mod markers;
+mod moving;
 mod pending_acks;
 mod read;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub(crate) use read::{FetchFrom, FetchRefusal, Fetched, OffsetQuery};
 pub(crate) use upkeep::DeleteRefusal;
 
 use acks::ParkedAcks;
+use moving::Moving;
 use unflushed::Unflushed;
 
 use crate::clock;
@@ -66,6 +68,7 @@ pub(crate) struct Replica {
     pub(crate) disk: Arc<Health>,
     config: ArcSwap<TopicConfig>,
     throttled: Throttled,
+    moving: Moving,
     /// `None` after the partition was deleted or closed for shutdown: no request is served any more.
     state: Mutex<Option<OpenReplica>>,
     /// Held by the request that flushes; requests that waited for the lock find their batch flushed.
@@ -135,6 +138,7 @@ impl Replica {
             traffic: Traffic::default(),
             disk,
             throttled: Throttled::new(&config, index, broker),
+            moving: Moving::default(),
             config: ArcSwap::new(config),
             state: Mutex::new(Some(state)),
             flushing: tokio::sync::Mutex::default(),
@@ -221,9 +225,8 @@ impl Replica {
     }
 
     /// Whether a throttled copy for `replica` may be delayed: not while it is in sync.
-    pub(crate) fn may_hold_back(&self, side: Side, replica: i32) -> bool {
-        self.is_throttled(side)
-            && !self.with(|state| state.replica.leadership().isr.contains(&replica)).unwrap_or(true)
+    pub(crate) fn may_hold_back(&self, replica: i32) -> bool {
+        !self.with(|state| state.replica.leadership().isr.contains(&replica)).unwrap_or(true)
     }
 
     /// State of the idempotent producers, for DescribeProducers.

@@ -271,21 +271,25 @@ impl FollowerStream {
             return None;
         }
         let mut most = PARTITION_BYTES;
-        if slot.replica.may_hold_back(Side::Leader, self.follower.0) {
+        let quota = match slot.replica.is_throttled(Side::Leader) {
+            true => Some(&*self.quota),
+            false => slot.replica.is_copied_to(self.follower).then_some(&self.partitions.copies.sent),
+        };
+        if let Some(quota) = quota.filter(|_| slot.replica.may_hold_back(self.follower.0)) {
             let now = Instant::now();
-            let wait = self.quota.wait(now);
+            let wait = quota.wait(now);
             if !wait.is_zero() {
                 slot.held = true;
                 self.held.push(at);
                 self.held_until.get_or_insert(now + wait);
                 return None;
             }
-            most = self.quota.piece(most);
+            most = quota.piece(most);
         }
         let answer = slot.replica.feed(asked.leader_epoch, asked.fetch_offset, most);
         let answer = asked.echoed(slot.key, answer);
-        if slot.replica.is_throttled(Side::Leader) {
-            self.quota.spend(answer.records.len(), Instant::now());
+        if let Some(quota) = quota {
+            quota.spend(answer.records.len(), Instant::now());
         }
         if !answer.records.is_empty() || answer.refusal != Refusal::None as i32 {
             slot.asked = None;

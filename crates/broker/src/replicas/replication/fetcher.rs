@@ -62,13 +62,19 @@ pub(crate) struct FetcherContext {
 }
 
 impl FetcherContext {
+    /// The quota for which a replica's bytes count, if it is throttled.
+    fn quota_of(&self, replica: &Replica) -> Option<&ReplicationQuota> {
+        match replica.is_throttled(Side::Follower) {
+            true => Some(&self.quota),
+            false => replica.is_copied_to(self.broker).then_some(&self.partitions.copies.fetched),
+        }
+    }
+
     /// When a throttled replica outside the ISR may fetch again; `None` if it may fetch now.
     fn held_until(&self, replica: &Replica) -> Option<Instant> {
-        if !replica.may_hold_back(Side::Follower, self.broker.0) {
-            return None;
-        }
+        let quota = self.quota_of(replica).filter(|_| replica.may_hold_back(self.broker.0))?;
         let now = Instant::now();
-        let wait = self.quota.wait(now);
+        let wait = quota.wait(now);
         (!wait.is_zero()).then(|| now + wait)
     }
 }
@@ -243,13 +249,13 @@ impl Session<'_> {
             FollowStep::SendPosition => {
                 fetched.wait = Duration::ZERO;
                 let context = &self.fetcher.context;
-                let is_throttled = fetched.replica.is_throttled(Side::Follower);
-                if is_throttled {
-                    context.quota.spend(bytes, Instant::now());
+                let quota = context.quota_of(&fetched.replica);
+                if let Some(quota) = quota {
+                    quota.spend(bytes, Instant::now());
                 }
                 // A replica that has reached the leader's log end is not delayed: the next records may bring it into
                 // the ISR.
-                if is_throttled
+                if quota.is_some()
                     && fetched.replica.log_end().0 < answer.log_end
                     && let Some(due) = context.held_until(&fetched.replica)
                 {

@@ -17,7 +17,7 @@ pub(crate) use fetcher::FetcherContext;
 pub(crate) use fetchers::Fetchers;
 pub(crate) use isr::{IsrKeeper, IsrQueue};
 pub(crate) use keys::PartitionKey;
-pub(crate) use quota::{ReplicationQuota, Side, Throttled};
+pub(crate) use quota::{CopyQuotas, ReplicationQuota, Side, Throttled};
 
 #[cfg(test)]
 mod tests;

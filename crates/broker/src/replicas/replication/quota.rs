@@ -3,11 +3,14 @@
 //!
 //! All bytes of a throttled replica count, but only replicas outside the ISR are delayed: a delayed member of the ISR
 //! would delay producers.
+//!
+//! The balancer's copies have quotas of their own, with a rate from the controller. An operator's throttle wins.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use milena_balance::UNSAMPLED_COPY_RATE;
 use milena_config::{BrokerConfig, TopicConfig};
 
 use crate::settings::Settings;
@@ -30,9 +33,36 @@ pub(crate) enum Side {
 
 /// The quota of one side, for all throttled partitions together.
 pub(crate) struct ReplicationQuota {
-    settings: Arc<Settings>,
-    side: Side,
+    rate: RateSource,
     debt: Mutex<Debt>,
+}
+
+enum RateSource {
+    Setting(Arc<Settings>, Side),
+    Balancer(Arc<AtomicU64>),
+}
+
+/// The quotas of the balancer's copies.
+pub(crate) struct CopyQuotas {
+    rate: Arc<AtomicU64>,
+    pub(crate) sent: ReplicationQuota,
+    pub(crate) fetched: ReplicationQuota,
+}
+
+impl Default for CopyQuotas {
+    fn default() -> Self {
+        let rate = Arc::new(AtomicU64::new(UNSAMPLED_COPY_RATE));
+        let quota =
+            || ReplicationQuota { rate: RateSource::Balancer(Arc::clone(&rate)), debt: Mutex::default() };
+        Self { sent: quota(), fetched: quota(), rate }
+    }
+}
+
+impl CopyQuotas {
+    /// Sets the bytes a second of each side.
+    pub(crate) fn set_rate(&self, rate: u64) {
+        self.rate.store(rate, Ordering::Relaxed);
+    }
 }
 
 /// Bytes copied ahead of the rate, at a certain time.
@@ -45,7 +75,7 @@ struct Debt {
 impl ReplicationQuota {
     /// Reads the current rate from the settings at each call.
     pub(crate) fn new(settings: Arc<Settings>, side: Side) -> Arc<Self> {
-        Arc::new(Self { settings, side, debt: Mutex::default() })
+        Arc::new(Self { rate: RateSource::Setting(settings, side), debt: Mutex::default() })
     }
 
     /// Counts bytes of a throttled replica.
@@ -80,7 +110,10 @@ impl ReplicationQuota {
 
     /// Bytes per second; `None` if there is no limit.
     fn rate(&self) -> Option<f64> {
-        let rate = of_side(&self.settings.broker(), self.side);
+        let rate = match &self.rate {
+            RateSource::Setting(settings, side) => of_side(&settings.broker(), *side),
+            RateSource::Balancer(rate) => return Some(rate.load(Ordering::Relaxed) as f64),
+        };
         (rate != i64::MAX).then_some(rate.max(0) as f64)
     }
 }

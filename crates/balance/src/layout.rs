@@ -1,0 +1,292 @@
+//! The cluster as it will be when all running and planned moves are complete. Plans are made on it, so that no cause is
+//! answered twice. Brokers and partitions are known by their positions here.
+
+use std::ops::Range;
+
+use milena_metadata::decide::broker_lists::BrokerList;
+use milena_metadata::{BrokerId, Image, Partition, Topic};
+
+use crate::history::{BrokerHistory, History, PartitionHistory, broker_ids};
+use crate::policy::Policy;
+
+/// Number, size and traffic of replicas. The average replica counts 1 in each, so the three can be added.
+pub(crate) type Weight = [f64; 3];
+pub(crate) const COUNT: usize = 0;
+pub(crate) const SIZE: usize = 1;
+pub(crate) const TRAFFIC: usize = 2;
+
+/// Lower bounds of the averages, so that the noise in an empty or idle cluster weighs little.
+const SMALLEST_AVERAGE: Weight = [1.0, 65_536.0, 1_024.0];
+
+/// What a broker is to the balancer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BrokerState {
+    /// It runs.
+    Up,
+    /// It runs and takes its share from the others.
+    Filling,
+    /// It is fenced or shutting down, and expected back.
+    Down,
+    /// It has been down for `milena.balance.dead.after.ms`.
+    Dead,
+    /// An operator wants it empty.
+    Draining,
+}
+
+/// A broker as reports show it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BrokerSummary {
+    /// Its id.
+    pub id: BrokerId,
+    /// What it is to the balancer.
+    pub state: BrokerState,
+    /// Its replicas, including those that are being added or removed.
+    pub replicas: usize,
+    /// Their size.
+    pub size_bytes: u64,
+    /// Partitions that it leads.
+    pub leaders: usize,
+    /// Bytes a second that clients write to them and read from them.
+    pub leader_rate: f64,
+    /// Used part of its disk space, from 0 to 1, if it has reported.
+    pub disk_use: Option<f64>,
+}
+
+pub(crate) struct Layout<'a> {
+    pub(crate) brokers: Vec<PlannedBroker>,
+    pub(crate) partitions: Vec<PlannedPartition<'a>>,
+    /// The positions of each topic's partitions.
+    pub(crate) topics: Vec<Range<usize>>,
+}
+
+pub(crate) struct PlannedBroker {
+    pub(crate) now: BrokerSummary,
+    /// The same number for all brokers of a rack.
+    pub(crate) rack: Option<usize>,
+    pub(crate) history: BrokerHistory,
+    /// Its replicas together.
+    pub(crate) load: Weight,
+    /// The load that would be its share. The share of bytes follows the size of its disk.
+    pub(crate) share: Weight,
+    /// Bytes of its replicas after all moves.
+    pub(crate) final_bytes: f64,
+    /// The same with the replicas that leave: they need space until their copies are complete.
+    pub(crate) peak_bytes: f64,
+    /// Its replicas of each topic.
+    pub(crate) of_topic: Vec<u32>,
+}
+
+pub(crate) struct PlannedPartition<'a> {
+    pub(crate) topic: &'a Topic,
+    pub(crate) topic_at: usize,
+    pub(crate) index: i32,
+    pub(crate) record: &'a Partition,
+    pub(crate) history: PartitionHistory,
+    pub(crate) replicas: Vec<usize>,
+    pub(crate) weight: Weight,
+    /// Whether it may move for a cause that could wait.
+    pub(crate) is_movable: bool,
+}
+
+impl BrokerState {
+    pub(crate) fn is_serving(self) -> bool {
+        matches!(self, Self::Up | Self::Filling)
+    }
+
+    pub(crate) fn is_leaving(self) -> bool {
+        matches!(self, Self::Dead | Self::Draining)
+    }
+}
+
+impl<'a> Layout<'a> {
+    pub(crate) fn new(
+        image: &'a Image,
+        history: &History,
+        policy: &Policy,
+        also_drained: &[BrokerId],
+    ) -> Self {
+        let brokers = brokers(image, history, policy, also_drained);
+        let mut layout = Self { brokers, partitions: Vec::new(), topics: Vec::new() };
+        for topic in image.topics() {
+            let (first, histories) = (layout.partitions.len(), history.topics.get(&topic.id));
+            for (index, record) in topic.iter() {
+                let history = histories.and_then(|it| it.get(index as usize)).cloned().unwrap_or_default();
+                layout.count_present(record, &history);
+                layout.partitions.push(PlannedPartition {
+                    topic,
+                    topic_at: layout.topics.len(),
+                    index,
+                    record,
+                    replicas: record.target().into_iter().map(|id| layout.position(id)).collect(),
+                    weight: [1.0, history.size_bytes as f64, history.traffic.unwrap_or(0.0)],
+                    history,
+                    is_movable: is_movable(record, policy),
+                });
+            }
+            layout.topics.push(first..layout.partitions.len());
+        }
+        layout.weigh();
+        layout
+    }
+
+    pub(crate) fn position(&self, id: BrokerId) -> usize {
+        self.brokers.binary_search_by_key(&id, |it| it.now.id).expect("every replica's broker is listed")
+    }
+
+    pub(crate) fn broker(&self, id: BrokerId) -> &PlannedBroker {
+        &self.brokers[self.position(id)]
+    }
+
+    /// How many other replicas of the partition are in the rack of `to`, if the replica on `from` moves there.
+    pub(crate) fn in_same_rack(&self, partition: &PlannedPartition<'_>, from: usize, to: usize) -> usize {
+        let others = partition.replicas.iter().filter(|at| **at != from);
+        others.filter(|at| self.brokers[**at].rack == self.brokers[to].rack).count()
+    }
+
+    /// A broker's replicas of the partition's topic, as a multiple of an even share.
+    pub(crate) fn topic_level(&self, partition: &PlannedPartition<'_>, replicas: u32) -> f64 {
+        let all = self.topics[partition.topic_at].len() * partition.replicas.len();
+        f64::from(replicas) / (all as f64 / self.brokers.len() as f64).max(1.0)
+    }
+
+    pub(crate) fn move_replica(&mut self, at: usize, from: usize, to: usize) {
+        let partition = &mut self.partitions[at];
+        partition.replicas.iter_mut().filter(|it| **it == from).for_each(|it| *it = to);
+        partition.is_movable = false;
+        self.brokers[from].add(partition, -1);
+        self.brokers[to].add(partition, 1);
+        self.brokers[to].peak_bytes += partition.bytes();
+    }
+
+    fn count_present(&mut self, record: &Partition, history: &PartitionHistory) {
+        for id in &record.replicas {
+            let at = self.position(*id);
+            let broker = &mut self.brokers[at];
+            broker.peak_bytes += history.size_bytes as f64;
+            broker.now.replicas += 1;
+            broker.now.size_bytes = broker.now.size_bytes.saturating_add(history.size_bytes);
+            if record.leader == Some(*id) {
+                broker.now.leaders += 1;
+                broker.now.leader_rate += history.traffic.unwrap_or(0.0);
+            }
+        }
+    }
+
+    /// Scales the weights to the average replica, and sums them up for each broker.
+    fn weigh(&mut self) {
+        let sum = |of: usize| {
+            self.partitions.iter().map(|it| it.weight[of] * it.replicas.len() as f64).sum::<f64>()
+        };
+        let replicas = sum(COUNT).max(1.0);
+        let average: Weight = std::array::from_fn(|of| (sum(of) / replicas).max(SMALLEST_AVERAGE[of]));
+        for partition in &mut self.partitions {
+            partition.weight = std::array::from_fn(|of| partition.weight[of] / average[of]);
+            partition.replicas.iter().for_each(|at| self.brokers[*at].add(partition, 1));
+        }
+        let staying = || self.brokers.iter().filter(|it| !it.now.state.is_leaving());
+        let even = replicas / staying().count().max(1) as f64;
+        let disks: Vec<f64> = staying().filter_map(|it| Some(it.history.disk?.size)).collect();
+        let average_disk = (disks.iter().sum::<f64>() / disks.len().max(1) as f64).max(1.0);
+        for broker in &mut self.brokers {
+            broker.share = [even, even * broker.history.disk.map_or(1.0, |it| it.size / average_disk), even];
+        }
+    }
+}
+
+impl PlannedBroker {
+    pub(crate) fn can_receive(&self) -> bool {
+        self.now.state.is_serving() && self.history.disk.is_some()
+    }
+
+    /// Used part of its disk space with replicas of so many bytes; 0 without a sample.
+    pub(crate) fn disk_use(&self, bytes: f64) -> f64 {
+        self.history.disk.map_or(0.0, |disk| (disk.foreign + bytes) / disk.size)
+    }
+
+    /// What the imbalance rises by if it receives a replica. The imbalance is half the sum of load² / share over all
+    /// brokers, which is lowest when each has its share.
+    pub(crate) fn cost_of_receiving(&self, weight: &Weight) -> f64 {
+        self.slope(weight, 0.5)
+    }
+
+    /// What the imbalance falls by if it gives a replica away.
+    pub(crate) fn gain_of_giving(&self, weight: &Weight) -> f64 {
+        self.slope(weight, -0.5)
+    }
+
+    fn slope(&self, weight: &Weight, half: f64) -> f64 {
+        let part = |of: usize| weight[of] * (self.load[of] + half * weight[of]) / self.share[of];
+        part(COUNT) + part(SIZE) + part(TRAFFIC)
+    }
+
+    fn add(&mut self, partition: &PlannedPartition<'_>, replicas: i32) {
+        self.load = std::array::from_fn(|of| self.load[of] + f64::from(replicas) * partition.weight[of]);
+        self.final_bytes += f64::from(replicas) * partition.bytes();
+        let of_topic = &mut self.of_topic[partition.topic_at];
+        *of_topic = of_topic.saturating_add_signed(replicas);
+    }
+}
+
+impl PlannedPartition<'_> {
+    pub(crate) fn name(&self) -> String {
+        format!("{}-{}", self.topic.name, self.index)
+    }
+
+    pub(crate) fn bytes(&self) -> f64 {
+        self.history.size_bytes as f64
+    }
+
+    /// Whether the balancer has placed the replica on `broker` at `since_ms` or later.
+    pub(crate) fn has_arrived(&self, broker: BrokerId, since_ms: i64) -> bool {
+        self.history.arrivals.iter().any(|(id, at_ms)| *id == broker && *at_ms >= since_ms)
+    }
+}
+
+/// Whether a copy would stop the producers: the minimum in force rises with the number of replicas, up to the setting.
+pub(crate) fn copy_raises_minimum(record: &Partition) -> bool {
+    record.min_insync_replicas as usize > record.replicas.len() - record.removing.len()
+}
+
+fn is_movable(record: &Partition, policy: &Policy) -> bool {
+    let is_healthy = record.isr.len() == record.replicas.len() && !record.recovering;
+    let is_at_rest = !record.is_reassigning() && record.moving.is_none();
+    let is_allowed = policy.moves_manual_assignments || !record.assigned_manually;
+    is_healthy && is_at_rest && is_allowed && !copy_raises_minimum(record)
+}
+
+fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[BrokerId]) -> Vec<PlannedBroker> {
+    let (drained, filling) = (BrokerList::Drain.read(image), BrokerList::Fill.read(image));
+    let broker = |id: BrokerId| {
+        let is_active = image.is_active(id);
+        // A report is made between two rounds, when the image may be ahead of the history.
+        let known = all.brokers.get(&id).filter(|it| it.running_as.is_some() == is_active);
+        let history = known.cloned().unwrap_or_else(|| BrokerHistory::since(all.now_ms));
+        let state = match is_active {
+            _ if drained.contains(&id) || also_drained.contains(&id) => BrokerState::Draining,
+            true if filling.contains(&id) => BrokerState::Filling,
+            true => BrokerState::Up,
+            false if all.now_ms - history.changed_ms >= policy.dead_after_ms => BrokerState::Dead,
+            false => BrokerState::Down,
+        };
+        let disk_use = history.disk.map(|it| it.used / it.size);
+        PlannedBroker {
+            now: BrokerSummary {
+                id,
+                state,
+                replicas: 0,
+                size_bytes: 0,
+                leaders: 0,
+                leader_rate: 0.0,
+                disk_use,
+            },
+            rack: image.broker(id).and_then(|own| image.brokers().position(|it| it.rack == own.rack)),
+            history,
+            load: Weight::default(),
+            share: Weight::default(),
+            final_bytes: 0.0,
+            peak_bytes: 0.0,
+            of_topic: vec![0; image.topic_count()],
+        }
+    };
+    broker_ids(image).into_iter().map(broker).collect()
+}

@@ -1,0 +1,97 @@
+//! Takes all replicas off brokers that are drained or dead.
+
+use std::cmp::Reverse;
+
+use milena_metadata::MoveCause;
+
+use super::{Planner, TOPIC_WEIGHT};
+use crate::layout::{BrokerState, PlannedPartition, copy_raises_minimum};
+use crate::{Obstacle, Wait};
+
+impl Planner<'_> {
+    /// Returns whether there are replicas that can leave, now or in a later round.
+    pub(super) fn empty_leaving_brokers(&mut self) -> bool {
+        let outage = self.outage();
+        self.plan.waiting.extend(self.down_brokers().into_iter().chain(outage.clone()));
+        let mut is_emptying = false;
+        for (at, from) in self.leaving_replicas() {
+            let (partition, giver) = (&self.layout.partitions[at], &self.layout.brokers[from]);
+            let (id, is_dead) = (giver.now.id, giver.now.state == BrokerState::Dead);
+            let is_at_risk = partition.record.isr.len() < partition.record.effective_min_isr().max(2);
+            if is_dead && outage.is_some() && !is_at_risk {
+                continue;
+            }
+            let to = match self.receiver(partition, from) {
+                Ok(to) => to,
+                Err(obstacle) => {
+                    self.plan.stuck.entry((id, obstacle)).or_default().push(partition.name());
+                    continue;
+                }
+            };
+            is_emptying = true;
+            let down_s = self.age_ms(giver.history.changed_ms) / 1000;
+            let (cause, why) = match is_dead {
+                true => (MoveCause::Dead, format!("broker {id} has been down for {down_s} s")),
+                false => (MoveCause::Drain, format!("broker {id} is being drained")),
+            };
+            let receiver = &self.layout.brokers[to];
+            if receiver.can_receive() {
+                self.start_copy(at, (from, to), cause, why);
+            } else if receiver.now.state.is_serving() {
+                self.wait(Wait::NoSample(receiver.now.id));
+            }
+        }
+        is_emptying
+    }
+
+    /// Partition and broker of each. Partitions with few in-sync replicas come first, then large ones: small ones at
+    /// the end fill the gaps.
+    fn leaving_replicas(&self) -> Vec<(usize, usize)> {
+        let mut replicas = Vec::new();
+        for (at, partition) in self.layout.partitions.iter().enumerate() {
+            let leaving =
+                partition.replicas.iter().filter(|it| self.layout.brokers[**it].now.state.is_leaving());
+            replicas.extend(leaving.map(|from| (at, *from)));
+        }
+        replicas.sort_by_key(|(at, _)| {
+            let partition = &self.layout.partitions[*at];
+            (partition.record.isr.len(), Reverse(partition.history.size_bytes))
+        });
+        replicas
+    }
+
+    /// The best broker for a replica. It may be down: racks are not given up because of a restart.
+    fn receiver(&self, partition: &PlannedPartition<'_>, from: usize) -> Result<usize, Obstacle> {
+        let (layout, record) = (&self.layout, partition.record);
+        if record.leader.is_none() {
+            return Err(Obstacle::NoLeader);
+        } else if record.is_reassigning() && record.moving.is_none() {
+            return Err(Obstacle::Reassignment);
+        } else if copy_raises_minimum(record) {
+            return Err(Obstacle::MinimumAboveReplicas);
+        }
+        let (mut best, mut obstacle) = (None, Obstacle::NoBroker);
+        for (to, broker) in layout.brokers.iter().enumerate() {
+            let holds_it = partition.replicas.contains(&to) || record.replicas.contains(&broker.now.id);
+            if holds_it || broker.now.state.is_leaving() {
+                continue;
+            }
+            let disk_use = broker.disk_use(broker.peak_bytes + partition.bytes());
+            if disk_use > self.policy.hard_disk_limit() {
+                obstacle = Obstacle::NoSpace;
+                continue;
+            }
+            let of_topic = layout.topic_level(partition, broker.of_topic[partition.topic_at]);
+            let rank = (
+                layout.in_same_rack(partition, from, to),
+                !broker.can_receive(),
+                disk_use > self.policy.soft_disk_limit(),
+                broker.cost_of_receiving(&partition.weight) + TOPIC_WEIGHT * of_topic,
+            );
+            if best.is_none_or(|(_, best)| rank < best) {
+                best = Some((to, rank));
+            }
+        }
+        best.map(|(to, _)| to).ok_or(obstacle)
+    }
+}
