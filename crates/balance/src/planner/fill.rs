@@ -13,6 +13,8 @@ use crate::layout::{BrokerState, COUNT, SIZE, TRAFFIC, Weight};
 
 /// Giver and receiver must differ by this part of a share, beyond the replica itself.
 const SMALLEST_GAP: f64 = 0.01;
+/// The same for brokers that have equally many replicas of the topic.
+const EXCHANGE_GAP: f64 = 0.1;
 /// Partitions among which one plan chooses for a receiver.
 const SHORTLIST: usize = 1_000;
 
@@ -99,15 +101,20 @@ impl Planner<'_> {
             // Relative to the replica's weight, so that number, size and traffic reach the share together. With the
             // largest replicas first, the bytes would overshoot while the number catches up.
             let gain = (giver.gain_of_giving(weight) - cost) / length;
-            // A topic never becomes less even.
             let surplus =
-                giver.of_topic[partition.topic_at].checked_sub(receiver.of_topic[partition.topic_at] + 1);
-            let evens_out =
-                racks.is_eq() && gain > SMALLEST_GAP && surplus.is_some() && cost < dot(weight, aim);
+                giver.of_topic[partition.topic_at].checked_sub(receiver.of_topic[partition.topic_at]);
+            let least_gain = match surplus {
+                Some(1..) => SMALLEST_GAP,
+                // The topic becomes less even, but the giver can take a smaller replica in exchange.
+                Some(0) if giver.now.state == BrokerState::Filling => EXCHANGE_GAP,
+                _ => f64::INFINITY,
+            };
+            let evens_out = racks.is_eq() && gain > least_gain && cost < dot(weight, aim);
             let is_of_use = (evens_out || racks.is_lt())
                 && !partition.has_arrived(giver.now.id, self.history.fill_began_ms);
             is_of_use.then(|| {
-                let gain = gain + TOPIC_WEIGHT * layout.topic_level(partition, surplus.unwrap_or(0));
+                let gain = gain
+                    + TOPIC_WEIGHT * layout.topic_level(partition, surplus.unwrap_or(0).saturating_sub(1));
                 Offer { at, from, separates_racks: racks.is_lt(), gain }
             })
         };
