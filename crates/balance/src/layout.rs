@@ -7,7 +7,7 @@ use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::{BrokerId, Image, Partition, Topic};
 
 use crate::history::{BrokerHistory, History, PartitionHistory, broker_ids};
-use crate::policy::Policy;
+use crate::policy::{DISK_MARGIN, Policy};
 
 /// Number, size and traffic of replicas. The average replica counts 1 in each, so the three can be added.
 pub(crate) type Weight = [f64; 3];
@@ -72,6 +72,10 @@ pub(crate) struct PlannedBroker {
     pub(crate) final_bytes: f64,
     /// The same with the replicas that leave: they need space until their copies are complete.
     pub(crate) peak_bytes: f64,
+    /// How far a move that could wait may fill its disk.
+    pub(crate) soft_limit: f64,
+    /// How far any move may fill it.
+    pub(crate) hard_limit: f64,
     /// Its replicas of each topic.
     pub(crate) of_topic: Vec<u32>,
 }
@@ -269,6 +273,9 @@ fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[Broker
             false => BrokerState::Down,
         };
         let disk_use = history.disk.map(|it| it.used / it.size);
+        // Where other files fill all disks, as on a developer's machine, replicas still get a quarter of the rest.
+        let foreign = history.disk.map_or(0.0, |it| it.foreign / it.size);
+        let tolerated = (foreign + (1.0 - foreign) / 4.0).min(all.mean_disk_use + DISK_MARGIN / 2.0);
         PlannedBroker {
             now: BrokerSummary {
                 id,
@@ -285,6 +292,8 @@ fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[Broker
             share: Weight::default(),
             final_bytes: 0.0,
             peak_bytes: 0.0,
+            soft_limit: policy.soft_disk_limit().max(tolerated),
+            hard_limit: policy.hard_disk_limit().max(tolerated),
             of_topic: vec![0; image.topic_count()],
         }
     };

@@ -30,7 +30,7 @@ impl Planner<'_> {
     pub(super) fn fill_brokers(&mut self) {
         let mut filling = Vec::new();
         for (at, broker) in self.layout.brokers.iter().enumerate() {
-            let is_full = broker.disk_use(broker.peak_bytes) > self.policy.soft_disk_limit();
+            let is_full = broker.disk_use(broker.peak_bytes) > broker.soft_limit;
             match broker.now.state {
                 BrokerState::Filling if is_full => self.plan.waiting.push(Wait::TooFullToFill(broker.now.id)),
                 BrokerState::Filling => filling.push(at),
@@ -87,8 +87,7 @@ impl Planner<'_> {
     fn offer(&self, at: usize, to: usize, aim: &Weight) -> Option<Offer> {
         let layout = &self.layout;
         let (partition, receiver) = (&layout.partitions[at], &layout.brokers[to]);
-        let fits =
-            receiver.disk_use(receiver.peak_bytes + partition.bytes()) <= self.policy.soft_disk_limit();
+        let fits = receiver.disk_use(receiver.peak_bytes + partition.bytes()) <= receiver.soft_limit;
         if !partition.is_movable || !fits || partition.replicas.contains(&to) {
             return None;
         }

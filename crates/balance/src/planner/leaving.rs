@@ -77,7 +77,7 @@ impl Planner<'_> {
                 continue;
             }
             let disk_use = broker.disk_use(broker.peak_bytes + partition.bytes());
-            if disk_use > self.policy.hard_disk_limit() {
+            if disk_use > broker.hard_limit {
                 obstacle = Obstacle::NoSpace;
                 continue;
             }
@@ -85,7 +85,7 @@ impl Planner<'_> {
             let rank = (
                 layout.in_same_rack(partition, from, to),
                 !broker.can_receive(),
-                disk_use > self.policy.soft_disk_limit(),
+                disk_use > broker.soft_limit,
                 broker.cost_of_receiving(&partition.weight) + TOPIC_WEIGHT * of_topic,
             );
             if best.is_none_or(|(_, best)| rank < best) {

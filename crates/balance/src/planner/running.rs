@@ -46,8 +46,7 @@ impl Planner<'_> {
             Some("the balancer is off".to_owned())
         } else if stays_down || state.is_leaving() || record.is_lost(to) {
             Some(format!("broker {to} cannot take the replica any more"))
-        } else if receiver.now.disk_use.is_some_and(|used| used > self.policy.hard_disk_limit().midpoint(1.0))
-        {
+        } else if receiver.now.disk_use.is_some_and(|used| used > receiver.hard_limit.midpoint(1.0)) {
             Some(format!("the disk of broker {to} is nearly full"))
         } else if matches!(cause, MoveCause::Dead | MoveCause::Drain) && record.removing.iter().all(is_back) {
             Some("the old replica is in sync and may stay".to_owned())

@@ -55,6 +55,18 @@ fn all_brokers_are_evened_out_on_request() {
 }
 
 #[test]
+fn disk_full_of_other_files_takes_replicas_only_if_all_disks_are_so() {
+    for (crowded, is_filled) in [(1..=4, true), (4..=4, false)] {
+        let mut cluster = SimulatedCluster::new(3, 1, 1).with_partitions(20);
+        cluster.start(4);
+        crowded.for_each(|id| cluster.machines.get_mut(&BrokerId(id)).unwrap().free_bytes /= 10);
+        cluster.settle();
+        assert_eq!(cluster.bytes_on(4) > 0.0, is_filled);
+        assert_eq!(cluster.last_plan.waiting.contains(&Wait::TooFullToFill(BrokerId(4))), !is_filled);
+    }
+}
+
+#[test]
 fn new_controllers_complete_the_moves_of_earlier_ones() {
     let mut cluster = SimulatedCluster::new(3, 1, 1).with_partitions(200);
     cluster.start(4);
