@@ -1,4 +1,4 @@
-# suite: balance, alone, 45 s
+# suite: balance, alone, 30 s
 """The balancer on real brokers under load: the cluster grows, drains a broker and loses one, and keeps every record."""
 
 import contextlib
@@ -88,7 +88,9 @@ def voters(cluster):
 
 
 def decisions(cluster):
-    return [line for it in cluster.brokers.values() for line in it.log.read_text().splitlines() if 'event="move"' in line]
+    return [
+        line for it in cluster.brokers.values() for line in it.log.read_text().splitlines() if 'event="move"' in line
+    ]
 
 
 @contextlib.contextmanager
@@ -144,7 +146,9 @@ def test_cluster_grows_from_one_broker_to_four_and_loses_one(cluster):
 
         # More replicas are the operator's decision; the balancer keeps their number.
         three = [{"partition_index": index, "replicas": [1, 2, 3]} for index in range(6)]
-        cluster.ask("AlterPartitionReassignments", 0, timeout_ms=15_000, topics=[{"name": "early", "partitions": three}])
+        cluster.ask(
+            "AlterPartitionReassignments", 0, timeout_ms=15_000, topics=[{"name": "early", "partitions": three}]
+        )
         cluster.wait_whole("early")
         cluster.create("late", 12, min_insync_replicas=2)
         stack.enter_context(loaded(cluster, "late", 12))
@@ -199,7 +203,9 @@ def test_drain_is_throttled_can_be_taken_back_and_keeps_records_of_acks_1(cluste
 
 
 def test_commands_need_permissions_on_the_cluster(tmp_path):
-    with Broker(tmp_path, {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}) as broker:
+    with Broker(
+        tmp_path, {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    ) as broker:
         for words in (
             "cluster balance",
             "cluster drain 1",
