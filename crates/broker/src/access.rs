@@ -145,5 +145,8 @@ fn audit(client: &Client, operation: Operation, kind: ResourceType, name: &str, 
             )
         };
     }
+    if !rule.allows() {
+        debug!(event = "denied", cause = %rule, %host, "{principal} may not {operation} {kind} {name}");
+    }
     if rule.allows() { write!(debug) } else { write!(info) }
 }

@@ -63,6 +63,7 @@ impl DelayedClock {
             (self.behind, self.since) = (self.behind + jump, monotonic);
             warn!(
                 ahead_ms = jump,
+                event = "node",
                 "more than a day has passed that this broker did not see: if the clock is wrong, set it right within a day; \
                  nothing is deleted for that age before"
             );

@@ -1,13 +1,12 @@
-//! How long requests take, from their arrival until their response is ready.
+//! How long requests take, and in which step.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use milena_wire::ApiKey;
 
-use crate::api::response::{Outcome, Pending, Prompt, Started};
 use crate::meters::Counter;
+use crate::recent::Samples;
 
 /// Buckets for each doubling of the time. The error of a quantile is below a tenth.
 const STEPS: usize = 4;
@@ -17,115 +16,119 @@ const FIRST_US: f64 = 16.0;
 const BUCKETS: usize = 22 * STEPS + 1;
 /// All API keys are below this.
 const API_KEYS: usize = 128;
-/// Time that quantiles are about.
-const WINDOW: Duration = Duration::from_secs(60);
-/// Shortest time between two remembered states.
-const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The parts of a request's time, as Apache Kafka divides it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct RequestTimes {
+    /// Received, but not started.
+    pub(crate) request_queue: Duration,
+    /// Work of this broker, including its disk.
+    pub(crate) local: Duration,
+    /// Waiting for replicas, records, a flush or the quorum.
+    pub(crate) remote: Duration,
+    /// The response was ready, but earlier ones were not sent.
+    pub(crate) response_queue: Duration,
+    /// Writing to the connection.
+    pub(crate) send: Duration,
+}
+
+impl RequestTimes {
+    /// Kafka's names of the parts, in the order of the fields.
+    pub(crate) const PARTS: [&str; 5] = ["requestqueue", "local", "remote", "responsequeue", "responsesend"];
+
+    pub(crate) fn total(&self) -> Duration {
+        self.parts().iter().sum()
+    }
+
+    fn parts(&self) -> [Duration; 5] {
+        [self.request_queue, self.local, self.remote, self.response_queue, self.send]
+    }
+}
 
 /// The latencies of each API.
-pub(crate) struct Latencies {
-    all: [OnceLock<Box<Histogram>>; API_KEYS],
-    earlier: Mutex<VecDeque<(Instant, Counts)>>,
-}
+pub(crate) struct Latencies([Latency; API_KEYS]);
+
+/// The latencies of one kind of request. Takes no memory before the first request.
+#[derive(Debug, Default)]
+pub(crate) struct Latency(OnceLock<Box<Histograms>>);
 
 /// Requests in each bucket.
-type Buckets = [u64; BUCKETS];
-type Counts = BTreeMap<i16, Buckets>;
+pub(crate) type Buckets = [u64; BUCKETS];
 
 #[derive(Debug)]
-struct Histogram {
-    buckets: [Counter; BUCKETS],
+struct Histograms {
+    /// The whole time, then its parts.
+    rows: [[Counter; BUCKETS]; 6],
     total_us: Counter,
+    earlier: Mutex<Samples>,
 }
 
-/// What is known about the latencies of an API.
+/// What is known about the latencies of one kind of request.
 pub(crate) struct Summary {
-    pub(crate) api: ApiKey,
     /// Since the start.
     pub(crate) all: Buckets,
     pub(crate) total_seconds: f64,
     /// In the last minute.
     pub(crate) recent: Buckets,
+    /// The same for each of [`RequestTimes::PARTS`].
+    pub(crate) parts: [Buckets; 5],
 }
 
 impl Default for Latencies {
     fn default() -> Self {
-        Self { all: std::array::from_fn(|_| OnceLock::new()), earlier: Mutex::default() }
+        Self(std::array::from_fn(|_| Latency::default()))
     }
 }
 
 impl Latencies {
-    /// Counts the request when its response is ready.
-    pub(crate) fn measure(self: &Arc<Self>, api: ApiKey, began: Instant, started: Started) -> Started {
-        let latencies = Arc::clone(self);
-        let later = |pending: Pending| -> Pending {
-            Box::pin(async move {
-                let outcome: Outcome = pending.await;
-                latencies.add(api, began.elapsed());
-                outcome
-            })
-        };
-        match started {
-            Started::Done(outcome) => {
-                self.add(api, began.elapsed());
-                Started::Done(outcome)
-            }
-            Started::Waiting(pending) => Started::Waiting(later(pending)),
-            Started::Prompt(prompt) => Started::Prompt(Prompt::new(later(prompt.pending))),
-            Started::Gated(gate) => {
-                let latencies = Arc::clone(self);
-                Started::Gated(Box::pin(async move { latencies.measure(api, began, gate.await) }))
-            }
-        }
+    pub(crate) fn of(&self, api: ApiKey) -> &Latency {
+        &self.0[api.code() as usize]
     }
+}
 
-    fn add(&self, api: ApiKey, took: Duration) {
-        let Some(of_api) = usize::try_from(api.code()).ok().and_then(|at| self.all.get(at)) else { return };
-        let histogram = of_api.get_or_init(|| {
-            Box::new(Histogram {
-                buckets: std::array::from_fn(|_| Counter::default()),
-                total_us: Counter::default(),
-            })
+impl Latency {
+    /// Counts a request.
+    pub(crate) fn add(&self, times: &RequestTimes) {
+        let histograms = self.0.get_or_init(|| {
+            let rows = std::array::from_fn(|_| std::array::from_fn(|_| Counter::default()));
+            Box::new(Histograms { rows, total_us: Counter::default(), earlier: Mutex::default() })
         });
-        histogram.buckets[bucket(took)].add(1);
-        histogram.total_us.add(took.as_micros() as u64);
+        let total = times.total();
+        histograms.rows[0][bucket(total)].add(1);
+        histograms.total_us.add(total.as_micros() as u64);
+        for (row, part) in histograms.rows[1..].iter().zip(times.parts()) {
+            // Most parts fall into the first bucket. It is computed as the rest, which saves threads a shared write.
+            if let at @ 1.. = bucket(part) {
+                row[at].add(1);
+            }
+        }
     }
 
-    /// The APIs that were called.
-    pub(crate) fn summaries(&self, now: Instant) -> Vec<Summary> {
-        let known = ApiKey::ALL.iter().filter_map(|&api| {
-            let histogram = self.all.get(usize::try_from(api.code()).ok()?)?.get()?;
-            let all: Buckets = std::array::from_fn(|at| histogram.buckets[at].get());
-            Some((api, all, histogram.total_us.get()))
+    /// `None` before the first request.
+    pub(crate) fn summary(&self, now: Instant) -> Option<Summary> {
+        let histograms = self.0.get()?;
+        let counts: Vec<u64> = histograms.rows.iter().flatten().map(Counter::get).collect();
+        let before = histograms.earlier.lock().unwrap().before(now, &counts);
+        let grown =
+            |at: usize| counts[at].saturating_sub(before.as_ref().map_or(0, |(_, before)| before[at]));
+        let row = |row: usize| -> Buckets { std::array::from_fn(|at| grown(row * BUCKETS + at)) };
+        let recent = row(0);
+        let parts = std::array::from_fn(|part| {
+            let mut part = row(part + 1);
+            part[0] = recent.iter().sum::<u64>().saturating_sub(part.iter().sum());
+            part
         });
-        let known: Vec<_> = known.collect();
-        let counts = known.iter().map(|(api, all, _)| (api.code(), *all)).collect();
-        let before = self.before(now, counts);
-        let summary = |(api, all, total_us): (ApiKey, Buckets, u64)| {
-            let earlier = before.get(&api.code());
-            let recent = std::array::from_fn(|at| all[at] - earlier.map_or(0, |earlier| earlier[at]));
-            Summary { api, all, total_seconds: total_us as f64 / 1e6, recent }
-        };
-        known.into_iter().map(summary).collect()
-    }
-
-    /// The counts of a minute ago, or the oldest that are remembered; remembers those of now.
-    fn before(&self, now: Instant, counts: Counts) -> Counts {
-        let mut earlier = self.earlier.lock().unwrap();
-        while earlier.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= WINDOW) {
-            earlier.pop_front();
-        }
-        let oldest = earlier.front().map(|(_, counts)| counts.clone()).unwrap_or_default();
-        if earlier.back().is_none_or(|(at, _)| now.duration_since(*at) >= INTERVAL) {
-            earlier.push_back((now, counts));
-        }
-        oldest
+        let total_seconds = histograms.total_us.get() as f64 / 1e6;
+        Some(Summary { all: std::array::from_fn(|at| counts[at]), total_seconds, recent, parts })
     }
 }
 
 fn bucket(took: Duration) -> usize {
-    let doublings = (took.as_micros().max(1) as f64 / FIRST_US).log2();
-    ((doublings * STEPS as f64).ceil().max(0.0) as usize).min(BUCKETS - 1)
+    let us = took.as_micros() as u64 as f64;
+    if us <= FIRST_US {
+        return 0;
+    }
+    (((us / FIRST_US).log2() * STEPS as f64).ceil() as usize).min(BUCKETS - 1)
 }
 
 /// Upper bound of a bucket in seconds; infinite for the last one.
@@ -144,12 +147,21 @@ pub(crate) fn quantile(buckets: &Buckets, share: f64) -> f64 {
     for (at, in_bucket) in buckets.iter().enumerate() {
         seen += in_bucket;
         if seen >= wanted && *in_bucket > 0 {
-            // The middle of the bucket; the last one begins where the one before it ends.
-            let upper = if at + 1 < BUCKETS { bound(at) } else { bound(at - 1) };
-            return upper / 2f64.powf(0.5 / STEPS as f64);
+            return middle(at);
         }
     }
     0.0
+}
+
+/// Seconds that a request took on average; 0 without any.
+pub(crate) fn mean(buckets: &Buckets) -> f64 {
+    let sum: f64 = buckets.iter().enumerate().map(|(at, count)| middle(at) * *count as f64).sum();
+    sum / buckets.iter().sum::<u64>().max(1) as f64
+}
+
+/// The time that stands for a bucket. That of the first is 0, because it also holds steps that a request skipped.
+fn middle(bucket: usize) -> f64 {
+    if bucket == 0 { 0.0 } else { bound(bucket - 1) * 2f64.powf(0.5 / STEPS as f64) }
 }
 
 #[cfg(test)]
@@ -158,13 +170,11 @@ mod tests {
 
     #[test]
     fn quantiles_are_close_and_about_the_last_minute() {
-        let (latencies, start) = (Latencies::default(), Instant::now());
-        let of_produce = |seconds| {
-            let summaries = latencies.summaries(start + Duration::from_secs(seconds));
-            summaries.into_iter().find(|it| it.api == ApiKey::Produce).unwrap()
-        };
+        let (latency, start) = (Latency::default(), Instant::now());
+        let of_produce = |seconds| latency.summary(start + Duration::from_secs(seconds)).unwrap();
+        let waited = |remote| latency.add(&RequestTimes { remote, ..RequestTimes::default() });
         for ms in 1..=100 {
-            latencies.add(ApiKey::Produce, Duration::from_millis(ms));
+            waited(Duration::from_millis(ms));
         }
         let first = of_produce(0);
         for (share, want) in [(0.5, 0.050), (0.99, 0.099), (0.0, 0.001)] {
@@ -172,9 +182,12 @@ mod tests {
             assert!((found / want - 1.0).abs() < 0.1, "{share}: {found}, not {want}");
         }
         assert!((first.total_seconds - 5.05).abs() < 0.01);
+        assert!((mean(&first.recent) / 0.0505 - 1.0).abs() < 0.05);
+        let [_, local, remote, ..] = first.parts;
+        assert_eq!((local[0], quantile(&local, 0.99), remote), (100, 0.0, first.recent));
 
         of_produce(30);
-        latencies.add(ApiKey::Produce, Duration::from_secs(2));
+        waited(Duration::from_secs(2));
         let later = of_produce(95);
         assert_eq!(later.recent.iter().sum::<u64>(), 1, "those of the first minute are forgotten");
         assert_eq!(later.all.iter().sum::<u64>(), 101);

@@ -10,7 +10,9 @@ mod clock;
 mod controller;
 mod coordinators;
 mod error;
+mod events;
 mod latencies;
+mod memory;
 mod memory_budget;
 mod meters;
 mod network;
@@ -18,13 +20,16 @@ mod node;
 mod operations;
 mod quotas;
 mod random;
+mod recent;
 mod replicas;
+pub mod reports;
 mod settings;
 #[cfg(test)]
 mod testing;
 mod view;
 
 pub use controller::MembersError;
+pub use events::log_lines::{is_event, note_log_line};
 /// For the threads of the control runtime.
 pub use milena_peer::liveness::urgent as urgent_thread;
 pub use network::listeners::ListenError;

@@ -1,12 +1,33 @@
 //! Counters of client requests, for `/metrics`. Counting is one relaxed addition; sums are computed when requested.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use milena_metadata::{BrokerId, Partition, PartitionChanged};
 use milena_wire::ApiKey;
 
+use crate::recent::Rates;
+
 /// All counted API keys are below this.
 const API_KEYS: usize = 128;
+/// Most names and versions of client software that are told apart. Clients choose them.
+const MOST_SOFTWARE: usize = 200;
+/// Limit of the characters of such a name or version.
+const SOFTWARE_LENGTH: usize = 64;
+
+/// Error codes in the responses of this process. Responses are encoded in places that have no part of the broker.
+static ERRORS: Mutex<BTreeMap<(ApiKey, i16), u64>> = Mutex::new(BTreeMap::new());
+
+/// Counts an error code in a response.
+pub(crate) fn count_error(api: ApiKey, code: i16) {
+    *ERRORS.lock().unwrap().entry((api, code)).or_default() += 1;
+}
+
+/// How often each API has answered with each error code.
+pub(crate) fn errors() -> BTreeMap<(ApiKey, i16), u64> {
+    ERRORS.lock().unwrap().clone()
+}
 
 /// A number that only grows.
 #[derive(Debug, Default)]
@@ -105,16 +126,39 @@ impl Changes {
 #[derive(Debug)]
 pub(crate) struct Meters {
     requests: [Counter; API_KEYS],
-    connections: AtomicI64,
-    accepted: Counter,
+    /// Requests that took longer than `milena.slow.request.ms`.
+    pub(crate) slow_requests: Counter,
+    pub(crate) rates: Rates,
+    listeners: Mutex<BTreeMap<Arc<str>, ConnectionCounts>>,
+    /// By listener, name and version.
+    software: Mutex<BTreeMap<[String; 3], SoftwareUse>>,
+}
+
+/// Connections of one listener since the start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ConnectionCounts {
+    pub(crate) accepted: u64,
+    pub(crate) closed: u64,
+}
+
+/// Each connection of a client software holds a clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SoftwareUse(Arc<()>);
+
+impl SoftwareUse {
+    fn connections(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
 }
 
 impl Default for Meters {
     fn default() -> Self {
         Self {
             requests: std::array::from_fn(|_| Counter::default()),
-            connections: AtomicI64::new(0),
-            accepted: Counter::default(),
+            slow_requests: Counter::default(),
+            rates: Rates::default(),
+            listeners: Mutex::default(),
+            software: Mutex::default(),
         }
     }
 }
@@ -136,45 +180,80 @@ impl Meters {
     }
 
     /// Counts a connection until the returned guard is dropped.
-    pub(crate) fn connected(&self) -> Connected<'_> {
-        self.accepted.add(1);
-        self.connections.fetch_add(1, Ordering::Relaxed);
-        Connected(self)
+    pub(crate) fn connected(&self, listener: &Arc<str>) -> Connected<'_> {
+        self.listeners.lock().unwrap().entry(Arc::clone(listener)).or_default().accepted += 1;
+        Connected(self, Arc::clone(listener))
+    }
+
+    /// The listeners that have had connections.
+    pub(crate) fn listeners(&self) -> BTreeMap<Arc<str>, ConnectionCounts> {
+        self.listeners.lock().unwrap().clone()
     }
 
     /// Current number of client connections.
-    pub(crate) fn connections(&self) -> i64 {
-        self.connections.load(Ordering::Relaxed)
+    pub(crate) fn connections(&self) -> u64 {
+        self.listeners().values().map(|it| it.accepted - it.closed).sum()
     }
 
     /// Number of client connections since the start.
     pub(crate) fn accepted(&self) -> u64 {
-        self.accepted.get()
+        self.listeners().values().map(|it| it.accepted).sum()
+    }
+
+    /// Counts a connection by listener, name and version of its software, until the result is dropped.
+    pub(crate) fn uses_software(&self, labels: [&str; 3]) -> SoftwareUse {
+        let mut key = labels.map(|label| label.chars().take(SOFTWARE_LENGTH).collect::<String>());
+        let mut software = self.software.lock().unwrap();
+        if !software.contains_key(&key) {
+            software.retain(|_, it| it.connections() > 0);
+            if software.len() >= MOST_SOFTWARE {
+                key[1..].fill("other".to_owned());
+            }
+        }
+        software.entry(key).or_default().clone()
+    }
+
+    /// Connections by listener, name and version of their software.
+    pub(crate) fn software(&self) -> Vec<([String; 3], usize)> {
+        self.software.lock().unwrap().iter().map(|(key, it)| (key.clone(), it.connections())).collect()
     }
 }
 
-/// Guard of a counted connection.
-pub(crate) struct Connected<'a>(&'a Meters);
+/// Guard of a counted connection, with its listener.
+pub(crate) struct Connected<'a>(&'a Meters, Arc<str>);
 
 impl Drop for Connected<'_> {
     fn drop(&mut self) {
-        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+        if let Some(counts) = self.0.listeners.lock().unwrap().get_mut(&self.1) {
+            counts.closed += 1;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]
     fn a_connection_counts_while_it_lasts() {
         let meters = Meters::default();
-        let connected = meters.connected();
+        let connected = meters.connected(&"A".into());
         assert_eq!((meters.connections(), meters.accepted()), (1, 1));
         drop(connected);
         assert_eq!((meters.connections(), meters.accepted()), (0, 1));
+    }
+
+    #[test]
+    fn clients_cannot_add_series_without_limit() {
+        let meters = Meters::default();
+        let uses = |version: usize| meters.uses_software(["A", "rdkafka", &version.to_string()]);
+        let connections: Vec<_> = (0..MOST_SOFTWARE + 5).map(uses).collect();
+        let software = meters.software();
+        assert_eq!(software.len(), MOST_SOFTWARE + 1);
+        assert_eq!(software[0], (["A", "other", "other"].map(String::from), 5));
+        drop(connections);
+        let _connection = uses(999);
+        assert_eq!(meters.software(), [(["A", "rdkafka", "999"].map(String::from), 1)]);
     }
 
     #[test]

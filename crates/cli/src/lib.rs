@@ -10,6 +10,7 @@ mod commands;
 mod completion;
 mod connection;
 mod container;
+mod diagnosis;
 mod drill;
 mod exposure;
 mod failure;

@@ -9,7 +9,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
 use crate::exposure;
@@ -79,14 +82,27 @@ fn take_all_descriptors() {
     }
 }
 
-/// Writes log lines to standard output from now on.
+/// Writes log lines to standard output from now on. Those that are events reach the timeline whatever the filter is.
 pub fn start_logging(format: LogFormat) {
     let filter = ["MILENA_LOG", "RUST_LOG"].iter().find_map(|name| std::env::var(name).ok());
     let filter = EnvFilter::new(filter.unwrap_or_else(|| DEFAULT_LOG.to_owned()));
-    let lines = tracing_subscriber::fmt().with_env_filter(filter);
-    match format {
-        LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).init(),
-        LogFormat::Json => lines.json().init(),
+    let lines = tracing_subscriber::fmt::layer();
+    let lines = match format {
+        LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).boxed(),
+        LogFormat::Json => lines.json().boxed(),
+    };
+    let events = filter_fn(milena_broker::is_event).with_max_level_hint(LevelFilter::DEBUG);
+    tracing_subscriber::registry()
+        .with(lines.with_filter(filter))
+        .with(TimelineLayer.with_filter(events))
+        .init();
+}
+
+struct TimelineLayer;
+
+impl<S: tracing::Subscriber> Layer<S> for TimelineLayer {
+    fn on_event(&self, line: &tracing::Event<'_>, _context: Context<'_, S>) {
+        milena_broker::note_log_line(line);
     }
 }
 
@@ -129,11 +145,11 @@ fn serve(loaded: Loaded) -> ExitCode {
         announce(&running);
         let code = tokio::select! {
             name = stop_signal() => {
-                info!(signal = name, "stopping");
+                info!(signal = name, event = "node", "stopping");
                 ExitCode::SUCCESS
             }
             reason = running.failed() => {
-                error!(reason, "the metadata quorum has stopped; the node cannot go on");
+                error!(reason, event = "node", "the metadata quorum has stopped; the node cannot go on");
                 ExitCode::FAILURE
             }
         };

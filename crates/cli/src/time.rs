@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp, civil};
+use jiff::{SignedDuration, Timestamp, Zoned, civil};
 
 use crate::failure::{Failure, Outcome};
 
@@ -46,6 +46,18 @@ pub fn parse_instant(text: &str, now_ms: i64) -> Outcome<i64> {
         })
 }
 
+/// As [`parse_instant`], and also `today` and `yesterday`, which begin at local midnight, and a span without its sign.
+pub fn parse_past(text: &str, now: &Zoned) -> Outcome<i64> {
+    let now_ms = now.timestamp().as_millisecond();
+    let midnight = match (text, parse_span(text)) {
+        ("today", _) => now.start_of_day(),
+        ("yesterday", _) => now.yesterday().and_then(|day| day.start_of_day()),
+        (_, Ok(span)) => return Ok(now_ms - span.as_millis().min(now_ms as u128) as i64),
+        _ => return parse_instant(text, now_ms),
+    };
+    midnight.map(|it| it.timestamp().as_millisecond()).map_err(|error| Failure::new(error.to_string()))
+}
+
 /// Parses a span such as `500ms`, `10s`, `1h30m`, `7d`.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
     let wrong = || format!("'{text}' is no span of time: write 500ms, 10s, 1h30m or 7d");
@@ -77,6 +89,20 @@ mod tests {
             ("yesterday", None),
         ] {
             assert_eq!(parse_instant(text, now).ok(), want, "{text}");
+        }
+    }
+
+    #[test]
+    fn days_begin_at_local_midnight() {
+        let now = "2026-03-01T00:30+02:00[+02:00]".parse().unwrap();
+        for (text, want) in [
+            ("today", "2026-02-28T22:00:00.000Z"),
+            ("yesterday", "2026-02-27T22:00:00.000Z"),
+            ("2h", "2026-02-28T20:30:00.000Z"),
+            ("-2h", "2026-02-28T20:30:00.000Z"),
+            ("99999999999999d", "1970-01-01T00:00:00.000Z"),
+        ] {
+            assert_eq!(rfc3339(parse_past(text, &now).unwrap()), want, "{text}");
         }
     }
 

@@ -34,15 +34,22 @@ pub struct Usage {
 }
 
 /// What the clients that share a quota have used.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Share {
     /// When they may use a whole window's allowance again, in seconds.
     full_at: f64,
     /// The quota's value by which this was computed.
     limit: f64,
+    /// What they had used per second at `spent_at`; earlier use fades with the length of the window.
+    rate: f64,
+    spent_at: f64,
 }
 
 impl Share {
+    fn rate(&self, window: f64, now: f64) -> f64 {
+        self.rate * ((self.spent_at - now) / window).exp()
+    }
+
     /// Seconds of allowance that are used up.
     fn used(&self, held: &Held, now: Duration) -> f64 {
         let of_limit = (self.full_at - now.as_secs_f64()).max(0.0);
@@ -78,7 +85,10 @@ impl Usage {
         let limit = held.limit.get();
         let used = (self.used(held, now) + amount / limit).min(self.window + self.longest_wait);
         let key = self.key(held, now).clone();
-        self.shares.insert(key, Share { full_at: now.as_secs_f64() + used, limit });
+        let now = now.as_secs_f64();
+        let share = self.shares.entry(key).or_default();
+        let rate = share.rate(self.window, now) + amount / self.window;
+        *share = Share { full_at: now + used, limit, rate, spent_at: now };
         self.wait_after(used)
     }
 
@@ -102,6 +112,16 @@ impl Usage {
         used.sort_unstable_by(|(one, more), (other, less)| less.total_cmp(more).then_with(|| one.cmp(other)));
         used.truncate(most);
         used
+    }
+
+    /// The clients with the highest use per second lately, at most `most`: that rate, and how long they must wait.
+    pub fn rates(&self, most: usize, now: Duration) -> Vec<(Entity, f64, Duration)> {
+        let now = now.as_secs_f64();
+        let mut all: Vec<_> =
+            self.shares.iter().map(|(key, it)| (key, it.rate(self.window, now), it)).collect();
+        all.sort_unstable_by(|one, other| other.1.total_cmp(&one.1).then_with(|| one.0.cmp(other.0)));
+        let highest = all.into_iter().take(most);
+        highest.map(|(key, rate, it)| (key.clone(), rate, self.wait_after(it.full_at - now))).collect()
     }
 
     fn used(&self, held: &Held, now: Duration) -> f64 {

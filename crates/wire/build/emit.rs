@@ -131,6 +131,11 @@ fn message(api: &Api, it: &Struct) -> String {
         ),
         _ => ("Response", String::new()),
     };
+    let errors = if it.role == Role::Response { errors(api, it, "self") } else { String::new() };
+    let response = match errors.is_empty() {
+        true => response,
+        false => format!("{response}\n\n    fn errors(&self, each: fn(ApiKey, i16)) {{\n{errors}    }}"),
+    };
     let versions = format!("{}..={}", api.versions.0, api.versions.1);
     let values = [
         ("Name", &*it.name),
@@ -140,6 +145,22 @@ fn message(api: &Api, it: &Struct) -> String {
         ("response", &response),
     ];
     fill(MESSAGE, &values)
+}
+
+/// Statements that report the error codes in the variable `value` and in its arrays.
+fn errors(api: &Api, it: &Struct, value: &str) -> String {
+    let statement = |field: &Field| {
+        let place = format!("{value}.{}", ident(&field.name));
+        if matches!(&*field.name, "error_code" | "partition_error_code") {
+            return Some(format!("        if {place} != 0 {{ each(ApiKey::{}, {place}); }}\n", api.name));
+        }
+        let Type::Array(element) = &field.ty else { return None };
+        let Type::Struct(name) = &**element else { return None };
+        let inner = errors(api, api.find(name), "it");
+        let all = if is_option(field) { format!("{place}.iter().flatten()") } else { format!("&{place}") };
+        (!inner.is_empty()).then(|| format!("        for it in {all} {{\n{inner}        }}\n"))
+    };
+    it.fields.iter().filter_map(statement).collect()
 }
 
 /// One piece of text per field, each made by `line`.

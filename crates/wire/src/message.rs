@@ -35,6 +35,9 @@ pub trait Response: Message {
     fn throttle_time(&self) -> i32 {
         0
     }
+
+    /// Calls `each` with every error code in it that is not 0: its own, and those of topics, partitions or groups.
+    fn errors(&self, _each: fn(ApiKey, i16)) {}
 }
 
 /// The body of a message or of a struct inside one; the version is already checked.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_wire::{Response, frame};
 
+use crate::meters;
+
 /// The result of a request.
 pub(crate) enum Outcome {
     /// This frame is sent, including its length prefix.
@@ -117,6 +119,7 @@ impl Responder {
         if !throttled.throttle.is_zero() {
             response.throttle(throttled.throttle.as_millis() as i32);
         }
+        response.errors(meters::count_error);
         match frame::encode_response(&response, self.version, self.correlation_id) {
             Ok(frame) => throttled.silent(Outcome::Answer(frame)),
             Err(error) => {

@@ -10,6 +10,7 @@ use crate::controller::cluster::Cluster;
 use crate::coordinators::groups::Coordination;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::coordinators::transactions::{Enlister, TransactionCoordinator};
+use crate::events::timeline::Timeline;
 use crate::latencies::Latencies;
 use crate::meters::Meters;
 use crate::network::listener_tls::ListenerTls;
@@ -42,6 +43,7 @@ pub(crate) struct Services {
     pub(crate) certificates: Vec<Arc<ListenerTls>>,
     /// How far consumer groups are behind.
     pub(crate) group_lags: Arc<GroupLags>,
+    pub(crate) timeline: Arc<Timeline>,
     /// Metrics of the log cleaner.
     pub(crate) cleaner: Arc<CleanerMeters>,
 }

@@ -11,6 +11,8 @@ use milena_metadata::{Image, Outcome, State};
 use milena_quorum::{Changes, StateMachine, Unreadable};
 use tokio::sync::watch;
 
+use crate::events::commands::AppliedCommands;
+
 /// How many effective commands are remembered, for proposers that did not get the answer.
 const REMEMBERED: usize = 1_024;
 
@@ -21,13 +23,20 @@ pub(crate) struct Committed {
     index: watch::Sender<u64>,
     /// Digests of the latest effective commands, with their indexes.
     effective: Arc<Mutex<VecDeque<(u64, u64)>>>,
+    /// Commands that have not become events yet.
+    pub(crate) applied_commands: Arc<AppliedCommands>,
 }
 
 impl Committed {
     /// Starts with an empty image.
     pub(crate) fn new() -> Self {
         let image = Arc::new(ArcSwap::from_pointee(Image::default()));
-        Self { image, index: watch::Sender::new(0), effective: Arc::default() }
+        Self {
+            image,
+            index: watch::Sender::new(0),
+            effective: Arc::default(),
+            applied_commands: Arc::default(),
+        }
     }
 
     /// The current image.
@@ -92,9 +101,14 @@ impl StateMachine for ClusterMachine {
     }
 
     fn apply(&mut self, index: u64, command: &Bytes, changes: &mut Changes) -> Result<Outcome, Unreadable> {
+        let commands = &self.committed.applied_commands;
+        let before = commands.is_open().then(|| self.state.image().clone());
         let outcome = self.state.apply(index, command, changes).map_err(unreadable)?;
         if outcome == Outcome::Applied {
             self.committed.remember(command, index);
+            if let Some(before) = before {
+                commands.push(index, command, before);
+            }
         }
         Ok(outcome)
     }

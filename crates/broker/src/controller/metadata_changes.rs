@@ -18,6 +18,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Committed;
+use crate::latencies::{Latency, RequestTimes};
 use crate::random;
 
 /// Longest duration of one change, including elections. Clients give up after 30 s.
@@ -36,6 +37,8 @@ pub(crate) struct Controller {
     peers: Option<Peers>,
     committed: Committed,
     turn: Arc<Mutex<()>>,
+    /// Times of this node's changes: waiting for earlier ones, deciding, and the commit.
+    pub(crate) latency: Arc<Latency>,
 }
 
 /// A committed change, or a decision that needed none.
@@ -86,7 +89,7 @@ enum Attempt {
 impl Controller {
     /// Changes go through `raft`, on this node or through `peers`, and appear in `committed`.
     pub(crate) fn new(raft: Proposer<Outcome>, peers: Option<Peers>, committed: Committed) -> Self {
-        Self { raft, peers, committed, turn: Arc::default() }
+        Self { raft, peers, committed, turn: Arc::default(), latency: Arc::default() }
     }
 
     /// A handle with its own queue, for changes that must not wait for those of clients.
@@ -109,19 +112,24 @@ impl Controller {
         &self,
         mut decide: impl FnMut(&Image) -> Result<Decision<T>, R>,
     ) -> Result<Changed<T>, ChangeError<R>> {
-        let deadline = Instant::now() + PATIENCE;
+        let asked = Instant::now();
+        let deadline = asked + PATIENCE;
         // One change at a time, so that decisions rarely become outdated.
         let _turn = timeout_at(deadline, self.turn.lock())
             .await
             .map_err(|_| ChangeError::Unknown("too many changes are waiting".to_owned()))?;
         loop {
-            let image = self.committed.image();
+            let (began, image) = (Instant::now(), self.committed.image());
             let Decision { records, answer } = decide(&image).map_err(ChangeError::Refused)?;
             if records.is_empty() {
                 return Ok(Changed { answer, index: image.index() });
             }
             let command = Command::on(&image, records)?.encode_as(random::word());
+            self.committed.applied_commands.proposing(&command);
+            let decided = Instant::now();
             if let Some(index) = self.agree(&command, deadline).await.map_err(ChangeError::Unknown)? {
+                let (request_queue, local, remote) = (began - asked, decided - began, decided.elapsed());
+                self.latency.add(&RequestTimes { request_queue, local, remote, ..Default::default() });
                 return Ok(Changed { answer, index });
             }
         }

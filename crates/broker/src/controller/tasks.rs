@@ -69,13 +69,13 @@ impl ControllerTasks {
                 continue;
             }
             if now.is_self {
-                info!(term = now.term, "this broker is the controller");
+                info!(term = now.term, event = "quorum", "this broker is the controller");
                 tokio::select! {
                     () = shutdown.cancelled() => return,
                     () = self.lead(now.term) => {}
                 }
                 self.liveness.beats().grant_to(BTreeMap::new());
-                info!(term = now.term, "this broker is no longer the controller");
+                info!(term = now.term, event = "quorum", "this broker is no longer the controller");
                 continue;
             }
             tokio::select! {
@@ -280,7 +280,7 @@ impl ControllerTasks {
                     let (moved, orphaned): (Vec<_>, Vec<_>) = led.clone().partition(|it| it.to.is_some());
                     warn!(
                         broker = %id, %why, term, index, moved = moved.len(), leaderless = orphaned.len(),
-                        silent_ms = silent.as_millis() as u64, "broker fenced"
+                        silent_ms = silent.as_millis() as u64, event = "fencing", "broker fenced"
                     );
                     led.take(MAX_LOGGED_ELECTIONS)
                         .for_each(|it| it.log("its leader was fenced", Some(silent)));

@@ -23,6 +23,7 @@ use crate::network::listener_sasl::ListenerSasl;
 use crate::network::listener_tls::ListenerTls;
 use crate::network::login::{self, Refused};
 use crate::network::pending_logins::PendingLogin;
+use crate::network::request_meter::RequestMeter;
 use crate::network::session_login::SessionLogin;
 
 /// Pause after a failed accept, for example when no file descriptor is free.
@@ -93,7 +94,7 @@ pub(crate) async fn accept(
                 });
                 connections.spawn(async move {
                     let counted = Arc::clone(&services);
-                    let _counted = (counted.meters.connected(), gated, permits);
+                    let _counted = (counted.meters.connected(&entrance.name), gated, permits);
                     let peer = accepted.peer();
                     let settings = Arc::clone(&services.cluster.settings());
                     let _permit = match limits.address_limit.take(peer.ip(), &settings).await {
@@ -137,10 +138,11 @@ async fn serve(
     let opening = handshake::open(accepted, entrance.tls.as_deref());
     let Some(opened) = end.run_until_cancelled(opening).await else { return Ok(()) };
     let mut stream = opened?;
+    let meter = Arc::new(RequestMeter::new(&services));
     let dispatcher = |principal, has_token| {
         let session = Session::new(Arc::clone(&entrance.name), peer, principal, &services);
         let session = Session { has_token, ..session };
-        Dispatcher::new(Arc::clone(&services), session, Arc::clone(&limits.unserved))
+        Dispatcher::new(Arc::clone(&services), session, Arc::clone(&limits.unserved), Arc::clone(&meter))
     };
     let Some(sasl) = &entrance.sasl else {
         let dispatcher = dispatcher(principal_of(&stream, &entrance.names)?, false);
@@ -207,10 +209,10 @@ fn log_refusal(refusal: &Refusal, peer: SocketAddr, listener: &str, limits: &Lim
             warn!(%peer, listener, listener_for_it, "client disconnected: this listener needs TLS; {hint}");
         }
         Refusal::Tls(_) | Refusal::Slow | Refusal::Nameless(_) if is_due() => {
-            warn!(%peer, listener, "client disconnected: {refusal}");
+            warn!(%peer, listener, event = "login", "client disconnected: {refusal}");
         }
         Refusal::Login(login) if !matches!(login, Refused::Silent) && is_due() => {
-            warn!(%peer, listener, "client disconnected: {login}");
+            warn!(%peer, listener, event = "login", "client disconnected: {login}");
         }
         _ => debug!(%peer, listener, %refusal, "connection ended before its first request"),
     }

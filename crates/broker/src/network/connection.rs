@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_transport::Stream;
+use milena_wire::ApiKey;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -33,6 +34,7 @@ use crate::network::connection_limit::ConnectionLimit;
 use crate::network::dispatch::Dispatcher;
 use crate::network::frames::{FrameError, FrameReader};
 use crate::network::pending_logins::PendingLogins;
+use crate::network::request_clock::{AnsweredRequest, RequestClock};
 use crate::network::unserved_clients::UnservedClients;
 use crate::network::writing::write_all;
 
@@ -97,7 +99,8 @@ pub(crate) async fn serve(
 ) {
     let peer = stream.peer_addr().map_or_else(|_| "unknown".to_owned(), |address| address.to_string());
     let alternatives = Arc::clone(&limits.alternatives);
-    let mut connection = Connection::new(stream, frames, |frame| dispatcher.start(frame), limits);
+    let answered = |request: &AnsweredRequest| dispatcher.answered(request);
+    let mut connection = Connection::new(stream, frames, |frame| dispatcher.start(frame), answered, limits);
     let end = tokio::select! {
         end = connection.run() => end,
         () = shutdown.cancelled() => End::Shutdown,
@@ -109,8 +112,8 @@ pub(crate) async fn serve(
     debug!(%peer, reason = %end, "connection ended");
 }
 
-/// One connection. `start` starts the request in a frame.
-struct Connection<S> {
+/// One connection. `start` starts the request in a frame, and `answered` gets its times.
+struct Connection<S, A> {
     stream: Stream,
     frames: FrameReader,
     under_way: VecDeque<Started>,
@@ -120,12 +123,14 @@ struct Connection<S> {
     unsent: Charge,
     /// No request is read or started before this time.
     muted_until: Option<Instant>,
+    clock: RequestClock,
     start: S,
+    answered: A,
     limits: Limits,
 }
 
-impl<S: Fn(Bytes) -> Started> Connection<S> {
-    fn new(stream: Stream, frames: FrameReader, start: S, limits: Limits) -> Self {
+impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
+    fn new(stream: Stream, frames: FrameReader, start: S, answered: A, limits: Limits) -> Self {
         Self {
             stream,
             frames,
@@ -133,7 +138,9 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
             ready_bytes: 0,
             unsent: limits.answers.charge(),
             muted_until: None,
+            clock: RequestClock::new(std::time::Instant::now()),
             start,
+            answered,
             limits,
         }
     }
@@ -155,7 +162,9 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
             && !self.is_gated()
             && let Some(frame) = self.frames.next_frame()?
         {
-            let started = (self.start)(frame);
+            let api = frame.first_chunk().and_then(|key| ApiKey::from_code(i16::from_be_bytes(*key)));
+            let (bytes, started) = (frame.len(), (self.start)(frame));
+            self.clock.started(api, bytes, matches!(started, Started::Done(_)), std::time::Instant::now());
             if let Started::Done(Outcome::Throttled(_, pause)) = &started {
                 self.mute(*pause);
             }
@@ -174,6 +183,7 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
                 // The client may be gone long before. If it is not, it connects again, and is still throttled.
                 () = tokio::time::sleep(self.limits.max_idle), if is_idle => return Err(End::Idle),
             }
+            self.clock.woke(true, std::time::Instant::now());
             return Ok(());
         }
         let may_read = self.under_way.len() < IN_FLIGHT && !self.is_gated();
@@ -181,10 +191,11 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
         let (under_way, ready_bytes) = (&mut self.under_way, &mut self.ready_bytes);
         let is_idle = under_way.is_empty();
         let settled = poll_fn(|context| settle(under_way, ready_bytes, context));
+        let mut has_input = true;
         match is_idle {
             false => tokio::select! {
                 biased;
-                () = settled => {}
+                () = settled => has_input = false,
                 filled = frames.fill(stream), if may_read => if !filled? { return Err(End::Client) },
             },
             true => match tokio::time::timeout(self.limits.max_idle, frames.fill(stream)).await {
@@ -196,6 +207,7 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
                 Err(_) => return Err(End::Idle),
             },
         }
+        self.clock.woke(has_input, std::time::Instant::now());
         Ok(())
     }
 
@@ -211,10 +223,10 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
 
     /// Sends the ready responses at the head of the queue. Returns whether there were any.
     async fn send_ready(&mut self) -> Result<bool, End> {
-        let (mut slices, mut settled) = (VecDeque::new(), false);
+        let (mut slices, mut settled) = (VecDeque::new(), 0);
         let mut refused = None;
         while let Some(Started::Done(_)) = self.under_way.front() {
-            settled = true;
+            settled += 1;
             match self.under_way.pop_front() {
                 Some(Started::Done(Outcome::Answer(answer))) => {
                     self.ready_bytes = self.ready_bytes.saturating_sub(answer.iter().map(Bytes::len).sum());
@@ -236,9 +248,12 @@ impl<S: Fn(Bytes) -> Started> Connection<S> {
         let waits = |left| unsent.set(behind + left);
         write_all(&mut self.stream, slices, self.limits.max_idle, waits).await.map_err(End::Output)?;
         self.unsent.set(self.ready_bytes);
+        if settled > 0 {
+            self.clock.sent(settled, std::time::Instant::now(), &self.answered);
+        }
         match refused {
             Some(why) => Err(End::Refused(why)),
-            None => Ok(settled),
+            None => Ok(settled > 0),
         }
     }
 }
@@ -395,7 +410,7 @@ mod tests {
         client.write_all(&[0, 0, 0, 1, 7]).await.unwrap();
         let frames = FrameReader::new(limits.request_max_bytes, &limits.budget);
         let stream = accepted.open().await.unwrap();
-        let end = Connection::new(stream, frames, throttled, limits).run().await;
+        let end = Connection::new(stream, frames, throttled, |_| (), limits).run().await;
         assert!(matches!(end, End::Idle), "{end}");
     }
 
@@ -414,7 +429,7 @@ mod tests {
         client.write_all(&[0, 0, 0, 1, 7, 0, 0, 0, 1, 8]).await.unwrap();
         let mut answers = [0; 2];
         let frames = FrameReader::new(limits.request_max_bytes, &limits.budget);
-        let mut connection = Connection::new(stream, frames, start, limits);
+        let mut connection = Connection::new(stream, frames, start, |_| (), limits);
         tokio::select! {
             _ = connection.run() => panic!("the connection ended"),
             read = client.read_exact(&mut answers) => drop(read.unwrap()),

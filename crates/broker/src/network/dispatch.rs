@@ -17,10 +17,14 @@ use crate::api::context::{Caller, Context, Session};
 use crate::api::response::{Responder, Started, close};
 use crate::api::services::{Part, Services};
 use crate::api::{cluster, groups, records, security, topics, transactions};
+use crate::events::requester;
 use crate::network::alternatives::Alternatives;
 use crate::network::frames::{FrameError, LOOKS_LIKE_TLS};
+use crate::network::request_clock::AnsweredRequest;
+use crate::network::request_meter::RequestMeter;
 use crate::network::session_login::SessionLogin;
 use crate::network::unserved_clients::UnservedClients;
+use crate::operations::reporting;
 use crate::quotas::request_time;
 
 /// Limit of the characters of a client id in the log.
@@ -44,12 +48,18 @@ pub(crate) struct Dispatcher {
     /// On a listener with logins.
     login: Option<Arc<SessionLogin>>,
     unserved: Arc<UnservedClients>,
+    meter: Arc<RequestMeter>,
 }
 
 impl Dispatcher {
     /// The dispatcher of one client.
-    pub(crate) fn new(services: Arc<Services>, session: Session, unserved: Arc<UnservedClients>) -> Self {
-        Self { services, session: Arc::new(session), login: None, unserved }
+    pub(crate) fn new(
+        services: Arc<Services>,
+        session: Session,
+        unserved: Arc<UnservedClients>,
+        meter: Arc<RequestMeter>,
+    ) -> Self {
+        Self { services, session: Arc::new(session), login: None, unserved, meter }
     }
 
     /// The same for a client that has logged in.
@@ -59,7 +69,7 @@ impl Dispatcher {
 
     /// Starts one request. A response that needs no waiting is ready when this returns.
     pub(crate) fn start(&self, frame: Bytes) -> Started {
-        let (began, mut reader) = (Instant::now(), Reader::new(frame));
+        let mut reader = Reader::new(frame);
         let Ok(header) = RequestHeader::decode(&mut reader) else { return close("malformed request header") };
         let Some(key) = header.api() else {
             self.log_unserved(&header, &format!("API {}", header.api_key), "no version");
@@ -94,6 +104,7 @@ impl Dispatcher {
             session: Arc::clone(&self.session),
             respond: Responder::new(header.api_version, header.correlation_id),
         };
+        self.meter.received(&self.session, &caller.client_id, &request);
         let started = match caller.quota(QuotaKind::RequestPercentage) {
             None => self.route(Context::new(caller), request),
             Some(quota) => {
@@ -103,7 +114,12 @@ impl Dispatcher {
                 request_time::measured(quota, || self.route(Context::new(caller), request))
             }
         };
-        self.services.latencies.measure(key, began, started)
+        requester::named(key, &self.session.client, started)
+    }
+
+    /// Counts a request whose response was sent.
+    pub(crate) fn answered(&self, request: &AnsweredRequest) {
+        self.meter.answered(&self.session, request);
     }
 
     /// Logs a request that is not served: the client only sees that its connection ends.
@@ -231,6 +247,9 @@ impl Dispatcher {
             }
             AnyRequest::ApiVersions(it) => respond.now(cluster::api_versions::answer(context.with(s), it)),
             AnyRequest::Metadata(it) => topics::metadata::start(context.with(s), it),
+            AnyRequest::DescribeCluster(it) if !it.report_query.is_empty() => {
+                respond.later(reporting::answer(context, Arc::clone(s), it.report_query))
+            }
             AnyRequest::DescribeCluster(it)
                 if it.include_upgrade
                     && context.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) =>

@@ -15,6 +15,8 @@ pub(crate) mod listener_tls;
 pub(crate) mod listeners;
 pub(crate) mod login;
 pub(crate) mod pending_logins;
+mod request_clock;
+mod request_meter;
 pub(crate) mod sasl_settings;
 pub(crate) mod sending_away;
 pub(crate) mod session_login;

@@ -20,6 +20,7 @@ use crate::api::services::Services;
 use crate::controller::AppliedEverywhere;
 use crate::controller::cluster::Cluster;
 use crate::controller::liveness::Liveness;
+use crate::memory;
 use crate::memory_budget::MemoryBudget;
 use crate::meters::Meters;
 use crate::network::accepting::{self, Entrance};
@@ -36,11 +37,11 @@ use crate::node::first_topics::FirstTopics;
 use crate::node::first_users;
 use crate::node::formation::Peering;
 use crate::node::member::{DiskWatches, Member};
-use crate::node::memory;
 use crate::node::registration::{self, BrokerRegistration};
 use crate::node::replicas::{ReplicaParts, Replicas};
 use crate::node::start::StartError;
 use crate::node::unfit_leader::resign_while_fenced;
+use crate::operations::group_lag::GroupLags;
 use crate::quotas::ClientQuotas;
 use crate::replicas::cleaner::{LogCleaner, RunningCleaner};
 use crate::replicas::housekeeping::Housekeeping;
@@ -174,14 +175,14 @@ impl Broker {
             meters: Meters::default(),
             latencies: Arc::default(),
             certificates: certificates.clone(),
-            group_lags: Arc::default(),
+            group_lags: Arc::new(GroupLags::new(broker, groups.clone(), Arc::clone(&partitions))),
+            timeline: Arc::clone(&member.timeline),
             cleaner: Arc::default(),
         });
         let lost_dirs = watch::Sender::new(None);
         let tasks = &mut member.tasks;
         let stop = || shutdown.clone();
-        let lags = Arc::clone(&services.group_lags);
-        tasks.spawn(lags.run(services.coordination.clone(), Arc::clone(&partitions), stop()));
+        tasks.spawn(Arc::clone(&services.group_lags).run(stop()));
         // A single broker with one directory can neither hand over its partitions nor run without the directory.
         if data_dirs.all().len() > 1 || member.liveness.is_some() {
             let losing = LostDirs {

@@ -46,7 +46,14 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
     control.spawn(async move { stop.run_until_cancelled(following).await });
     let watches = member.watch(control)?;
     let groups = member.quorum.groups();
-    member.startup.end(Arc::new(ControllerProbe { groups, committed, liveness: liveness.clone() }));
+    member.startup.end(Arc::new(ControllerProbe {
+        groups,
+        committed,
+        liveness: liveness.clone(),
+        timeline: Arc::clone(&member.timeline),
+        changes: Arc::clone(&member.controller.latency),
+        rates: Default::default(),
+    }));
     Ok(watches)
 }
 

@@ -104,6 +104,7 @@ impl Coordinators {
             producer_ids: producer_ids.clone(),
             settings: Arc::clone(parts.settings),
             local: service,
+            timeouts: Arc::clone(&transactions.timeouts),
             peers: quorum.peers.clone(),
         };
         let offsets_topic = OffsetsTopic {

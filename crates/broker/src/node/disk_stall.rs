@@ -100,12 +100,13 @@ fn watch_one(
         if before.is_zero() && !stalled.is_zero() {
             warn!(
                 dir = root,
+                event = "disk",
                 "the disk has finished no write for {} s (milena.disk.stall.timeout.ms): other brokers take over if \
                  their disks work",
                 stalled.as_secs()
             );
         } else if !before.is_zero() && stalled.is_zero() {
-            info!(dir = root, stalled_s = before.as_secs(), "the disk finishes writes again");
+            info!(dir = root, stalled_s = before.as_secs(), event = "disk", "the disk finishes writes again");
         }
     };
     milena_disk::watch(data_dir.health(), data_dir.root(), limit, milena_peer::liveness::urgent, report)

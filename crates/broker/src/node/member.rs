@@ -15,6 +15,7 @@ use crate::controller::liveness::Liveness;
 use crate::controller::{
     Controller, ControllerTasks, Members, coordination_voters, expired_tokens, levels, peer_mode,
 };
+use crate::events::timeline::Timeline;
 use crate::node::disk_stall::DiskStall;
 use crate::node::formation::Peering;
 use crate::node::joined::Joined;
@@ -47,6 +48,7 @@ pub(crate) struct Member {
     pub(crate) startup: Arc<Startup>,
     /// Address of metrics and probes, if they are enabled.
     pub(crate) http: Option<SocketAddr>,
+    pub(crate) timeline: Arc<Timeline>,
     /// Tasks that end at `shutdown`.
     pub(crate) tasks: JoinSet<()>,
     pub(crate) shutdown: CancellationToken,
@@ -73,6 +75,8 @@ impl Member {
             None => None,
         };
         let settings = Arc::new(Settings::new(config.clone()));
+        let commands = Arc::clone(&quorum.committed.applied_commands);
+        let timeline = Arc::new(Timeline::new(meta.node_id, data_dirs.first().root(), commands));
         Ok(Self {
             config,
             settings,
@@ -86,6 +90,7 @@ impl Member {
             view,
             startup,
             http,
+            timeline,
             tasks,
             shutdown,
         })
@@ -153,6 +158,7 @@ impl Member {
         if let Some(peering) = self.peering {
             peering.close().await;
         }
+        self.timeline.write().await;
         self.data_dirs.all().iter().for_each(|dir| dir.health().close());
         self.quorum.node.shutdown().await;
     }

@@ -11,7 +11,6 @@ pub(crate) mod formation;
 pub mod formatting;
 pub(crate) mod joined;
 pub(crate) mod member;
-pub(crate) mod memory;
 pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;

@@ -9,9 +9,9 @@ use milena_peer::replica::replica_service;
 use tokio_util::sync::CancellationToken;
 
 use crate::controller::{Committed, Controller};
+use crate::memory;
 use crate::memory_budget::MemoryBudget;
 use crate::node::formation::Peering;
-use crate::node::memory;
 use crate::replicas::applier::Applier;
 use crate::replicas::data_dirs::DataDirs;
 use crate::replicas::partitions::Partitions;

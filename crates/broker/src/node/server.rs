@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use milena_config::load::Loaded;
 use milena_metadata::Endpoint;
 use tokio::runtime::Handle;
-use tracing::info;
+use tracing::{debug, info};
 
 use crate::network::listeners;
 use crate::node::broker::Broker;
@@ -65,6 +65,9 @@ impl Server {
                 Role::Controller(watches)
             }
         };
+        debug!(event = "node", release = env!("CARGO_PKG_VERSION"), "node started");
+        let (writing, stop) = (member.timeline.clone().start(), member.shutdown.clone());
+        member.tasks.spawn(async move { _ = stop.run_until_cancelled(writing).await });
         Ok(Self { member, role })
     }
 

@@ -170,7 +170,7 @@ pub(crate) fn open_data_dirs(config: &BrokerConfig) -> Result<DataDirs, StartErr
         match open(&path, open_files) {
             Ok(dir) => others.push(dir),
             Err(StartError::DataDir { source, .. }) if source.io_kind().is_some() => {
-                error!(dir = %path.display(), error = %source, "a data directory cannot be used; its partitions are offline");
+                error!(dir = %path.display(), error = %source, event = "disk", "a data directory cannot be used; its partitions are offline");
                 refused = Some(StartError::data_dir(&path)(source));
                 unusable.push(path);
             }
@@ -274,7 +274,7 @@ pub(crate) fn check_meta(
     let meta = data_dir.meta().map_err(StartError::data_dir(&dir))?;
     let Some(meta) = meta else { return Ok(None) };
     if data_dir.last_shutdown() != LastShutdown::Clean {
-        info!(after = ?data_dir.last_shutdown(), "last run did not end cleanly; checking logs");
+        info!(after = ?data_dir.last_shutdown(), event = "node", "last run did not end cleanly; checking logs");
     }
     if meta.node_id != config.node_id() {
         return Err(StartError::OtherNode { dir, found: meta.node_id, configured: config.node_id() });

@@ -1,4 +1,6 @@
-//! Interfaces for operators and monitoring: metrics and health endpoints.
+//! Interfaces for operators and monitoring: metrics, health endpoints and reports.
 
 pub(crate) mod group_lag;
+mod host;
 pub(crate) mod http;
+pub(crate) mod reporting;

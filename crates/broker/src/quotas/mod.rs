@@ -106,6 +106,11 @@ impl ClientQuotas {
         busiest.into_iter().map(|(share, part)| (share.clone(), part)).collect()
     }
 
+    /// The clients with the highest use per second lately: that rate, and how long they must wait.
+    pub(crate) fn rates(&self, kind: QuotaKind, most: usize) -> Vec<(Entity, f64, Duration)> {
+        self.usage(kind).rates(most, self.start.elapsed())
+    }
+
     fn usage(&self, kind: QuotaKind) -> MutexGuard<'_, Usage> {
         self.measured[kind as usize].usage.lock().unwrap()
     }

@@ -98,10 +98,12 @@ fn watch_space(
     let dir = data_dir.root().display().to_string();
     keeper.run(move |level, free| {
         match level {
-            Level::Ample => info!(dir, free, "there is room on the disk again"),
-            Level::Low => warn!(dir, free, "the disk is filling up"),
-            Level::Scarce => warn!(dir, free, "the disk is nearly full: producers are slowed"),
-            Level::Full => warn!(dir, free, "the disk is full: producers are refused"),
+            Level::Ample => info!(dir, free, event = "disk", "there is room on the disk again"),
+            Level::Low => warn!(dir, free, event = "disk", "the disk is filling up"),
+            Level::Scarce => {
+                warn!(dir, free, event = "disk", "the disk is nearly full: producers are slowed")
+            }
+            Level::Full => warn!(dir, free, event = "disk", "the disk is full: producers are refused"),
         }
         report(level);
     })

@@ -12,6 +12,7 @@ pub mod log_dirs;
 pub mod offsets;
 pub mod quotas;
 pub mod reassignments;
+pub mod reports;
 pub mod topics;
 pub mod transactions;
 pub mod upgrade;

@@ -10,17 +10,20 @@ use crate::failure::Outcome;
 use crate::output::{self, Align, Format, Table};
 use crate::time;
 
+use super::cluster_events::EventsArgs;
 use super::cluster_health::HealthArgs;
 use super::cluster_members::MemberArgs;
 use super::cluster_upgrade::UpgradeCommand;
 
-/// The cluster: describe, health, upgrade, add-voter, remove-voter, unregister.
+/// The cluster: describe, health, events, upgrade, add-voter, remove-voter, unregister.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Show brokers, the metadata quorum, and how many partitions are well.
     Describe(DescribeArgs),
     /// Say whether all is well, and if not, what ails: exit code 0 or 1.
     Health(HealthArgs),
+    /// Show what happened and why: elections, fencing, settings, refused logins, slow requests.
+    Events(EventsArgs),
     /// Show how far a rolling upgrade is, and finish it.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -38,6 +41,7 @@ impl ClusterCommand {
         match self {
             ClusterCommand::Describe(it) => it.run().await,
             ClusterCommand::Health(it) => it.run().await,
+            ClusterCommand::Events(it) => it.run().await,
             ClusterCommand::Upgrade(it) => it.run().await,
             ClusterCommand::AddVoter(it) => it.add_voter().await,
             ClusterCommand::RemoveVoter(it) => it.remove_voter().await,

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use milena_broker::reports::GroupLag;
 use milena_client::Client;
 use serde::Serialize;
 
 use crate::admin::groups::{self, GroupDescription, Listing};
 use crate::admin::offsets::{self, at};
-use crate::admin::{TopicPartition, group_offsets, lag};
+use crate::admin::{TopicPartition, group_offsets, lag, reports};
 use crate::completion;
 use crate::connection::ConnectionArgs;
 use crate::failure::Outcome;
@@ -22,7 +23,7 @@ use super::group_reset::ResetArgs;
 /// Consumer groups: list, describe, reset offsets, delete.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List groups.
+    /// List groups with their lag.
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show members, committed offsets and lag of groups.
@@ -73,6 +74,36 @@ struct Listed {
     #[serde(rename = "type")]
     kind: String,
     protocol: String,
+    lag: Option<i64>,
+    lag_seconds: Option<f64>,
+    #[serde(flatten)]
+    catch_up: CatchUp,
+}
+
+/// When a group will have no lag. Both are `None` if the brokers do not tell.
+#[derive(Debug, Serialize)]
+struct CatchUp {
+    catches_up: Option<bool>,
+    catch_up_seconds: Option<f64>,
+}
+
+impl CatchUp {
+    fn of(lag: Option<&GroupLag>) -> Self {
+        let seconds = lag.map(|it| it.catch_up_seconds);
+        Self { catches_up: seconds.map(|it| it.is_some()), catch_up_seconds: seconds.flatten() }
+    }
+
+    fn cell(&self) -> String {
+        if self.catches_up == Some(false) { "never".to_owned() } else { seconds(self.catch_up_seconds) }
+    }
+}
+
+fn seconds(seconds: Option<f64>) -> String {
+    seconds.map(|it| format!("{it:.1}")).unwrap_or_default()
+}
+
+fn number(number: Option<i64>) -> String {
+    number.map(|number| number.to_string()).unwrap_or_default()
 }
 
 impl ListArgs {
@@ -82,14 +113,32 @@ impl ListArgs {
         found.retain(|it| {
             self.state.is_empty() || self.state.iter().any(|state| state.eq_ignore_ascii_case(&it.state))
         });
-        let listed =
-            |it: Listing| Listed { group: it.id, state: it.state, kind: it.kind, protocol: it.protocol };
+        let lags = reports::lags(&client, None).await.unwrap_or_default();
+        let listed = |it: Listing| {
+            let lag = lags.get(&it.id);
+            Listed {
+                group: it.id,
+                state: it.state,
+                kind: it.kind,
+                protocol: it.protocol,
+                lag: lag.map(|it| it.records),
+                lag_seconds: lag.map(|it| it.seconds),
+                catch_up: CatchUp::of(lag),
+            }
+        };
         let listed: Vec<Listed> = found.into_iter().map(listed).collect();
         output::print(self.format, &listed, |listed| {
             let columns = ["GROUP", "STATE", "TYPE", "PROTOCOL"].map(|name| (name, Align::Left));
-            let mut table = Table::new(columns);
+            let lags = ["LAG", "LAG-SECONDS", "CATCH-UP-SECONDS"].map(|name| (name, Align::Right));
+            let mut table = Table::new(columns.into_iter().chain(lags));
             for it in listed {
-                table.row([&it.group, &it.state, &it.kind, &it.protocol].map(String::clone));
+                let texts =
+                    [&it.group, &it.state, &it.kind, &it.protocol].map(|text| output::printable(text));
+                table.row(texts.into_iter().chain([
+                    number(it.lag),
+                    seconds(it.lag_seconds),
+                    it.catch_up.cell(),
+                ]));
             }
             vec![table]
         })
@@ -119,6 +168,8 @@ struct Described {
     lag_seconds: Option<f64>,
     members: Vec<Member>,
     partitions: Vec<Partition>,
+    #[serde(flatten)]
+    catch_up: CatchUp,
 }
 
 #[derive(Debug, Serialize)]
@@ -170,10 +221,16 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
     let all: Vec<TopicPartition> = owners.keys().cloned().collect();
     let ends = offsets::list_at(client, &all, at::LATEST).await?;
     let end = |it: &TopicPartition| ends.get(it).and_then(|found| Some(found.as_ref().ok()?.offset));
+    let reported = reports::lags(client, Some(&group.id)).await.and_then(|mut all| all.remove(&group.id));
+    let ages = reported.iter().flat_map(|it| &it.partitions);
+    let ages: BTreeMap<_, _> =
+        ages.map(|it| ((TopicPartition::new(&it.topic, it.partition), it.offset), it.seconds)).collect();
+    // Records are only read where no broker reports their age.
     let behind: BTreeMap<TopicPartition, i64> = committed
         .iter()
         .filter(|(partition, it)| end(partition).is_some_and(|end| end > it.offset))
         .map(|(partition, it)| (partition.clone(), it.offset))
+        .filter(|it| !ages.contains_key(it))
         .collect();
     let timestamps = lag::timestamps(client, &behind).await?;
     let now = time::now_ms();
@@ -182,10 +239,11 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
         .map(|(partition, owner)| {
             let offset = committed.get(&partition).map(|it| it.offset);
             let lag = offset.zip(end(&partition)).map(|(offset, end)| (end - offset).max(0));
+            let age = offset.and_then(|offset| ages.get(&(partition.clone(), offset)).copied());
             Partition {
                 lag_seconds: match lag {
                     Some(0) => Some(0.0),
-                    _ => timestamps.get(&partition).map(|at| (now - at).max(0) as f64 / 1000.0),
+                    _ => age.or(timestamps.get(&partition).map(|at| (now - at).max(0) as f64 / 1000.0)),
                 },
                 committed_offset: offset,
                 log_end_offset: end(&partition),
@@ -209,6 +267,7 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
         lag_seconds: partitions.iter().filter_map(|it| it.lag_seconds).reduce(f64::max),
         members: group.members.iter().map(member).collect(),
         partitions,
+        catch_up: CatchUp::of(reported.as_ref()),
         group: group.id,
         state: group.state,
         assignor: group.assignor,
@@ -217,8 +276,6 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
 }
 
 fn tables(group: &Described) -> Vec<Table> {
-    let seconds = |seconds: Option<f64>| seconds.map(|it| format!("{it:.1}")).unwrap_or_default();
-    let number = |number: Option<i64>| number.map(|number| number.to_string()).unwrap_or_default();
     let mut summary = Table::new([
         ("GROUP", Align::Left),
         ("STATE", Align::Left),
@@ -227,15 +284,17 @@ fn tables(group: &Described) -> Vec<Table> {
         ("MEMBERS", Align::Right),
         ("LAG", Align::Right),
         ("LAG-SECONDS", Align::Right),
+        ("CATCH-UP-SECONDS", Align::Right),
     ]);
     summary.row([
-        group.group.clone(),
+        output::printable(&group.group),
         group.state.clone(),
         group.assignor.clone(),
         group.coordinator.to_string(),
         group.members.len().to_string(),
         group.lag.to_string(),
         seconds(group.lag_seconds),
+        group.catch_up.cell(),
     ]);
     let mut tables = vec![summary];
     if !group.partitions.is_empty() {
@@ -257,7 +316,7 @@ fn tables(group: &Described) -> Vec<Table> {
                 number(it.log_end_offset),
                 number(it.lag),
                 seconds(it.lag_seconds),
-                it.member_id.clone().unwrap_or_default(),
+                output::printable(it.member_id.as_deref().unwrap_or_default()),
                 it.host.clone().unwrap_or_default(),
             ]);
         }

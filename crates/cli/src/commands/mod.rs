@@ -2,11 +2,14 @@
 
 mod check;
 mod cluster;
+mod cluster_events;
 mod cluster_health;
 mod cluster_members;
 mod cluster_upgrade;
 mod config;
 mod consume;
+mod debug;
+mod doctor;
 mod each;
 mod explain;
 mod explained;
@@ -55,6 +58,9 @@ pub enum Milena {
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
     Health(health::HealthArgs),
+    Doctor(doctor::DoctorArgs),
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     Drill(drill::DrillArgs),
     Check(check::CheckArgs),
     Completions(CompletionsArgs),
@@ -98,6 +104,8 @@ impl Milena {
             Milena::Security(it) => it.run().await,
             Milena::Explain(it) => it.run().await,
             Milena::Health(it) => it.run().await,
+            Milena::Doctor(it) => it.run().await,
+            Milena::Debug(it) => it.run().await,
             Milena::Serve(_) | Milena::Completions(_) | Milena::Drill(_) | Milena::Check(_) => Ok(()),
         }
     }

@@ -60,6 +60,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// Whether metrics and probes are encrypted: `SSL` or `PLAINTEXT`. Key and certificate are those of
     /// `listener.name.http.ssl.keystore.location`, or else the general ones.
     http_security: "milena.http.security", Text = "PLAINTEXT", OneOfAnyCase(&["PLAINTEXT", "SSL"]), ReadOnly, Now;
+    /// A request that takes longer becomes an event, with the parts of its time. The time that Fetch waits for records,
+    /// and JoinGroup and SyncGroup for other members, does not count.
+    slow_request_ms: "milena.slow.request.ms", Long = 500, AtLeast(0), ReadOnly, Now;
     /// Who raises the level that the cluster writes at once every node runs a later release: `auto` does it after
     /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the earlier
     /// release can be started again. Set it on every node.

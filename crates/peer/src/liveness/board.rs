@@ -374,7 +374,7 @@ impl Board {
         let session_ms = state.detector.session(node).as_millis() as u64;
         match now {
             Verdict::Dead(cause) if now != was => {
-                tracing::warn!(%node, %cause, silent_ms, session_ms, "broker found dead");
+                tracing::warn!(%node, %cause, silent_ms, session_ms, event = "fencing", "broker found dead");
             }
             Verdict::Alive if now != was => tracing::info!(%node, session_ms, "broker is alive"),
             _ => {}

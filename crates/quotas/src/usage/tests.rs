@@ -100,3 +100,18 @@ fn busiest_come_first() {
     let want = [("client-id=b", 2.0), ("client-id=c", 0.5), ("client-id=a", 0.1)];
     assert_eq!(busiest, want.map(|(share, part)| (share.to_owned(), part)));
 }
+
+#[test]
+fn rate_approaches_a_steady_use_and_fades_after_it() {
+    let mut usage = Usage::new(WINDOW, None);
+    for tenth in 0..600 {
+        usage.spend(&held("busy", 100.0), 5.0, seconds(f64::from(tenth) / 10.0));
+    }
+    usage.spend(&held("quiet", 1.0), 12.0, seconds(60.0));
+    let rates = |most, now| {
+        let rates = usage.rates(most, seconds(now)).into_iter();
+        rates.map(|(_, rate, wait)| (rate.round(), wait.as_secs())).collect::<Vec<_>>()
+    };
+    assert_eq!(rates(2, 60.0), [(50.0, 0), (1.0, 2)]);
+    assert_eq!(rates(1, 120.0), [(0.0, 0)]);
+}

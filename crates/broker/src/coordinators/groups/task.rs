@@ -141,7 +141,11 @@ impl Task {
         self.failed_checks = if is_cut_off { self.failed_checks + 1 } else { 0 };
         match self.coordinator.is_some() {
             true if self.failed_checks == MAX_FAILED_CHECKS => {
-                warn!(term = leader.term, "no contact to a quorum; no longer coordinating consumer groups");
+                warn!(
+                    term = leader.term,
+                    event = "quorum",
+                    "no contact to a quorum; no longer coordinating consumer groups"
+                );
                 self.lead(None);
             }
             // Earlier proposals must be applied first: the new coordinator starts from the stored groups.
@@ -201,7 +205,7 @@ impl Task {
             self.failed_checks = 0;
             let now = self.now();
             let groups = self.groups.read().unwrap();
-            info!(term, groups = groups.group_count(), "coordinating consumer groups");
+            info!(term, groups = groups.group_count(), event = "quorum", "coordinating consumer groups");
             let coordinator = Coordinator::new(term, now, &groups, self.settings.clone());
             if coordinator.doubts_clock() {
                 warn!(

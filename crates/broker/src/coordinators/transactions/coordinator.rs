@@ -26,6 +26,7 @@ use crate::clock;
 use crate::coordinators::groups::Decided;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::error::{group_code, transaction_code};
+use crate::meters::Counter;
 
 /// Longest time that a request waits for the markers of the previous transaction; then the client gets a retriable
 /// error. A partition leader sends its own limit, and waits at most twice this long for the response.
@@ -43,6 +44,8 @@ pub(crate) struct TransactionCoordinator {
     proposals: Proposals,
     completions: Completions,
     producer_ids: ProducerIds,
+    /// Transactions that this broker aborted because of their time-out.
+    pub(crate) timeouts: Arc<Counter>,
 }
 
 /// When a command needs a new producer id.
@@ -63,7 +66,14 @@ impl TransactionCoordinator {
         completions: Completions,
         producer_ids: ProducerIds,
     ) -> Self {
-        Self { raft, transactions, proposals, completions, producer_ids }
+        Self { raft, transactions, proposals, completions, producer_ids, timeouts: Arc::default() }
+    }
+
+    /// The number of transactional ids, and when the oldest open transaction began.
+    pub(crate) fn ids_and_oldest_ms(&self) -> (usize, Option<i64>) {
+        let transactions = self.transactions.read().unwrap();
+        let open = transactions.iter().filter(|(_, it)| it.state() == milena_txn::State::Ongoing);
+        (transactions.len(), open.filter_map(|(_, it)| it.start_time_ms()).min())
     }
 
     /// InitProducerId with a transactional id. The caller has checked the time-out.

@@ -20,6 +20,7 @@ use super::proposals::Proposals;
 use crate::clock;
 use crate::controller::Controller;
 use crate::coordinators::producer_ids::ProducerIds;
+use crate::meters::Counter;
 use crate::settings::Settings;
 use crate::view::View;
 
@@ -38,6 +39,7 @@ pub(crate) struct TermTasks {
     pub(crate) settings: Arc<Settings>,
     pub(crate) local: Arc<dyn Transactional>,
     pub(crate) peers: Option<Peers>,
+    pub(crate) timeouts: Arc<Counter>,
 }
 
 impl TermTasks {
@@ -93,13 +95,15 @@ impl TermTasks {
             due.map(|(id, sequence)| (id.to_owned(), sequence)).collect()
         };
         let aborted = join_all(due.into_iter().map(|(id, sequence)| self.abort(id, sequence))).await;
-        aborted.into_iter().filter(|aborted| *aborted).count()
+        let count = aborted.into_iter().filter(|aborted| *aborted).count();
+        self.timeouts.add(count as u64);
+        count
     }
 
     /// Returns whether the transaction was aborted; if not, the next round tries again.
     async fn abort(&self, transactional_id: String, sequence: u64) -> bool {
         let Ok(fresh_producer_id) = self.producer_ids.next().await else { return false };
-        info!(id = %transactional_id, "aborting a transaction that exceeds its time-out");
+        info!(id = %transactional_id, event = "transaction", "aborting a transaction that exceeds its time-out");
         let now_ms = clock::unix_ms();
         let command = Command::TimeOut(TimeOut { transactional_id, now_ms, sequence, fresh_producer_id });
         let proposed = self.proposals.propose(&command).await;

@@ -5,9 +5,10 @@ use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Response, StatusCode, Uri};
 
-use super::exposition;
+use super::exposition::{self, Scrape};
 use super::probe::Probed;
 use super::viewers::{Denied, Viewer, Viewers};
+use crate::reports::EventFilter;
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -39,10 +40,7 @@ pub(super) async fn answer(
         }
         "/metrics" => match viewers.check(viewer, node).await {
             Ok(()) => {
-                let page = match uri.query() {
-                    Some("names=confluent") => exposition::with_persec(&node.metrics()),
-                    _ => node.metrics(),
-                };
+                let page = node.metrics(Scrape::parse(uri.query().unwrap_or_default()));
                 let mut response = text(StatusCode::OK, page);
                 response
                     .headers_mut()
@@ -51,9 +49,41 @@ pub(super) async fn answer(
             }
             Err(denied) => refuse(denied),
         },
-        "/" => text(StatusCode::OK, "/livez\n/readyz\n/safe-to-stop\n/metrics\n"),
-        _ => text(StatusCode::NOT_FOUND, "there are /livez, /readyz, /safe-to-stop and /metrics\n"),
+        "/events" => match viewers.check(viewer, node).await {
+            Ok(()) => events(node, uri.query().unwrap_or_default()).await,
+            Err(denied) => refuse(denied),
+        },
+        "/" => text(StatusCode::OK, "/livez\n/readyz\n/safe-to-stop\n/metrics\n/events\n"),
+        _ => text(StatusCode::NOT_FOUND, "there are /livez, /readyz, /safe-to-stop, /metrics and /events\n"),
     }
+}
+
+async fn events(node: &dyn Probed, query: &str) -> Response<Full<Bytes>> {
+    let Some(timeline) = node.timeline() else { return text(StatusCode::SERVICE_UNAVAILABLE, "starting\n") };
+    let Some(filter) = event_filter(query) else {
+        return text(
+            StatusCode::BAD_REQUEST,
+            "parameters are since and until in milliseconds since 1970, kind and limit\n",
+        );
+    };
+    let events = serde_json::to_vec(&timeline.read(filter).await).expect("events have only text as keys");
+    let mut response = text(StatusCode::OK, events);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+fn event_filter(query: &str) -> Option<EventFilter> {
+    let mut filter = EventFilter::default();
+    for pair in query.split_terminator('&') {
+        match pair.split_once('=')? {
+            ("since", ms) => filter.since_ms = ms.parse().ok()?,
+            ("until", ms) => filter.until_ms = ms.parse().ok()?,
+            ("kind", kinds) => filter.kinds.extend(kinds.split(',').map(str::to_owned)),
+            ("limit", count) => filter.limit = count.parse().ok()?,
+            _ => return None,
+        }
+    }
+    Some(filter)
 }
 
 fn refuse(denied: Denied) -> Response<Full<Bytes>> {

@@ -16,28 +16,62 @@ pub(super) enum Kind {
     Histogram,
 }
 
-/// The same page with Apache Kafka's counters as Confluent's dashboards and Grafana's mixin spell them: `..persec` instead of
-/// `.._total`.
-pub(super) fn with_persec(page: &str) -> String {
-    let line = |line: &str| {
-        let name = line.split([' ', '{']).find(|word| word.starts_with("kafka_"));
-        match name.and_then(|name| Some((name, name.strip_suffix("_total")?))) {
-            Some((name, stem)) => line.replacen(name, &format!("{stem}persec"), 1) + "\n",
-            None => format!("{line}\n"),
+/// Beginnings of names in Strimzi's spelling and in Confluent's.
+const SPELLINGS: [(&str, &str); 3] = [
+    ("kafka_server_raftmetrics_", "kafka_server_raft_metrics_"),
+    (
+        "kafka_network_socketserver_networkprocessoravgidle_percent",
+        "kafka_network_socketserver_networkprocessoravgidlepercent",
+    ),
+    (
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent_oneminuterate",
+    ),
+];
+
+/// What a scraper asks for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Scrape {
+    /// `names=confluent`: the names of Confluent's dashboards and of Grafana's mixin.
+    pub(super) confluent: bool,
+    /// `partitions=all`: every series of every partition, however many there are.
+    pub(super) all_partitions: bool,
+}
+
+impl Scrape {
+    /// Reads the query of an address.
+    pub(super) fn parse(query: &str) -> Self {
+        let has = |wanted| query.split('&').any(|pair| pair == wanted);
+        Self { confluent: has("names=confluent"), all_partitions: has("partitions=all") }
+    }
+
+    fn spell(self, name: &str) -> String {
+        if !self.confluent || !name.starts_with("kafka_") {
+            return name.to_owned();
         }
-    };
-    page.lines().map(line).collect()
+        let other =
+            SPELLINGS.iter().find_map(|(ours, other)| Some(format!("{other}{}", name.strip_prefix(ours)?)));
+        other
+            .or_else(|| Some(format!("{}persec", name.strip_suffix("_total")?)))
+            .unwrap_or_else(|| name.to_owned())
+    }
 }
 
 /// A page of metrics. Samples follow the header of their family.
 #[derive(Debug, Default)]
 pub(super) struct Page {
+    pub(super) scrape: Scrape,
     text: String,
 }
 
 impl Page {
-    /// Adds the header of a family.
+    pub(super) fn new(scrape: Scrape) -> Self {
+        Self { scrape, text: String::new() }
+    }
+
+    /// Adds the header of a family. `name` is in Strimzi's spelling.
     pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) -> Family<'_> {
+        let name = self.scrape.spell(name);
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -45,12 +79,19 @@ impl Page {
         };
         // Writing to a string does not fail.
         let _ = write!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        Family { page: self, name: name.to_owned() }
+        Family { page: self, name }
     }
 
     /// A family of one gauge without labels.
     pub(super) fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, Kind::Gauge, help).sample(&[], value);
+    }
+
+    /// The same for a value that may be unknown; then the family is left out.
+    pub(super) fn known_gauge(&mut self, name: &str, help: &str, value: Option<f64>) {
+        if let Some(value) = value {
+            self.gauge(name, help, format_args!("{value:.3}"));
+        }
     }
 
     /// A family of one counter without labels.
@@ -80,7 +121,9 @@ impl Family<'_> {
         text.push_str(&self.name);
         text.push_str(suffix);
         for (at, (label, value)) in labels.iter().enumerate() {
-            let _ = write!(text, "{}{label}=\"{}\"", if at == 0 { '{' } else { ',' }, escaped(value));
+            text.extend([if at == 0 { "{" } else { "," }, label, "=\""]);
+            let _ = write!(Escaping(text), "{value}");
+            text.push('"');
         }
         if !labels.is_empty() {
             text.push('}');
@@ -90,8 +133,19 @@ impl Family<'_> {
 }
 
 /// Escapes a label's value for use between quotes.
-fn escaped(value: &dyn Display) -> String {
-    value.to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+struct Escaping<'a>(&'a mut String);
+
+impl Write for Escaping<'_> {
+    fn write_str(&mut self, text: &str) -> std::fmt::Result {
+        for letter in text.chars() {
+            match letter {
+                '\\' | '"' => self.0.extend(['\\', letter]),
+                '\n' => self.0.push_str("\\n"),
+                _ => self.0.push(letter),
+            }
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -100,11 +154,15 @@ mod tests {
 
     #[test]
     fn counters_of_kafka_have_two_spellings() {
-        let page = "# HELP kafka_in_total Bytes.\n# TYPE kafka_in_total counter\nkafka_in_total{topic=\"a_total\"} 1\n\
-                    kafka_size 2\nmilena_elections_total 3\n";
-        let want = "# HELP kafka_inpersec Bytes.\n# TYPE kafka_inpersec counter\nkafka_inpersec{topic=\"a_total\"} 1\n\
-                    kafka_size 2\nmilena_elections_total 3\n";
-        assert_eq!(with_persec(page), want);
+        for (name, want) in [
+            ("kafka_in_total", "kafka_inpersec"),
+            ("kafka_size", "kafka_size"),
+            ("milena_elections_total", "milena_elections_total"),
+            ("kafka_server_raftmetrics_current_epoch", "kafka_server_raft_metrics_current_epoch"),
+        ] {
+            assert_eq!(Scrape::parse("partitions=all&names=confluent").spell(name), want);
+            assert_eq!(Scrape::parse("").spell(name), name);
+        }
     }
 
     #[test]

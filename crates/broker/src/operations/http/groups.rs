@@ -1,16 +1,35 @@
-//! Metrics of consumer groups, under the names of `kafka_exporter` for each partition and of `kafka-lag-exporter` for each
-//! group.
+//! Metrics of consumer groups, under the names of each exporter that dashboards were made for.
+
+use std::collections::BTreeMap;
 
 use milena_group::GroupState;
 
 use super::exposition::{Kind, Page};
 use crate::api::services::Services;
 use crate::controller::raft_leadership::is_followed;
-use crate::operations::group_lag::{GroupLag, PartitionLag};
+use crate::operations::group_lag::{LagReport, LagSum, PartitionLag};
+
+/// Partitions of groups that are repeated under other exporters' names. Their dashboards show the highest few.
+const REPEATED: usize = 500;
+
+type OfPartition = fn(&PartitionLag) -> f64;
+type OfSum = fn(&LagSum) -> f64;
 
 pub(super) fn render(page: &mut Page, services: &Services) {
-    let report = services.group_lags.newest();
-    type OfPartition = fn(&PartitionLag) -> f64;
+    let (report, image) = (services.group_lags.newest(), services.cluster.view.image());
+    let cluster = image.cluster_id().unwrap_or_default();
+    let highest = &report.partitions[..report.partitions.len().min(REPEATED)];
+    partitions(page, &report);
+    lag_exporter(page, highest, cluster);
+    groups(page, &report, cluster);
+    if page.scrape.confluent {
+        mixin_and_open_telemetry(page, &report, highest);
+    }
+    members(page, services, &report);
+}
+
+/// As `kafka_exporter` reports them.
+fn partitions(page: &mut Page, report: &LagReport) {
     let families: [(&str, &str, OfPartition); 3] = [
         ("kafka_consumergroup_current_offset", "Committed offset.", |it| it.committed as f64),
         ("kafka_consumergroup_lag", "Records that the group has not consumed.", |it| it.records as f64),
@@ -28,8 +47,63 @@ pub(super) fn render(page: &mut Page, services: &Services) {
             family.sample(&labels, of(it));
         }
     }
-    type OfGroup = fn(&GroupLag) -> f64;
-    let families: [(&str, &str, OfGroup); 4] = [
+    let help = "Partitions of groups left out above; those with the highest lag are there.";
+    page.gauge("milena_consumergroup_omitted_partitions", help, report.omitted);
+}
+
+/// Partitions as `kafka-lag-exporter` reports them.
+fn lag_exporter(page: &mut Page, partitions: &[PartitionLag], cluster: &str) {
+    let families: [(&str, &str, OfPartition); 3] = [
+        ("kafka_consumergroup_group_offset", "Committed offset.", |it| it.committed as f64),
+        ("kafka_consumergroup_group_lag", "Lag in records.", |it| it.records as f64),
+        ("kafka_consumergroup_group_lag_seconds", "Lag in seconds.", |it| it.seconds),
+    ];
+    for (name, help, of) in families {
+        let mut family = page.family(name, Kind::Gauge, help);
+        for it in partitions {
+            family.sample(
+                &[
+                    ("cluster_name", &cluster),
+                    ("group", &it.group),
+                    ("topic", &it.topic),
+                    ("partition", &it.partition),
+                ],
+                of(it),
+            );
+        }
+    }
+    let ends: BTreeMap<_, _> = partitions.iter().map(|it| ((&it.topic, it.partition), it.end)).collect();
+    let mut family =
+        page.family("kafka_partition_latest_offset", Kind::Gauge, "High watermark of these partitions.");
+    for ((topic, partition), end) in ends {
+        family.sample(&[("cluster_name", &cluster), ("topic", topic), ("partition", &partition)], end);
+    }
+}
+
+/// For Grafana's mixin, and for Confluent's dashboard of OpenTelemetry's metrics.
+fn mixin_and_open_telemetry(page: &mut Page, report: &LagReport, partitions: &[PartitionLag]) {
+    let families: [(&str, &str, OfSum); 3] = [
+        ("kafka_consumergroup_uncommitted_offsets", "consumergroup", |it| it.records as f64),
+        ("kafka_consumer_lag_millis", "consumergroup", |it| (it.max_seconds * 1000.0).round()),
+        ("kafka_consumer_group_lag_sum_ratio", "group", |it| it.records as f64),
+    ];
+    for (name, label, of) in families {
+        let mut family =
+            page.family(name, Kind::Gauge, "Lag of a group in the partitions of a topic that are led here.");
+        for ([group, topic], sum) in &report.topics {
+            family.sample(&[(label, group), ("topic", topic)], of(sum));
+        }
+    }
+    let mut family = page.family("kafka_consumer_group_lag_ratio", Kind::Gauge, "Lag in records.");
+    for it in partitions {
+        family
+            .sample(&[("group", &it.group), ("topic", &it.topic), ("partition", &it.partition)], it.records);
+    }
+}
+
+/// Whole groups, as `kafka-lag-exporter` reports them.
+fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
+    let families: [(&str, &str, OfSum); 4] = [
         ("kafka_consumergroup_group_sum_lag", "Sum over the partitions led here.", |it| it.records as f64),
         ("kafka_consumergroup_group_max_lag", "Highest lag of a partition led here.", |it| {
             it.max_records as f64
@@ -38,26 +112,29 @@ pub(super) fn render(page: &mut Page, services: &Services) {
         (
             "milena_consumergroup_catch_up_seconds",
             "Time until the lag is gone, at the speed of the last minutes; +Inf if it does not shrink.",
-            |it| it.catch_up_seconds,
+            |it| it.catch_up_seconds().unwrap_or(f64::INFINITY),
         ),
     ];
     for (name, help, of) in families {
         let mut family = page.family(name, Kind::Gauge, help);
         for (group, lag) in &report.groups {
-            family.sample(&[("group", group)], number(of(lag)));
+            family.sample(&[("cluster_name", &cluster), ("group", group)], number(of(lag)));
         }
     }
-    let help = "Partitions of groups left out above; those with the highest lag are there.";
-    page.gauge("milena_consumergroup_omitted_partitions", help, report.omitted);
-    members(page, services);
 }
 
 /// Reported by the coordinator alone; others have no groups.
-fn members(page: &mut Page, services: &Services) {
+fn members(page: &mut Page, services: &Services, report: &LagReport) {
     let groups: Vec<_> = match is_followed(&services.cluster.coordination_raft) {
         true => {
             let known = services.coordination.known();
-            known.states().map(|(group, state, count)| (group.to_owned(), state, count)).collect()
+            let state = |group, stored| {
+                if report.preparing.contains(group) { GroupState::PreparingRebalance } else { stored }
+            };
+            known
+                .states()
+                .map(|(group, stored, count)| (group.to_owned(), state(group, stored), count))
+                .collect()
         }
         false => Vec::new(),
     };
@@ -66,6 +143,11 @@ fn members(page: &mut Page, services: &Services) {
         ("", "Groups that this broker coordinates.", groups.len()),
         ("empty", "Those without members.", in_state(GroupState::Empty)),
         ("stable", "Those whose members have their partitions.", in_state(GroupState::Stable)),
+        (
+            "preparingrebalance",
+            "Those that wait for members to join.",
+            in_state(GroupState::PreparingRebalance),
+        ),
         (
             "completingrebalance",
             "Those that wait for an assignment.",

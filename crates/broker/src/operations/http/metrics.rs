@@ -5,13 +5,16 @@
 //! `kafka_topic_partition_...` are those of `kafka_exporter`. Only the leader reports metrics of a partition, and only
 //! the controller reports those of the cluster (other brokers report 0), so that sums over all brokers are correct.
 
-use std::sync::Arc;
+mod connections;
+mod partitions;
+pub(super) mod quorum;
 
-use milena_metadata::{BrokerId, Image, Partition, Topic};
-use milena_quorum::GroupHandle;
+use std::time::Instant;
+
+use milena_metadata::{Image, Partition};
 
 use super::disks;
-use super::exposition::{Kind, Page};
+use super::exposition::{Kind, Page, Scrape};
 use super::groups;
 use super::peers;
 use super::quotas;
@@ -20,48 +23,60 @@ use crate::api::services::Services;
 use crate::clock;
 use crate::controller::raft_leadership::is_followed;
 use crate::meters::Traffic;
-use crate::replicas::replica::Replica;
 
-pub(super) fn render(services: &Services) -> String {
+use partitions::{all, by_topic, is_at_min_isr, is_under_min_isr, is_under_replicated, led};
+
+/// The page of a broker.
+pub(crate) fn render(services: &Services, scrape: Scrape) -> String {
     let image = services.cluster.view.image();
-    let mut page = Page::default();
+    let mut page = Page::new(scrape);
+    broker(&mut page, services, &image);
     replicas(&mut page, services, &image);
     changes(&mut page, services);
     controller(&mut page, is_followed(&services.cluster.cluster_raft), &image);
     traffic(&mut page, services);
     requests::render(&mut page, services);
     quotas::render(&mut page, services);
-    partitions(&mut page, services, &image);
-    logs(&mut page, services);
+    connections::render(&mut page, &services.meters);
+    partitions::render(&mut page, services, &image);
+    transactions(&mut page, services);
     groups::render(&mut page, services);
     disks::render(&mut page, services);
     cleaner(&mut page, services);
-    raft(&mut page, &services.cluster.cluster_raft);
+    let cluster = &services.cluster;
+    quorum::render(&mut page, &cluster.cluster_raft, &cluster.controller.latency, &services.meters.rates);
     peers::render(&mut page, &services.cluster.members);
     process(&mut page);
     page.into_text()
 }
 
-/// All partitions with their topics.
-fn all(image: &Image) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
-    image.topics().flat_map(|topic| topic.iter().map(move |(index, it)| (topic, index, &**it)))
+/// State and address of this broker.
+fn broker(page: &mut Page, services: &Services, image: &Image) {
+    let Some(me) = image.broker(services.cluster.broker_id) else { return };
+    let help = "3: running; 6: handing over its partitions before it stops.";
+    page.gauge("kafka_server_kafkaserver_brokerstate", help, if me.in_controlled_shutdown { 6 } else { 3 });
+    if let Some(endpoint) = me.endpoints.first() {
+        page.family("kafka_broker_info", Kind::Gauge, "Always 1; id and address are in the labels.")
+            .sample(&[("id", &me.id), ("address", &format_args!("{}:{}", endpoint.host, endpoint.port))], 1);
+    }
 }
 
-/// The partitions that `broker` leads.
-fn led(image: &Image, broker: BrokerId) -> impl Iterator<Item = (&Topic, i32, &Partition)> {
-    all(image).filter(move |(_, _, it)| it.leader == Some(broker))
-}
-
-fn is_under_replicated(partition: &Partition) -> bool {
-    partition.isr.len() < partition.replicas.len() - partition.adding.len()
-}
-
-fn is_under_min_isr(partition: &Partition) -> bool {
-    partition.isr.len() < partition.effective_min_isr()
-}
-
-fn is_at_min_isr(partition: &Partition) -> bool {
-    partition.isr.len() == partition.effective_min_isr()
+/// Transactions, reported by their coordinator.
+fn transactions(page: &mut Page, services: &Services) {
+    let name = |metric: &str| format!("kafka_server_transaction_coordinator_metrics_{metric}");
+    let coordinates = is_followed(&services.cluster.coordination_raft);
+    let (ids, oldest_ms) = if coordinates { services.transactions.ids_and_oldest_ms() } else { (0, None) };
+    page.gauge(&name("transactional_id_count"), "Transactional ids.", ids);
+    let age_ms = oldest_ms.map_or(0, |began| (clock::unix_ms() - began).max(0));
+    page.gauge(
+        &name("active_transaction_total_time_max"),
+        "Milliseconds since the oldest open one began.",
+        age_ms,
+    );
+    let timeouts = services.transactions.timeouts.get();
+    page.counter(&name("transaction_timeout_count"), "Transactions aborted after their time-out.", timeouts);
+    let rate = services.meters.rates.of("transaction timeouts", timeouts, Instant::now());
+    page.known_gauge(&name("transaction_timeout_rate"), "The same per second in the last minute.", rate);
 }
 
 /// Replicas and leaderships of this broker (Kafka's ReplicaManager).
@@ -134,9 +149,11 @@ pub(super) fn controller(page: &mut Page, is_controller: bool, image: &Image) {
         ("activebrokercount", "Brokers that are not fenced.", image.live_brokers().count()),
         ("fencedbrokercount", "Registered brokers that are fenced.", fenced),
     ] {
-        page.gauge(&format!("kafka_controller_kafkacontroller_{name}"), help, reported(count));
+        // Some of Confluent's dashboards take the average of these, which zeros would lower.
+        if is_controller || !page.scrape.confluent || name == "activecontrollercount" {
+            page.gauge(&format!("kafka_controller_kafkacontroller_{name}"), help, reported(count));
+        }
     }
-    page.gauge("kafka_server_kafkaserver_brokerstate", "3: this broker runs.", 3);
     page.gauge(
         "kafka_brokers",
         "Brokers that are not fenced, as this one sees it.",
@@ -145,7 +162,6 @@ pub(super) fn controller(page: &mut Page, is_controller: bool, image: &Image) {
 }
 
 type TrafficMetric = fn(&Traffic) -> u64;
-type LogMetric = fn(&Replica) -> i64;
 
 /// Kafka's BrokerTopicMetrics, and the requests by API.
 fn traffic(page: &mut Page, services: &Services) {
@@ -187,88 +203,6 @@ fn traffic(page: &mut Page, services: &Services) {
         let mut family = page.family("milena_tls_certificate_expiry_seconds", Kind::Gauge, help);
         for certificate in &services.certificates {
             family.sample(&[("listener", &certificate.listener)], certificate.seconds_left());
-        }
-    }
-}
-
-/// Replicas on this broker, grouped by topic.
-fn by_topic(services: &Services) -> Vec<Vec<Arc<Replica>>> {
-    let mut all = services.partitions.all();
-    all.sort_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
-    all.chunk_by(|one, other| one.topic_id == other.topic_id).map(<[_]>::to_vec).collect()
-}
-
-/// Metrics of partitions, reported by their leader.
-fn partitions(page: &mut Page, services: &Services, image: &Image) {
-    type PartitionMetric = fn(&Partition) -> usize;
-    let families: [(&str, &str, PartitionMetric); 9] = [
-        ("kafka_cluster_partition_underminisr", "1 if fewer are in sync than min.insync.replicas.", |it| {
-            usize::from(is_under_min_isr(it))
-        }),
-        ("kafka_cluster_partition_atminisr", "1 if as many are in sync as min.insync.replicas.", |it| {
-            usize::from(is_at_min_isr(it))
-        }),
-        ("kafka_cluster_partition_underreplicated", "1 if replicas are out of sync.", |it| {
-            usize::from(is_under_replicated(it))
-        }),
-        ("kafka_cluster_partition_insyncreplicascount", "Replicas in sync.", |it| it.isr.len()),
-        ("kafka_cluster_partition_replicascount", "Replicas.", |it| it.replicas.len()),
-        ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", |it| it.isr.len()),
-        ("kafka_topic_partition_replicas", "Replicas.", |it| it.replicas.len()),
-        ("kafka_topic_partition_under_replicated_partition", "1 if replicas are out of sync.", |it| {
-            usize::from(is_under_replicated(it))
-        }),
-        ("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads.", |it| {
-            usize::from(it.has_preferred_leader())
-        }),
-    ];
-    let led: Vec<_> = led(image, services.cluster.broker_id).collect();
-    for (name, help, of) in families {
-        let mut family = page.family(name, Kind::Gauge, help);
-        for (topic, index, partition) in &led {
-            family.sample(&[("topic", &topic.name), ("partition", index)], of(partition));
-        }
-    }
-    let mut family = page.family("kafka_topic_partition_leader", Kind::Gauge, "Id of the leader.");
-    for (topic, index, _) in &led {
-        family.sample(&[("topic", &topic.name), ("partition", index)], services.cluster.broker_id.0);
-    }
-    let offsets: [(&str, &str, LogMetric); 2] = [
-        ("kafka_topic_partition_current_offset", "Next offset that consumers will see.", |it| {
-            it.checkpointed().map_or(-1, |it| it.high_watermark.0)
-        }),
-        ("kafka_topic_partition_oldest_offset", "First offset that is there.", |it| it.log_start().0),
-    ];
-    for (name, help, of) in offsets {
-        let mut family = page.family(name, Kind::Gauge, help);
-        for (topic, index, _) in &led {
-            if let Some(replica) = services.partitions.get(topic.id, *index) {
-                family.sample(&[("topic", &topic.name), ("partition", index)], of(&replica));
-            }
-        }
-    }
-    let mut family = page.family(
-        "kafka_topic_partitions",
-        Kind::Gauge,
-        "Partitions; reported by the leader of the first.",
-    );
-    for (topic, _, _) in led.iter().filter(|(_, index, _)| *index == 0) {
-        family.sample(&[("topic", &topic.name)], topic.partitions.len());
-    }
-}
-
-/// Logs on this broker, of leaders and followers.
-fn logs(page: &mut Page, services: &Services) {
-    let families: [(&str, &str, LogMetric); 3] = [
-        ("kafka_log_log_size", "Bytes of the log.", |it| it.size_bytes() as i64),
-        ("kafka_log_log_logstartoffset", "First offset of the log.", |it| it.log_start().0),
-        ("kafka_log_log_logendoffset", "Next offset of the log.", |it| it.log_end().0),
-    ];
-    let replica = by_topic(services);
-    for (name, help, of) in families {
-        let mut family = page.family(name, Kind::Gauge, help);
-        for it in replica.iter().flatten() {
-            family.sample(&[("topic", &it.topic), ("partition", &it.index)], of(it));
         }
     }
 }
@@ -316,27 +250,6 @@ fn cleaner(page: &mut Page, services: &Services) {
     ] {
         page.counter(metric, help, counter.get());
     }
-}
-
-/// The metadata quorum (Kafka's RaftMetrics).
-fn raft(page: &mut Page, raft: &GroupHandle) {
-    let status = raft.status();
-    let end = |index: Option<u64>| index.map_or(0, |index| index + 1);
-    let name = |metric: &str| format!("kafka_server_raftmetrics_{metric}");
-    let leader = status.leader.map_or(-1, |id| id.0 as i64);
-    page.gauge(&name("current_leader"), "Id of the controller; -1 while there is none.", leader);
-    page.gauge(&name("current_epoch"), "Its term.", status.term);
-    page.gauge(&name("log_end_offset"), "Next index of this broker's metadata log.", end(status.last_index));
-    page.gauge(&name("high_watermark"), "Next index to be committed.", end(status.committed_index));
-    page.gauge(&name("number_of_voters"), "Voters of the quorum.", status.voters.len());
-    let state = match () {
-        () if status.leader == Some(raft.node_id()) => "leader",
-        () if status.learners.contains(&raft.node_id()) => "observer",
-        () if status.leader.is_none() => "candidate",
-        () => "follower",
-    };
-    let help = "1 for the state that this broker is in.";
-    page.family(&name("current_state"), Kind::Gauge, help).sample(&[("state", &state)], 1);
 }
 
 /// Process metrics, under the names of Prometheus' client libraries. Only values that are cheap to read.

@@ -1,4 +1,4 @@
-//! HTTP endpoints for operators and monitoring: `/livez`, `/readyz`, `/safe-to-stop` and `/metrics`
+//! HTTP endpoints for operators and monitoring: `/livez`, `/readyz`, `/safe-to-stop`, `/metrics` and `/events`
 //! (`milena.http.listener`).
 //!
 //! They only read, by `GET` and `HEAD`, and compute a response only when requested. [`Viewers`] says who may see what.
@@ -7,9 +7,9 @@
 
 mod answers;
 mod disks;
-mod exposition;
+pub(super) mod exposition;
 mod groups;
-mod metrics;
+pub(super) mod metrics;
 mod peers;
 mod probe;
 pub(crate) mod progress;

@@ -1,21 +1,28 @@
 //! What the probes ask: a broker, or a node that is only a controller.
 
+use std::sync::Arc;
+
 use milena_quorum::GroupHandle;
 
-use super::exposition::Page;
+use super::exposition::{Page, Scrape};
 use super::metrics;
 use super::readiness::{Readiness, of_quorum, votes_needed};
 use crate::api::services::Services;
 use crate::controller::Committed;
 use crate::controller::liveness::Liveness;
 use crate::controller::raft_leadership::is_followed;
+use crate::events::timeline::Timeline;
+use crate::latencies::Latency;
+use crate::recent::Rates;
 
 /// A node that answers probes and scrapers.
 pub(crate) trait Probed: Send + Sync + 'static {
     /// Whether the node is ready and may stop.
     fn readiness(&self) -> Readiness;
     /// Content of `/metrics`.
-    fn metrics(&self) -> String;
+    fn metrics(&self, scrape: Scrape) -> String;
+    /// The events, once the node has started.
+    fn timeline(&self) -> Option<&Timeline>;
     /// The metadata with the cluster's users, once it is known.
     fn committed(&self) -> Option<&Committed>;
 }
@@ -25,8 +32,12 @@ impl Probed for Services {
         Readiness::of(self)
     }
 
-    fn metrics(&self) -> String {
-        metrics::render(self)
+    fn timeline(&self) -> Option<&Timeline> {
+        Some(&self.timeline)
+    }
+
+    fn metrics(&self, scrape: Scrape) -> String {
+        metrics::render(self, scrape)
     }
 
     fn committed(&self) -> Option<&Committed> {
@@ -40,6 +51,10 @@ pub(crate) struct ControllerProbe {
     pub(crate) groups: [GroupHandle; 2],
     pub(crate) committed: Committed,
     pub(crate) liveness: Liveness,
+    pub(crate) timeline: Arc<Timeline>,
+    /// Times of its changes of the metadata.
+    pub(crate) changes: Arc<Latency>,
+    pub(crate) rates: Rates,
 }
 
 impl Probed for ControllerProbe {
@@ -50,9 +65,15 @@ impl Probed for ControllerProbe {
         Readiness { reasons: of_quorum(groups), needed_by, ..Readiness::default() }
     }
 
-    fn metrics(&self) -> String {
-        let mut page = Page::default();
+    fn timeline(&self) -> Option<&Timeline> {
+        Some(&self.timeline)
+    }
+
+    fn metrics(&self, scrape: Scrape) -> String {
+        let mut page = Page::new(scrape);
         metrics::controller(&mut page, is_followed(&self.groups[0]), &self.committed.image());
+        metrics::quorum::render(&mut page, &self.groups[0], &self.changes, &self.rates);
+        metrics::process(&mut page);
         page.into_text()
     }
 

@@ -1,6 +1,6 @@
 //! Metrics of client quotas. The number of series does not grow with the number of clients.
 
-use milena_quotas::{EntityType, QuotaKind};
+use milena_quotas::{Entity, EntityType, QuotaKind};
 
 use super::exposition::{Kind, Page};
 use crate::api::services::Services;
@@ -26,12 +26,39 @@ pub(super) fn render(page: &mut Page, services: &Services) {
     let mut family = page.family("milena_quota_used_ratio", Kind::Gauge, help);
     for kind in QuotaKind::ALL {
         for (share, part) in quotas.busiest(kind, NAMED) {
-            let name =
-                |of_type| share.part(of_type).and_then(|name| name.get()).unwrap_or_default().to_owned();
-            let [user, client_id, ip] = EntityType::ALL.map(name);
+            let [user, client_id, ip] = names(&share);
             let labels: [(&str, &dyn std::fmt::Display); 4] =
                 [("quota", &kind.name()), ("user", &user), ("client_id", &client_id), ("ip", &ip)];
             family.sample(&labels, format_args!("{part:.3}"));
         }
     }
+    rates(page, services);
+}
+
+/// The busiest clients that have a quota, under Apache Kafka's names.
+fn rates(page: &mut Page, services: &Services) {
+    for (kind, subject, rate) in [
+        (QuotaKind::ProducerByteRate, "produce", "byte_rate"),
+        (QuotaKind::ConsumerByteRate, "fetch", "byte_rate"),
+        (QuotaKind::RequestPercentage, "request", "request_time"),
+    ] {
+        let clients = services.quotas.rates(kind, NAMED);
+        for (metric, help, is_rate) in [
+            (rate, "What a client has used lately, in the unit of its quota.", true),
+            ("throttle_time", "Milliseconds that a client must wait now.", false),
+        ] {
+            let mut family = page.family(&format!("kafka_server_{subject}_{metric}"), Kind::Gauge, help);
+            for (share, rate, wait) in &clients {
+                let [user, client_id, _] = names(share);
+                let value = if is_rate { *rate } else { wait.as_millis() as f64 };
+                family.sample(&[("user", &user), ("client_id", &client_id)], format_args!("{value:.3}"));
+            }
+        }
+    }
+}
+
+/// User, client id and address; empty where the quota does not tell them apart.
+fn names(share: &Entity) -> [String; 3] {
+    EntityType::ALL
+        .map(|of_type| share.part(of_type).and_then(|name| name.get()).unwrap_or_default().to_owned())
 }

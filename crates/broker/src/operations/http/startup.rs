@@ -5,11 +5,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::exposition::Page;
+use super::exposition::{Page, Scrape};
 use super::metrics;
 use super::probe::Probed;
 use super::readiness::Readiness;
 use crate::controller::Committed;
+use crate::events::timeline::Timeline;
 use crate::operations::http::progress::Progress;
 
 /// A node that is starting; after the start, that node.
@@ -46,11 +47,15 @@ impl Probed for Startup {
         }
     }
 
-    fn metrics(&self) -> String {
+    fn timeline(&self) -> Option<&Timeline> {
+        self.node.get()?.timeline()
+    }
+
+    fn metrics(&self, scrape: Scrape) -> String {
         match self.node.get() {
-            Some(node) => node.metrics(),
+            Some(node) => node.metrics(scrape),
             None => {
-                let mut page = Page::default();
+                let mut page = Page::new(scrape);
                 metrics::process(&mut page);
                 page.into_text()
             }

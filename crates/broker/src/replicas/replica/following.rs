@@ -48,11 +48,19 @@ impl Replica {
         })?
     }
 
+    /// Records that this replica lacks of the leader's high watermark; 0 on the leader.
+    pub(crate) fn follower_lag(&self) -> i64 {
+        let lag = self.follower_lag.load(Ordering::Relaxed);
+        if lag > 0 && !self.is_leader() { lag } else { 0 }
+    }
+
     /// Processes a response of the leader.
     pub(crate) fn follow(&self, answer: &PartitionBatches) -> FollowStep {
         let followed = self.with(|state| {
             let before = (state.replica.high_watermark(), state.log.log_start());
             let next = state.follow(answer);
+            self.follower_lag
+                .store(answer.high_watermark.saturating_sub(state.log.log_end().0), Ordering::Relaxed);
             let moved = before != (state.replica.high_watermark(), state.log.log_start());
             (next, moved)
         });
@@ -192,7 +200,7 @@ impl OpenReplica {
         let (end, high_watermark) = (self.log.log_end(), self.replica.high_watermark());
         if to < high_watermark {
             // A follower's high watermark exceeds the end of the leader's log only after an unclean election.
-            warn!(dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, "truncating below the high watermark");
+            warn!(dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, event = "truncation", "truncating below the high watermark");
         } else {
             info!(dir = %self.log.dir().display(), %to, log_end = %end, "truncating to the end of the common log");
         }

@@ -13,6 +13,7 @@ mod leading;
 mod markers;
 mod pending_acks;
 mod read;
+mod record_time;
 #[cfg(test)]
 mod tests;
 mod unflushed;
@@ -88,6 +89,8 @@ pub(crate) struct Replica {
     pub(crate) isr_watched: AtomicBool,
     /// When a batch was last refused with a retriable error, in monotonic milliseconds.
     refused_ms: AtomicI64,
+    /// Records that this follower lacked of the high watermark after the leader's latest response.
+    follower_lag: AtomicI64,
 }
 
 struct OpenReplica {
@@ -146,6 +149,7 @@ impl Replica {
             isr,
             isr_considered: AtomicBool::new(false),
             isr_watched: AtomicBool::new(false),
+            follower_lag: AtomicI64::new(0),
             refused_ms: AtomicI64::new(i64::MIN),
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use milena_log::{AbortedIndex, AbortedTransaction, ReadError, ReadPlan, RecordTime, TimeSearch};
 use milena_partition::{EpochRefusal, Role};
-use milena_records::{BatchHeader, LeaderEpoch, Offset, TimestampType};
+use milena_records::{LeaderEpoch, Offset};
 use milena_wire::ErrorCode;
 use tracing::error;
 
@@ -236,27 +236,6 @@ impl Replica {
             });
             if let Some(found) = settled.ok_or(FetchRefusal::Closed)? {
                 return found;
-            }
-        }
-    }
-
-    /// When the first record at or after `offset` was written, in milliseconds since 1970; negative if its producer gave no
-    /// time. It may be up to one batch early. `None` if there is no such record, or if it cannot be read.
-    pub(crate) fn time_of(&self, offset: i64) -> Option<i64> {
-        let mut at = Offset(offset);
-        loop {
-            let plan = self.with(|state| {
-                let (at, upper) = (at.max(state.log.log_start()), state.replica.high_watermark());
-                state.log.plan_read(at, BatchHeader::SIZE, upper, true).ok()
-            })??;
-            let beyond = plan.beyond();
-            match (plan.header().ok()?, beyond) {
-                (Some(header), _) if header.timestamp_type() == TimestampType::LogAppendTime => {
-                    return Some(header.max_timestamp);
-                }
-                (Some(header), _) => return Some(header.base_timestamp),
-                // Compaction may have removed the end of the segment.
-                (None, next) => at = next?,
             }
         }
     }

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::{IsrQueue, PartitionKey, ReplicationQuota, Side};
+use crate::latencies::RequestTimes;
 use crate::replicas::partitions::Partitions;
 use crate::replicas::replica::{Follower, PositionResult, Replica};
 use crate::replicas::waiters::{ReadyList, Subscription};
@@ -77,9 +78,30 @@ impl Leader for Feeder {
             held_until: None,
         };
         self.runtime.spawn(stream.run(positions, outgoing));
-        futures_util::stream::unfold(batches, |mut batches| async { Some((batches.recv().await?, batches)) })
-            .boxed()
+        timed(batches, Arc::clone(&self.partitions))
     }
+}
+
+/// A message with its times so far, and when it was queued for the connection.
+type QueuedBatches = (Batches, RequestTimes, Instant);
+
+/// Passes messages to the connection and counts their times. One is sent when the connection asks for the next.
+fn timed(
+    mut queue: mpsc::Receiver<QueuedBatches>,
+    partitions: Arc<Partitions>,
+) -> BoxStream<'static, Batches> {
+    let mut sending: Option<(RequestTimes, Instant)> = None;
+    let messages = futures_util::stream::poll_fn(move |context| {
+        if let Some((times, since)) = sending.take() {
+            partitions.follower_latency.add(&RequestTimes { send: since.elapsed(), ..times });
+        }
+        queue.poll_recv(context).map(|queued| {
+            let ((batches, times, since), now) = (queued?, Instant::now());
+            sending = Some((RequestTimes { response_queue: now - since, ..times }, now));
+            Some(batches)
+        })
+    });
+    messages.boxed()
 }
 
 /// The stream to one follower.
@@ -132,11 +154,19 @@ struct AcceptedPosition {
 }
 
 impl FollowerStream {
-    async fn run(mut self, mut positions: BoxStream<'static, Positions>, outgoing: mpsc::Sender<Batches>) {
+    async fn run(
+        mut self,
+        mut positions: BoxStream<'static, Positions>,
+        outgoing: mpsc::Sender<QueuedBatches>,
+    ) {
         debug!(follower = %self.follower, "follower connected");
+        let (mut idle_since, mut work_since) = (Instant::now(), None);
         loop {
             let ready = Arc::clone(&self.ready);
             let has_work = self.has_work();
+            if has_work {
+                work_since.get_or_insert_with(Instant::now);
+            }
             tokio::select! {
                 // Positions come first: they say what to send, and a follower must never wait for them to be read.
                 biased;
@@ -149,9 +179,14 @@ impl FollowerStream {
                 () = until(self.held_until), if self.held_until.is_some() => self.release(),
                 permit = outgoing.reserve(), if has_work => {
                     let Ok(permit) = permit else { break };
+                    let began = Instant::now();
+                    let due = work_since.take().unwrap_or(began);
                     let batches = self.collect();
                     if !batches.partitions.is_empty() {
-                        permit.send(batches);
+                        let now = Instant::now();
+                        let (remote, request_queue, local) = (due - idle_since, began - due, now - began);
+                        permit.send((batches, RequestTimes { request_queue, local, remote, ..Default::default() }, now));
+                        idle_since = now;
                     }
                 }
             }

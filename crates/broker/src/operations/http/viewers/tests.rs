@@ -8,7 +8,9 @@ use milena_security::{ScramCredential, ScramHash};
 
 use super::*;
 use crate::controller::{ClusterMachine, Committed};
+use crate::events::timeline::Timeline;
 use crate::operations::http::answers::answer;
+use crate::operations::http::exposition::Scrape;
 use crate::operations::http::readiness::Readiness;
 
 const AUTHORIZER: (&str, &str) =
@@ -24,7 +26,11 @@ impl Probed for Node {
         Readiness { reasons: vec!["not in sync: secrets-0".into()], ..Readiness::default() }
     }
 
-    fn metrics(&self) -> String {
+    fn timeline(&self) -> Option<&Timeline> {
+        None
+    }
+
+    fn metrics(&self, _scrape: Scrape) -> String {
         "secrets 1\n".into()
     }
 
@@ -96,6 +102,8 @@ async fn names_are_shown_to_those_who_may_see_them_and_codes_to_all() {
         let context = format!("{settings:?} {address} {login}");
         let found = get(&node, &viewers, address, login, "/metrics").await;
         assert_eq!((found.0, found.1.contains("secrets")), (metrics, metrics == 200), "{context}");
+        let events = get(&node, &viewers, address, login, "/events").await;
+        assert_eq!(events.0, if metrics == 200 { 503 } else { metrics }, "{context}");
         for path in ["/readyz", "/safe-to-stop"] {
             let found = get(&node, &viewers, address, login, path).await;
             assert_eq!((found.0, found.1.contains("secrets")), (503, sees_reasons), "{context} {path}");

@@ -19,6 +19,11 @@ pub(crate) fn for_answers(config: &BrokerConfig) -> usize {
     bound(config, "milena.answer.memory.bytes", config.answer_memory_bytes(), limit(&read))
 }
 
+/// Bytes that machine and container allow.
+pub(crate) fn allowed() -> Option<u64> {
+    limit(&read)
+}
+
 /// The configured limit, or the default if it does not exceed the fraction of the memory.
 fn bound(config: &BrokerConfig, setting: &str, bytes: i64, limit: Option<u64>) -> usize {
     let bytes = bytes.max(0) as usize;

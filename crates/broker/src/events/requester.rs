@@ -1,0 +1,47 @@
+//! Names the client whose request changes the metadata, without passing it through every handler.
+
+use milena_security::Client;
+use milena_wire::ApiKey;
+
+use crate::api::response::Started;
+
+tokio::task_local! {
+    static REQUESTER: String;
+}
+
+/// Makes the client known while its request runs, if that may change the metadata.
+pub(crate) fn named(api: ApiKey, client: &Client, started: Started) -> Started {
+    match started {
+        Started::Waiting(pending) if changes_metadata(api) => {
+            let requester = format!("{} at {} with {api}", client.principal, client.host.to_canonical());
+            Started::Waiting(Box::pin(REQUESTER.scope(requester, pending)))
+        }
+        started => started,
+    }
+}
+
+/// The client whose request is running.
+pub(super) fn current() -> Option<String> {
+    REQUESTER.try_with(String::clone).ok()
+}
+
+fn changes_metadata(api: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        api,
+        Metadata
+            | CreateTopics
+            | DeleteTopics
+            | CreatePartitions
+            | AlterConfigs
+            | IncrementalAlterConfigs
+            | ElectLeaders
+            | AlterPartitionReassignments
+            | UnregisterBroker
+            | CreateAcls
+            | DeleteAcls
+            | UpdateFeatures
+            | AlterUserScramCredentials
+            | AlterClientQuotas
+    )
+}

@@ -1,0 +1,81 @@
+//! `milena cluster events`
+
+use clap::Args;
+use jiff::Zoned;
+use milena_broker::reports::{EventFilter, EventList, TimelineEvent};
+
+use crate::admin::{cluster, reports};
+use crate::connection::ConnectionArgs;
+use crate::failure::{Failure, Outcome};
+use crate::output::{self, Align, Format, Table, complain};
+use crate::time;
+
+/// Arguments of `milena cluster events`.
+#[derive(Debug, Args)]
+pub struct EventsArgs {
+    /// Earliest time: today, yesterday, a span before now such as 2h, or 2026-01-31T12:00:00Z.
+    #[arg(long, value_name = "TIME", default_value = "24h", allow_hyphen_values = true)]
+    since: String,
+    /// Latest time, in the same forms.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    until: Option<String>,
+    /// Only events of these kinds, such as election, fencing, isr, setting, login or slow-request.
+    #[arg(long, value_delimiter = ',')]
+    kind: Vec<String>,
+    /// Most events; the newest are shown.
+    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=EventFilter::MOST as i64))]
+    limit: u32,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl EventsArgs {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        let now = Zoned::now();
+        let filter = EventFilter {
+            since_ms: time::parse_past(&self.since, &now)?,
+            until_ms: self.until.map_or(Ok(i64::MAX), |until| time::parse_past(&until, &now))?,
+            kinds: self.kind,
+            limit: self.limit as usize,
+        };
+        let client = self.connection.open().await?;
+        let brokers: Vec<_> = cluster::members(&client).await?.brokers.iter().map(|it| it.id).collect();
+        let list = reports::events(&client, &brokers, filter).await.map_err(Failure::new)?;
+        output::print(self.format, &list, tables)?;
+        list.warnings.iter().for_each(|warning| complain!("warning: {warning}"));
+        if list.truncated {
+            complain!("warning: older events are left out; use --limit, --until or --kind");
+        }
+        Ok(())
+    }
+}
+
+fn tables(list: &EventList) -> Vec<Table> {
+    let mut table = Table::new([
+        ("TIME", Align::Left),
+        ("NODE", Align::Right),
+        ("KIND", Align::Left),
+        ("EVENT", Align::Left),
+    ]);
+    for it in &list.events {
+        let node = if it.metadata_index.is_some() { "all".to_owned() } else { it.node.to_string() };
+        table.row([
+            time::rfc3339(it.time_ms),
+            node,
+            output::printable(&it.kind),
+            output::printable(&sentence(it)),
+        ]);
+    }
+    vec![table]
+}
+
+fn sentence(event: &TimelineEvent) -> String {
+    let cause = event.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+    let details: Vec<_> = event.details.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(" ")) };
+    format!("{}{cause}{details}", event.message)
+}

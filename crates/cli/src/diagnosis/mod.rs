@@ -1,0 +1,19 @@
+//! What is wrong with a cluster, and what to change. [`Examination`] asks the brokers; the checks are pure functions of it.
+
+mod cluster;
+mod examination;
+mod findings;
+mod hosts;
+#[cfg(test)]
+mod tests;
+
+pub use examination::Examination;
+pub use findings::{Area, Diagnosis};
+
+/// Runs all checks.
+pub fn of(found: &Examination) -> Diagnosis {
+    let mut diagnosis = Diagnosis { findings: Vec::new(), unchecked: found.unchecked.clone() };
+    hosts::check(found, &mut diagnosis);
+    cluster::check(found, &mut diagnosis);
+    diagnosis
+}
