@@ -8,8 +8,10 @@ import urllib.request
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+from harness import wire
 from harness.broker import KIND, Broker, free_port
 from harness.drivers import until
+from harness.monitoring import milena_json
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka needs an exporter for that")
 
@@ -51,10 +53,58 @@ def test_lag_is_what_a_group_has_not_consumed(broker):
     assert metric(broker, "kafka_consumergroup_group_max_lag_seconds", group="billing") >= 70
     assert metric(broker, "milena_consumergroup_catch_up_seconds", group="billing") == float("inf")
 
+    group.commit(offsets=[TopicPartition("orders", 0, 7)], asynchronous=False)
+    until(lambda: metric(broker, "kafka_consumergroup_lag", **here) == 3, 20, lambda: metric(broker, "kafka_consumergroup_lag", **here))
+    estimate = metric(broker, "milena_consumergroup_catch_up_seconds", group="billing")
+    assert 0 < estimate <= milena_json(broker, "group", "describe", "billing")[0]["catch_up_seconds"] * 1.001
+
     group.commit(offsets=[TopicPartition("orders", 0, 10)], asynchronous=False)
     until(lambda: metric(broker, "kafka_consumergroup_lag", **here) == 0, 20, lambda: metric(broker, "kafka_consumergroup_lag", **here))
     assert metric(broker, "milena_consumergroup_lag_seconds", **here) == 0
     assert metric(broker, "milena_consumergroup_catch_up_seconds", group="billing") == 0
+    group.close()
+
+
+def lag(broker, group):
+    """Records, whole hours, and whether it catches up; the same in both commands."""
+    found = [*milena_json(broker, "group", "list"), *milena_json(broker, "group", "describe", group)]
+    listed, described = [(it["lag"], it["lag_seconds"] // 3600, it["catches_up"]) for it in found if it["group"] == group]
+    assert listed == described
+    return listed
+
+
+def test_lag_in_seconds_is_that_of_the_record_inside_its_batch(broker):
+    hour = 3_600_000
+    first = int(time.time() * 1000) - 5 * hour
+    records = b"".join(wire.record(at, None, b"v", timestamp_delta=at * hour) for at in range(4))
+    batch = wire.batch(codec="lz4", payload=wire.compress_lz4(records), count=4, timestamp=first, max_timestamp=first + 3 * hour)
+    with wire.Peer(broker.address) as peer:
+        wire.create_topic(peer, "hours")
+        assert wire.produce(peer, "hours", batch)["error_code"] == 0
+    member = Consumer({"bootstrap.servers": broker.address, "group.id": "member", "enable.auto.commit": False})
+    member.commit(offsets=[TopicPartition("hours", 0, 2)], asynchronous=False)
+    assert lag(broker, "member") == (2, 3, False)
+    member.close()
+
+
+def test_offsets_of_a_transaction_count_once_it_commits_and_its_marker_has_no_age(broker):
+    group = Consumer({"bootstrap.servers": broker.address, "group.id": "exact"})
+    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": "exact"})
+    producer.init_transactions(30)
+    producer.begin_transaction()
+    producer.produce("ledger", "one", partition=0, timestamp=int(time.time() * 1000) - 7_200_000)
+    assert producer.flush(30) == 0
+    group.commit(offsets=[TopicPartition("ledger", 0, 0)], asynchronous=False)
+    producer.send_offsets_to_transaction([TopicPartition("ledger", 0, 1)], group.consumer_group_metadata(), 30)
+    assert lag(broker, "exact") == (1, 2, False)
+    producer.commit_transaction(30)
+
+    def offsets():
+        (it,) = milena_json(broker, "group", "describe", "exact")[0]["partitions"]
+        return it["committed_offset"], it["log_end_offset"], it["lag_seconds"]
+
+    until(lambda: offsets() == (1, 2, 0), 20, offsets)
+    assert lag(broker, "exact") == (1, 0, True)
     group.close()
 
 

@@ -1,0 +1,106 @@
+# Alert rules for Prometheus, for both spellings of the names. docs/operations.md says more about each symptom.
+groups:
+  - name: milena
+    rules:
+      - alert: MilenaBrokerDown
+        expr: up{kafka_cluster!=""} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer the scraper."
+          action: "Start the broker. `milena cluster events --kind node,fencing` shows when it was lost."
+      - alert: MilenaNoController
+        expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has no controller, or the controller does not answer the scraper."
+          action: "Start a majority of the voters. `milena cluster health` names the silent ones."
+      - alert: MilenaOfflinePartitions
+        expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader."
+          action: "`milena explain partition TOPIC N` names the broker that must come back."
+      - alert: MilenaUnderMinIsr
+        expr: sum by (kafka_cluster) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions refuse producers with acks=all."
+          action: "Bring their replicas back. `milena cluster events --kind isr` says why they left."
+      - alert: MilenaUnderReplicated
+        expr: sum by (kafka_cluster) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have replicas out of sync."
+          action: "Restart no further broker, and run `milena doctor`."
+      - alert: MilenaFencedBrokers
+        expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers are fenced."
+          action: "`milena cluster events --kind fencing` says why."
+      - alert: MilenaUncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
+          or increase(kafka_controller_controllerstats_uncleanleaderelectionspersec[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Acknowledged records may be lost."
+          action: "`milena cluster events --kind election,truncation` names the partitions. Tell their owners."
+      - alert: MilenaDiskFillsUp
+        expr: milena_disk_level >= 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} is nearly full."
+          action: "Enlarge the volume, or lower the retention of the largest topics."
+      - alert: MilenaDiskStandsStill
+        expr: milena_disk_standstill_seconds > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} finishes no write."
+          action: "Check the device. Other brokers take over after milena.disk.stall.timeout.ms."
+      - alert: MilenaDirectoryFailed
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A data directory of {{ $labels.instance }} has failed."
+          action: "Repair the disk or take it out of log.dirs, then restart the broker."
+      - alert: MilenaDamagedLog
+        expr: increase(milena_damaged_logs_total[1h]) > 0
+          or (milena_damaged_logs_total > 0 unless milena_damaged_logs_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found a damaged log and copies it anew."
+          action: "Check the disk. `milena cluster events --kind disk` names the partition."
+      - alert: MilenaUncleanablePartitions
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A compacted partition on {{ $labels.instance }} cannot be cleaned, and grows."
+          action: "Look for `cleaning failed` in the log of the broker."
+      - alert: MilenaGroupFallsBehind
+        expr: max by (kafka_cluster, group) (kafka_consumergroup_group_max_lag_seconds) > 600
+          and max by (kafka_cluster, group) (milena_consumergroup_catch_up_seconds) > 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is ten minutes behind and does not catch up soon."
+          action: "`milena group describe GROUP` shows partitions and members. Add consumers, or delete an unused group."
+      - alert: MilenaSlowProduce
+        expr: kafka_network_requestmetrics_totaltimems{request="Produce",quantile="0.99"} > 500
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Producers wait long for {{ $labels.instance }}."
+          action: "`milena cluster events --kind slow-request` shows where the time went."
+      - alert: MilenaCertificateExpires
+        expr: milena_tls_certificate_expiry_seconds < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
+          action: "Replace its file. The broker reads it without a restart."

@@ -1,0 +1,55 @@
+"""Looks at Milena as an operator does: by its HTTP port and its command line."""
+
+import json
+import re
+import subprocess
+import urllib.request
+from collections import defaultdict
+from typing import Any
+
+from harness.broker import Broker, free_port
+from harness.cluster import MILENA
+
+# Settings with which a pause of a busy test machine fences no broker.
+PATIENT = {"broker.session.timeout.ms": "2000", "replica.lag.time.max.ms": "10000"}
+
+# Labels and value of each sample, by name.
+Samples = dict[str, list[tuple[dict[str, str], float]]]
+
+
+def with_http(broker: Broker) -> Broker:
+    broker.settings["milena.http.listener"] = f"127.0.0.1:{free_port(1)}"
+    return broker
+
+
+def get(broker: Broker, path: str) -> str:
+    with urllib.request.urlopen(f"http://{broker.settings['milena.http.listener']}{path}", timeout=30) as page:
+        return page.read().decode()
+
+
+def scrape(brokers: list[Broker], path: str = "/metrics") -> Samples:
+    """Fails for a page with the same series twice, which Prometheus would refuse."""
+    samples: Samples = defaultdict(list)
+    for broker in brokers:
+        lines = [line.rsplit(" ", 1) for line in get(broker, path).split("\n") if line and not line.startswith("#")]
+        assert len({series for series, _ in lines}) == len(lines)
+        for series, value in lines:
+            name, _, labels = series.partition("{")
+            samples[name].append((dict(re.findall(r'(\w+)="((?:[^"\\]|\\.)*)"', labels)), float(value)))
+    return samples
+
+
+def values(samples: Samples, name: str, **labels: str) -> list[float]:
+    return [value for found, value in samples[name] if labels.items() <= found.items()]
+
+
+def milena(broker: Broker, *words: object, code: int | None = 0, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    """Runs a command, which must end with `code` unless that is None."""
+    command = [MILENA, *map(str, words), "--bootstrap-server", broker.address]
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=60, check=False)
+    assert code in (None, done.returncode), done.stdout + done.stderr
+    return done
+
+
+def milena_json(broker: Broker, *words: object, code: int | None = 0) -> Any:
+    return json.loads(milena(broker, *words, "--format", "json", code=code).stdout)
