@@ -54,7 +54,9 @@ def has(samples, series):
     """Whether there is a sample for `name,label,label=value`."""
     name, *labels = series.split(",")
     wanted = [label.partition("=") for label in labels]
-    return any(all(key in found and value in ("", found[key]) for key, _, value in wanted) for found, _ in samples[name])
+    return any(
+        all(key in found and value in ("", found[key]) for key, _, value in wanted) for found, _ in samples[name]
+    )
 
 
 def test_queries_of_public_dashboards_find_their_series(brokers):
@@ -91,12 +93,17 @@ def test_values_are_those_of_the_clients(brokers):
     assert sum(values(page, "kafka_consumergroup_uncommitted_offsets")) == 18
     assert min(values(page, "kafka_consumer_lag_millis")) >= 60_000
     assert values(page, "kafka_partition_latest_offset") == [10, 10, 10]
-    assert values(page, "kafka_network_requestmetrics_errorspersec", request="Produce", error="UNKNOWN_TOPIC_OR_PARTITION") == [1]
+    assert values(
+        page, "kafka_network_requestmetrics_errorspersec", request="Produce", error="UNKNOWN_TOPIC_OR_PARTITION"
+    ) == [1]
     assert values(page, "kafka_controller_kafkacontroller_activebrokercount") == [3]
     transactions = "kafka_server_transaction_coordinator_metrics_"
     assert sum(values(page, transactions + "transactional_id_count")) == 1
     assert max(values(page, transactions + "active_transaction_total_time_max")) > 0
-    assert sum(values(page, "kafka_server_socketservermetrics_connections", client_software_name="confluent-kafka-python")) >= 2
+    assert (
+        sum(values(page, "kafka_server_socketservermetrics_connections", client_software_name="confluent-kafka-python"))
+        >= 2
+    )
 
 
 def test_command_line_adds_up_the_lag_of_all_brokers(brokers):

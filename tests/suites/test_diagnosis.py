@@ -138,7 +138,16 @@ def test_lag_is_shown_only_for_topics_that_the_user_may_describe(guarded):
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"
         f'sasl.jaas.config={module} required username="admin" password="s3cret";\n'
     )
-    allow = ("kafka-acls", "--command-config", client, "--add", "--allow-principal", "User:jill", "--operation", "Describe")
+    allow = (
+        "kafka-acls",
+        "--command-config",
+        client,
+        "--add",
+        "--allow-principal",
+        "User:jill",
+        "--operation",
+        "Describe",
+    )
     for resource_flags, lag in ((("--group", "pay"), None), (("--topic", "wages"), 1)):
         milena(guarded, *allow, *resource_flags)
         assert [it["lag"] for it in milena_json(guarded, "group", "list", *jill)] == [lag]

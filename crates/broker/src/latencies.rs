@@ -46,11 +46,11 @@ impl RequestTimes {
 }
 
 /// The latencies of each API.
-pub(crate) struct Latencies([Latency; API_KEYS]);
+pub(crate) struct Latencies([RequestLatency; API_KEYS]);
 
 /// The latencies of one kind of request. Takes no memory before the first request.
 #[derive(Debug, Default)]
-pub(crate) struct Latency(OnceLock<Box<Histograms>>);
+pub(crate) struct RequestLatency(OnceLock<Box<Histograms>>);
 
 /// Requests in each bucket.
 pub(crate) type Buckets = [u64; BUCKETS];
@@ -76,17 +76,17 @@ pub(crate) struct Summary {
 
 impl Default for Latencies {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| Latency::default()))
+        Self(std::array::from_fn(|_| RequestLatency::default()))
     }
 }
 
 impl Latencies {
-    pub(crate) fn of(&self, api: ApiKey) -> &Latency {
+    pub(crate) fn of(&self, api: ApiKey) -> &RequestLatency {
         &self.0[api.code() as usize]
     }
 }
 
-impl Latency {
+impl RequestLatency {
     /// Counts a request.
     pub(crate) fn add(&self, times: &RequestTimes) {
         let histograms = self.0.get_or_init(|| {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_close_and_about_the_last_minute() {
-        let (latency, start) = (Latency::default(), Instant::now());
+        let (latency, start) = (RequestLatency::default(), Instant::now());
         let of_produce = |seconds| latency.summary(start + Duration::from_secs(seconds)).unwrap();
         let waited = |remote| latency.add(&RequestTimes { remote, ..RequestTimes::default() });
         for ms in 1..=100 {

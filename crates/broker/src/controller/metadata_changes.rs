@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Committed;
-use crate::latencies::{Latency, RequestTimes};
+use crate::latencies::{RequestLatency, RequestTimes};
 use crate::random;
 
 /// Longest duration of one change, including elections. Clients give up after 30 s.
@@ -38,7 +38,7 @@ pub(crate) struct Controller {
     committed: Committed,
     turn: Arc<Mutex<()>>,
     /// Times of this node's changes: waiting for earlier ones, deciding, and the commit.
-    pub(crate) latency: Arc<Latency>,
+    pub(crate) latency: Arc<RequestLatency>,
 }
 
 /// A committed change, or a decision that needed none.

@@ -10,12 +10,17 @@ use bytes::Bytes;
 use milena_metadata::{Command, Image};
 
 use super::backlog::NOTED;
-use super::{changes, requester};
+use super::changes;
 use crate::clock;
 use crate::reports::TimelineEvent;
 
 /// Most commands that wait; further ones become no events.
 const MOST: usize = 1_024;
+
+tokio::task_local! {
+    /// The client whose request is running.
+    pub(crate) static REQUESTER: String;
+}
 
 /// Commands that have not become events yet.
 #[derive(Default)]
@@ -46,7 +51,7 @@ impl AppliedCommands {
 
     /// Remembers the client for which this node proposes a command, if there is one.
     pub(crate) fn proposing(&self, command: &Bytes) {
-        if let Some(requester) = requester::current() {
+        if let Ok(requester) = REQUESTER.try_with(String::clone) {
             *self.proposed.lock().unwrap() = Some((command.clone(), requester));
         }
     }

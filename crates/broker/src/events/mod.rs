@@ -8,7 +8,6 @@ mod changes;
 pub(crate) mod commands;
 mod files;
 pub(crate) mod log_lines;
-pub(crate) mod requester;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timeline;

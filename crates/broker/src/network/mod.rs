@@ -17,6 +17,7 @@ pub(crate) mod login;
 pub(crate) mod pending_logins;
 mod request_clock;
 mod request_meter;
+mod requester;
 pub(crate) mod sasl_settings;
 pub(crate) mod sending_away;
 pub(crate) mod session_login;

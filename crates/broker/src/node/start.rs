@@ -170,7 +170,10 @@ pub(crate) fn open_data_dirs(config: &BrokerConfig) -> Result<DataDirs, StartErr
         match open(&path, open_files) {
             Ok(dir) => others.push(dir),
             Err(StartError::DataDir { source, .. }) if source.io_kind().is_some() => {
-                error!(dir = %path.display(), error = %source, event = "disk", "a data directory cannot be used; its partitions are offline");
+                error!(
+                    dir = %path.display(), error = %source, event = "disk",
+                    "a data directory cannot be used; its partitions are offline"
+                );
                 refused = Some(StartError::data_dir(&path)(source));
                 unusable.push(path);
             }

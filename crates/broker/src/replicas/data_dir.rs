@@ -318,7 +318,10 @@ impl DataDir {
                 self.partitions.fetch_sub(1, Ordering::Relaxed);
                 self.existing.lock().unwrap().forget(name.clone());
                 self.damaged.add(1);
-                warn!(topic, partition = index, %error, aside = %aside.display(), event = "disk", "a damaged log is set aside; the partition is copied from its leader");
+                warn!(
+                    topic, partition = index, %error, aside = %aside.display(), event = "disk",
+                    "a damaged log is set aside; the partition is copied from its leader"
+                );
                 Ok(None)
             }
             opened => opened.map(Some),

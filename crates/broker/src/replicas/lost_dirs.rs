@@ -134,12 +134,18 @@ impl LostDirs {
             }
             replica.retain(|replica| !dir.hosts(replica));
             let (dir, why) = (dir.root().display(), dir.health().failure().unwrap_or_default().to_owned());
-            error!(%dir, why, partitions = lost.len(), event = "disk", "a data directory has failed: its partitions are offline until the next start");
+            error!(
+                %dir, why, partitions = lost.len(), event = "disk",
+                "a data directory has failed: its partitions are offline until the next start"
+            );
             self.give_up(lost, |_| ());
         }
         replica.retain(|replica| replica.has_failed());
         for replica in &replica {
-            error!(topic = %replica.topic, partition = replica.index, event = "disk", "its log has failed: this replica is offline until the next start");
+            error!(
+                topic = %replica.topic, partition = replica.index, event = "disk",
+                "its log has failed: this replica is offline until the next start"
+            );
         }
         if !replica.is_empty() {
             let data_dirs = Arc::clone(&self.data_dirs);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::controller::client_service::{Clients, Position};
-use crate::latencies::Latency;
+use crate::latencies::RequestLatency;
 use crate::memory_budget::MemoryBudget;
 use crate::meters::{Changes, Traffic};
 use crate::replicas::replica::{RETRY_WINDOW_MS, Replica};
@@ -53,7 +53,7 @@ pub(crate) struct Partitions {
     /// Counts leader elections of partitions that this broker leads.
     pub(crate) changes: Changes,
     /// Times of the messages with batches for followers.
-    pub(crate) follower_latency: Latency,
+    pub(crate) follower_latency: RequestLatency,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -105,7 +105,7 @@ impl Partitions {
             missed: Mutex::default(),
             traffic: Traffic::default(),
             changes: Changes::default(),
-            follower_latency: Latency::default(),
+            follower_latency: RequestLatency::default(),
         }
     }
 

@@ -23,7 +23,8 @@ pub struct EventsArgs {
     #[arg(long, value_delimiter = ',')]
     kind: Vec<String>,
     /// Most events; the newest are shown.
-    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=EventFilter::MOST as i64))]
+    #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=EventFilter::MOST as i64))]
     limit: u32,
     /// How the result is printed.
     #[arg(long, value_enum, default_value_t)]

@@ -1,4 +1,5 @@
-//! What is wrong with a cluster, and what to change. [`Examination`] asks the brokers; the checks are pure functions of it.
+//! What is wrong with a cluster, and what to change. [`Examination`] asks the brokers; the checks are
+//! pure functions of it.
 
 mod cluster;
 mod examination;

@@ -12,7 +12,7 @@ use crate::controller::Committed;
 use crate::controller::liveness::Liveness;
 use crate::controller::raft_leadership::is_followed;
 use crate::events::timeline::Timeline;
-use crate::latencies::Latency;
+use crate::latencies::RequestLatency;
 use crate::recent::Rates;
 
 /// A node that answers probes and scrapers.
@@ -53,7 +53,7 @@ pub(crate) struct ControllerProbe {
     pub(crate) liveness: Liveness,
     pub(crate) timeline: Arc<Timeline>,
     /// Times of its changes of the metadata.
-    pub(crate) changes: Arc<Latency>,
+    pub(crate) changes: Arc<RequestLatency>,
     pub(crate) rates: Rates,
 }
 

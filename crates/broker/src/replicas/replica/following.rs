@@ -200,7 +200,10 @@ impl OpenReplica {
         let (end, high_watermark) = (self.log.log_end(), self.replica.high_watermark());
         if to < high_watermark {
             // A follower's high watermark exceeds the end of the leader's log only after an unclean election.
-            warn!(dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, event = "truncation", "truncating below the high watermark");
+            warn!(
+                dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, event = "truncation",
+                "truncating below the high watermark"
+            );
         } else {
             info!(dir = %self.log.dir().display(), %to, log_end = %end, "truncating to the end of the common log");
         }

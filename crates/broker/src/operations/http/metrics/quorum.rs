@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use milena_quorum::GroupHandle;
 
-use crate::latencies::{Latency, mean};
+use crate::latencies::{RequestLatency, mean};
 use crate::operations::http::exposition::{Kind, Page};
 use crate::operations::http::requests::quantiles;
 use crate::recent::Rates;
@@ -12,7 +12,7 @@ use crate::recent::Rates;
 pub(in crate::operations::http) fn render(
     page: &mut Page,
     raft: &GroupHandle,
-    changes: &Latency,
+    changes: &RequestLatency,
     rates: &Rates,
 ) {
     let status = raft.status();

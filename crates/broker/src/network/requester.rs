@@ -4,10 +4,7 @@ use milena_security::Client;
 use milena_wire::ApiKey;
 
 use crate::api::response::Started;
-
-tokio::task_local! {
-    static REQUESTER: String;
-}
+use crate::events::commands::REQUESTER;
 
 /// Makes the client known while its request runs, if that may change the metadata.
 pub(crate) fn named(api: ApiKey, client: &Client, started: Started) -> Started {
@@ -18,11 +15,6 @@ pub(crate) fn named(api: ApiKey, client: &Client, started: Started) -> Started {
         }
         started => started,
     }
-}
-
-/// The client whose request is running.
-pub(super) fn current() -> Option<String> {
-    REQUESTER.try_with(String::clone).ok()
 }
 
 fn changes_metadata(api: ApiKey) -> bool {
