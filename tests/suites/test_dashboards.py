@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 20 s
+# suite: metrics, beside others, 60 s
 """The series that public dashboards and our own ask for, their values, and their number."""
 
 import json

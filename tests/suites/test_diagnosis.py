@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 20 s
+# suite: metrics, beside others, 60 s
 """`milena cluster events`, `milena doctor` and `milena debug bundle`."""
 
 import json

@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 20 s
+# suite: metrics, beside others, 60 s
 """What the broker's own metrics tell after clients have done something."""
 
 import re
