@@ -127,10 +127,12 @@ fn serve(loaded: Loaded) -> ExitCode {
         };
     let handle = control.handle().clone();
     let code = data.block_on(async move {
+        // One listener for both waits: a signal between two listeners would be lost.
+        let mut stop = std::pin::pin!(stop_signal());
         // A node may wait for others before it has started.
         let started = tokio::select! {
             started = Server::start(loaded, &handle) => started,
-            name = stop_signal() => {
+            name = &mut stop => {
                 info!(signal = name, "stopped before the broker had started");
                 return ExitCode::SUCCESS;
             }
@@ -144,7 +146,7 @@ fn serve(loaded: Loaded) -> ExitCode {
         };
         announce(&running);
         let code = tokio::select! {
-            name = stop_signal() => {
+            name = stop => {
                 info!(signal = name, event = "node", "stopping");
                 ExitCode::SUCCESS
             }
