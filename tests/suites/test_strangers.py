@@ -335,3 +335,14 @@ def test_broker_that_cannot_protect_as_told_says_why_and_shows_no_secret(secure,
     }
     said = milena("serve", "--data-dir", tmp_path / "data", code=1, **users)
     assert "one password for each name" in said and not shown(said, MARK)
+
+
+def test_logins_are_counted(secure):
+    def counts():
+        page = metrics(secure)
+        return [int(re.search(rf"_{it}_authentication_total (\d+)", page)[1]) for it in ("successful", "failed")]
+
+    before = counts()
+    with Client(secure.address), Client(secure.address, "shop", MARK):
+        refusal(secure, "PLAIN", lambda it: it.authenticate(b"\0shop\0wrong"))
+    until(lambda: counts() == [count + 1 for count in before], 10, counts)

@@ -40,6 +40,10 @@ impl DecisionLog {
         let line = decision(client, action, rule);
         if let Some(left_out) = self.due(&line, Instant::now()) {
             info!(target: TARGET, repeated = (left_out > 0).then_some(left_out), "{line}");
+            let Client { principal, host } = client;
+            let (operation, kind, name) = (action.operation.name(), action.kind.title(), action.name);
+            let text = on_one_line(&format!("{principal} may not {operation} {kind} {name:.NAME_LENGTH$}"));
+            debug!(event = "denied", cause = %rule, %host, "{text}");
         }
     }
 

@@ -50,7 +50,7 @@ fn volume(dir: &DataDir) -> Option<(u64, Volume)> {
 
 /// Of the requests since `counts` was last updated.
 fn produce_p99_us(latencies: &Latencies, counts: &mut Vec<u64>) -> u64 {
-    let produce = latencies.summaries(Instant::now()).into_iter().find(|it| it.api == ApiKey::Produce);
+    let produce = latencies.of(ApiKey::Produce).summary(Instant::now());
     let Some(mut buckets) = produce.map(|it| it.all) else { return 0 };
     let before = std::mem::replace(counts, buckets.to_vec());
     buckets.iter_mut().zip(before).for_each(|(count, before)| *count -= before);

@@ -17,6 +17,7 @@ use crate::controller::liveness::Liveness;
 use crate::controller::{
     Controller, ControllerTasks, Members, coordination_voters, expired_tokens, levels, peer_mode,
 };
+use crate::events::timeline::Timeline;
 use crate::node::disk_stall::DiskStall;
 use crate::node::formation::Peering;
 use crate::node::joined::Joined;
@@ -50,6 +51,7 @@ pub(crate) struct Member {
     pub(crate) startup: Arc<Startup>,
     /// Address of metrics and probes, if they are enabled.
     pub(crate) http: Option<SocketAddr>,
+    pub(crate) timeline: Arc<Timeline>,
     /// Tasks that end at `shutdown`.
     pub(crate) tasks: JoinSet<()>,
     pub(crate) shutdown: CancellationToken,
@@ -89,6 +91,8 @@ impl Member {
             let (stop, balancing) = (shutdown.clone(), Arc::clone(&balancer).run());
             tasks.spawn(async move { _ = stop.run_until_cancelled(balancing).await });
         }
+        let commands = Arc::clone(&quorum.committed.applied_commands);
+        let timeline = Arc::new(Timeline::new(meta.node_id, data_dirs.first().root(), commands));
         Ok(Self {
             config,
             settings,
@@ -103,6 +107,7 @@ impl Member {
             view,
             startup,
             http,
+            timeline,
             tasks,
             shutdown,
         })
@@ -170,6 +175,7 @@ impl Member {
         if let Some(peering) = self.peering {
             peering.close().await;
         }
+        self.timeline.write().await;
         self.data_dirs.all().iter().for_each(|dir| dir.health().close());
         self.quorum.node.shutdown().await;
     }

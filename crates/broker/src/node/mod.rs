@@ -12,7 +12,6 @@ pub mod formatting;
 pub(crate) mod joined;
 mod load_samples;
 pub(crate) mod member;
-pub(crate) mod memory;
 pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;

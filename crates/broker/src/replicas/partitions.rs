@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::controller::client_service::{Clients, Position};
+use crate::latencies::RequestLatency;
 use crate::memory_budget::MemoryBudget;
 use crate::meters::{Changes, Traffic};
 use crate::replicas::replica::{RETRY_WINDOW_MS, Replica};
@@ -54,6 +55,8 @@ pub(crate) struct Partitions {
     pub(crate) changes: Changes,
     /// Limits the copies that the balancer makes of them.
     pub(crate) copies: CopyQuotas,
+    /// Times of the messages with batches for followers.
+    pub(crate) follower_latency: RequestLatency,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -106,6 +109,7 @@ impl Partitions {
             traffic: Traffic::default(),
             changes: Changes::default(),
             copies: CopyQuotas::default(),
+            follower_latency: RequestLatency::default(),
         }
     }
 
