@@ -43,9 +43,10 @@ prepare_kafkajs() {
     stamped kafkajs "$repo/tests/clients/kafkajs/package.json" -- npm_install
 }
 
+# Not optimised: that takes minutes, and the suites send few records.
 build_rdkafka() {
-    (cd "$repo/tests/clients/rdkafka" && CARGO_TARGET_DIR=$cache/rdkafka/target cargo build --release --locked --quiet) &&
-        cp "$cache/rdkafka/target/release/rdkafka-suite" "$cache/rdkafka/"
+    (cd "$repo/tests/clients/rdkafka" && CFLAGS="-O0 -g0" CARGO_TARGET_DIR=$cache/rdkafka/target cargo build --locked --quiet) &&
+        cp "$cache/rdkafka/target/debug/rdkafka-suite" "$cache/rdkafka/"
 }
 
 prepare_rdkafka() {
@@ -97,6 +98,9 @@ build_release() {
     local work=$built/release-${1:0:7}
     rm -rf "$work" && mkdir -p "$work/source" "$work/debug" "$folder" || return 1
     git -C "$repo" archive "$1" | tar x -C "$work/source" || return 1
+    # With this tree's profiles, which end its manifest, the same dependencies fit.
+    sed -i '/^\[profile\./,$d' "$work/source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' "$repo/Cargo.toml" >>"$work/source/Cargo.toml"
     if [ -d "$built/debug/deps" ]; then
         (cd "$built/debug" && find .fingerprint build deps -mindepth 1 -maxdepth 1 -not -name '*milena*' -print0 | xargs -0 cp -al --parents -t "$work/debug")
     fi
