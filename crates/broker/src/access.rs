@@ -8,7 +8,7 @@ use milena_security::{Authorizer, Client, Operation, ResourceType, super_users};
 use milena_wire::{Text, Uuid};
 use tracing::warn;
 
-use crate::audit::{Action, DecisionLog};
+use crate::audit::{AccessRequest, DecisionLog};
 use crate::view::View;
 
 /// The classes of Kafka that stand for its authorizer. The second and third are of earlier releases, and in many files.
@@ -84,7 +84,7 @@ impl Access {
     }
 
     /// Whether a client may do this. The decision is written to the audit log.
-    pub(crate) fn may(&self, client: &Client, action: Action<'_>) -> bool {
+    pub(crate) fn may(&self, client: &Client, action: AccessRequest<'_>) -> bool {
         !self.has_rules() || self.decide(&self.view.image(), client, action)
     }
 
@@ -97,10 +97,10 @@ impl Access {
         kind: ResourceType,
         name: &str,
     ) -> bool {
-        self.decide(image, client, Action { request: "Http", operation, kind, name })
+        self.decide(image, client, AccessRequest { request: "Http", operation, kind, name })
     }
 
-    fn decide(&self, image: &Image, client: &Client, action: Action<'_>) -> bool {
+    fn decide(&self, image: &Image, client: &Client, action: AccessRequest<'_>) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
         let rule = authorizer.decide(image.acls(), client, action.operation, action.kind, action.name);
         self.log.write(client, action, rule);

@@ -19,7 +19,7 @@ const NAME_LENGTH: usize = 256;
 
 /// What a client wants to do.
 #[derive(Clone, Copy)]
-pub(crate) struct Action<'a> {
+pub(crate) struct AccessRequest<'a> {
     /// Name of the API.
     pub(crate) request: &'a str,
     pub(crate) operation: Operation,
@@ -32,7 +32,7 @@ pub(crate) struct Action<'a> {
 pub(crate) struct DecisionLog(Mutex<HashMap<String, (Instant, u64)>>);
 
 impl DecisionLog {
-    pub(crate) fn write(&self, client: &Client, action: Action<'_>, rule: Rule<'_>) {
+    pub(crate) fn write(&self, client: &Client, action: AccessRequest<'_>, rule: Rule<'_>) {
         if rule.allows() {
             debug!(target: TARGET, "{}", decision(client, action, rule));
             return;
@@ -80,9 +80,9 @@ impl Drop for Change<'_> {
 }
 
 /// In Apache Kafka's words: other programs read these lines.
-fn decision(client: &Client, action: Action<'_>, rule: Rule<'_>) -> String {
+fn decision(client: &Client, action: AccessRequest<'_>, rule: Rule<'_>) -> String {
     let (principal, host) = (&client.principal, client.host.to_canonical());
-    let Action { request, operation, kind, name } = action;
+    let AccessRequest { request, operation, kind, name } = action;
     let (operation, kind) = (operation.name(), kind.title());
     let allowed = if rule.allows() { "Allowed" } else { "Denied" };
     on_one_line(&format!(
@@ -131,7 +131,7 @@ mod tests {
     fn decision_is_one_line_in_kafkas_words() {
         let client = Client { principal: Principal::user("a\nb"), host: "::ffff:10.0.0.7".parse().unwrap() };
         let action =
-            Action { request: "Fetch", operation: Operation::Read, kind: ResourceType::Topic, name: "c\rd" };
+            AccessRequest { request: "Fetch", operation: Operation::Read, kind: ResourceType::Topic, name: "c\rd" };
         assert_eq!(
             decision(&client, action, Rule::DefaultDeny),
             "Principal = User:a\\nb is Denied operation = READ from host = 10.0.0.7 on resource = Topic:LITERAL:c\\rd \

@@ -13,7 +13,7 @@ use milena_wire::{ApiKey, Text, Uuid};
 use crate::access::Access;
 use crate::api::response::Responder;
 use crate::api::services::{Part, Services};
-use crate::audit::{Action, Change};
+use crate::audit::{AccessRequest, Change};
 use crate::controller::cluster::Cluster;
 use crate::error::Explained;
 use crate::quotas::mutations::MutationQuota;
@@ -90,7 +90,7 @@ impl Caller {
     pub(crate) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.session
             .access
-            .may(&self.session.client, Action { request: self.api.name(), operation, kind, name })
+            .may(&self.session.client, AccessRequest { request: self.api.name(), operation, kind, name })
     }
 
     /// The quota of this kind that holds for the client, if there is one.

@@ -280,7 +280,7 @@ fn attempt(index: u64, outcome: Outcome) -> Attempt {
     }
 }
 
-/// An outcome as another broker is told of it.
+/// An outcome as it is sent to another broker.
 pub(crate) fn answer_of(outcome: Outcome) -> Bytes {
     Bytes::from_static(match outcome {
         Outcome::Applied => APPLIED,

@@ -18,7 +18,7 @@ use crate::network::connection::{self, Limits};
 use crate::network::connection_limit::ConnectionLimit;
 use crate::network::dispatch::Dispatcher;
 use crate::network::frames::FrameReader;
-use crate::network::handshake::{self, Refusal};
+use crate::network::handshake::{self, Rejection};
 use crate::network::listener_sasl::ListenerSasl;
 use crate::network::listener_tls::ListenerTls;
 use crate::network::login::{self, Refused};
@@ -136,7 +136,7 @@ async fn serve(
     limits: &Limits,
     pending: Option<PendingLogin>,
     shutdown: CancellationToken,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let peer = accepted.peer();
     let end = pending.as_ref().map_or(&shutdown, |pending| &pending.end);
     let opening = handshake::open(accepted, entrance.tls.as_deref());
@@ -194,12 +194,12 @@ async fn serve(
 }
 
 /// The name of a client that has shown a certificate, or none.
-fn principal_of(stream: &Stream, names: &MappingRules) -> Result<Principal, Refusal> {
+fn principal_of(stream: &Stream, names: &MappingRules) -> Result<Principal, Rejection> {
     let Some(certificate) = stream.peer_certificate() else { return Ok(Principal::anonymous()) };
-    let subject = Certificate::read(certificate).map_err(|_| Refusal::Nameless(String::new()))?.subject;
+    let subject = Certificate::read(certificate).map_err(|_| Rejection::Nameless(String::new()))?.subject;
     match names.name(&subject) {
         Some(name) => Ok(Principal::user(&name)),
-        None => Err(Refusal::Nameless(subject)),
+        None => Err(Rejection::Nameless(subject)),
     }
 }
 
@@ -214,17 +214,17 @@ fn log_surplus(peer: SocketAddr, most: usize, limits: &Limits) {
 }
 
 /// Logs why a client gets no connection: from its side it only sees that the connection ends.
-fn log_refusal(refusal: &Refusal, peer: SocketAddr, listener: &str, limits: &Limits) {
+fn log_refusal(refusal: &Rejection, peer: SocketAddr, listener: &str, limits: &Limits) {
     let is_due = || limits.unserved.is_due(format!("{} {listener} {refusal}", peer.ip()), Instant::now());
     match refusal {
-        Refusal::NotTls(hint) if is_due() => {
+        Rejection::NotTls(hint) if is_due() => {
             let listener_for_it = limits.alternatives.for_clients(false);
             warn!(%peer, listener, listener_for_it, "client disconnected: this listener needs TLS; {hint}");
         }
-        Refusal::Tls(_) | Refusal::Slow | Refusal::Nameless(_) if is_due() => {
+        Rejection::Tls(_) | Rejection::Slow | Rejection::Nameless(_) if is_due() => {
             warn!(%peer, listener, event = "login", "client disconnected: {refusal}");
         }
-        Refusal::Login(login) if !matches!(login, Refused::Silent) && is_due() => {
+        Rejection::Login(login) if !matches!(login, Refused::Silent) && is_due() => {
             warn!(%peer, listener, event = "login", "client disconnected: {login}");
         }
         _ => debug!(%peer, listener, %refusal, "connection ended before its first request"),

@@ -12,7 +12,7 @@ use milena_security::{CLUSTER_NAME, Operation, ResourceType};
 use milena_wire::{AnyRequest, ApiKey, Reader, RequestHeader};
 use tracing::{debug, warn};
 
-use crate::api::authorization::{Authorized, Verdict};
+use crate::api::authorization::{Authorized, Authorization};
 use crate::api::context::{Caller, Context, Session};
 use crate::api::response::{Responder, Started, close};
 use crate::api::services::{Part, Services};
@@ -229,9 +229,9 @@ impl Dispatcher {
         handler: impl FnOnce(Context<P>, Q) -> F,
     ) -> Result<(F, Completion<Q::Response>), Q::Response> {
         let complete = match request.authorize(&context) {
-            Verdict::Refused(response) => return Err(response),
-            Verdict::Allowed => None,
-            Verdict::Partly(complete) => Some(complete),
+            Authorization::Refused(response) => return Err(response),
+            Authorization::Allowed => None,
+            Authorization::Partly(complete) => Some(complete),
         };
         Ok((handler(context.with(&self.services), request), complete))
     }

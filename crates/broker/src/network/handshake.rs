@@ -22,7 +22,7 @@ pub(crate) const TLS: u8 = 0x16;
 
 /// Why a connection ended before its first request.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum Rejection {
     /// The client left without a word, as load balancers do when they check a port.
     #[error("closed by the client")]
     Silent,
@@ -44,7 +44,7 @@ pub(crate) enum Refusal {
     Io(#[from] io::Error),
 }
 
-impl Refusal {
+impl Rejection {
     /// Whether the client was refused, and has not just left.
     pub(crate) fn is_failure(&self) -> bool {
         match self {
@@ -56,29 +56,29 @@ impl Refusal {
 }
 
 /// Prepares a connection for requests: encrypted, if the listener is.
-pub(crate) async fn open(accepted: Accepted, tls: Option<&ListenerTls>) -> Result<Stream, Refusal> {
+pub(crate) async fn open(accepted: Accepted, tls: Option<&ListenerTls>) -> Result<Stream, Rejection> {
     let stream = match tls {
         None => accepted.open().await?,
         // Boxed, so that the task of an unencrypted connection has no room for a handshake.
         Some(tls) => {
-            timeout(PATIENCE, Box::pin(encrypt(accepted, tls))).await.unwrap_or(Err(Refusal::Slow))?
+            timeout(PATIENCE, Box::pin(encrypt(accepted, tls))).await.unwrap_or(Err(Rejection::Slow))?
         }
     };
     stream.set_keepalive()?;
     Ok(stream)
 }
 
-async fn encrypt(accepted: Accepted, tls: &ListenerTls) -> Result<Stream, Refusal> {
+async fn encrypt(accepted: Accepted, tls: &ListenerTls) -> Result<Stream, Rejection> {
     let mut first = [0; 4];
     match accepted.peek(&mut first).await? {
-        0 => return Err(Refusal::Silent),
-        _ if first[0] != TLS => return Err(Refusal::NotTls(unencrypted(first))),
+        0 => return Err(Rejection::Silent),
+        _ if first[0] != TLS => return Err(Rejection::NotTls(unencrypted(first))),
         _ => {}
     }
     accepted.open_tls(tls.config()).await.map_err(|error| {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
-            Some(inner) => Refusal::Tls(inner.clone()),
-            None => Refusal::Io(error),
+            Some(inner) => Rejection::Tls(inner.clone()),
+            None => Rejection::Io(error),
         }
     })
 }
@@ -200,6 +200,6 @@ mod tests {
         std::fs::write(&file, certificate("broker")).unwrap();
         let tls = load(&[("ssl.keystore.location", &file.display().to_string())]);
         let (_client, accepted) = connected().await;
-        assert!(matches!(open(accepted, Some(&tls)).await, Err(Refusal::Slow)));
+        assert!(matches!(open(accepted, Some(&tls)).await, Err(Rejection::Slow)));
     }
 }

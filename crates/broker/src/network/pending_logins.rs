@@ -22,13 +22,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The connections that have not logged in, of all listeners that ask for logins or certificates together.
 #[derive(Default)]
 pub(crate) struct PendingLogins {
-    state: Mutex<State>,
+    state: Mutex<PendingState>,
     /// A login has ended, or waits for its client.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct PendingState {
     count: usize,
     next: u64,
     /// Those that wait for their clients, since when, and how to end them. The longest wait comes first.
@@ -90,7 +90,7 @@ impl PendingLogins {
         login
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PendingState> {
         self.state.lock().unwrap()
     }
 }
@@ -167,7 +167,7 @@ pub(crate) mod tests {
         assert_eq!(ended, [2]);
 
         drop(pending);
-        let counted = |state: &State| (state.count, state.waiting.len());
+        let counted = |state: &PendingState| (state.count, state.waiting.len());
         assert_eq!(counted(&logins.state()), (1, 1));
         shutdown.cancel();
         assert!(new.end.is_cancelled());

@@ -23,10 +23,10 @@ const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SessionLogin {
     address: IpAddr,
     sasl: Arc<ListenerSasl>,
-    state: Mutex<State>,
+    state: Mutex<LoginState>,
 }
 
-struct State {
+struct LoginState {
     identity: Identity,
     /// From then on only a login is served.
     ends: Option<Instant>,
@@ -42,7 +42,7 @@ impl SessionLogin {
     /// The login of a client that has just logged in.
     pub(crate) fn new(address: IpAddr, sasl: Arc<ListenerSasl>, identity: Identity) -> Self {
         let ends = end(&sasl, &identity);
-        let state = Mutex::new(State { identity, ends, begun: None, exchange: None, refused: None });
+        let state = Mutex::new(LoginState { identity, ends, begun: None, exchange: None, refused: None });
         Self { address, sasl, state }
     }
 
@@ -124,7 +124,7 @@ impl SessionLogin {
         Ok(())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LoginState> {
         self.state.lock().unwrap()
     }
 }

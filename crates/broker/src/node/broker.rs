@@ -93,7 +93,7 @@ impl Broker {
             && (access.has_rules() || bound.iter().any(is_protected))
         {
             warn!(
-                "clients are checked, but other nodes are not: whoever reaches the port for other nodes can read and change \
+                "clients are checked, but other nodes are not: anyone who reaches the port for other nodes can read and change \
                  everything; set milena.peer.secret to the same text on every node"
             );
         }

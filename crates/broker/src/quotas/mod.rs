@@ -126,7 +126,7 @@ impl Throttles {
 }
 
 impl Quota {
-    /// How long the client must wait until it is within its quota. It is told so, and this counts as a throttle.
+    /// How long the client must wait until it is within its quota. The response names this time, which counts as a throttle.
     pub(crate) fn wait(&self) -> Duration {
         let wait = self.quotas.usage(self.kind).wait(&self.held, self.now());
         self.quotas.throttles(self.kind).add(wait);
@@ -138,7 +138,7 @@ impl Quota {
         self.quotas.usage(self.kind).room(&self.held, self.now())
     }
 
-    /// Counts what the client has used. Returns how long it must wait, which it is told.
+    /// Counts what the client has used. Returns the throttle time for the response.
     pub(crate) fn spend(&self, amount: f64) -> Duration {
         let wait = self.record(amount);
         self.quotas.throttles(self.kind).add(wait);

@@ -18,7 +18,7 @@ use milena_wire::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResp
 use milena_wire::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use milena_wire::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Authorized, Verdict, each, message, on_cluster, refused};
+use super::{Authorized, Authorization, each, message, on_cluster, refused};
 use crate::api::context::Caller;
 
 /// Codes of resources with settings of their own rights; those of brokers and loggers belong to the cluster.
@@ -35,7 +35,7 @@ fn on_configs(caller: &Caller, operation: Operation, kind: i8, name: &str) -> Op
 }
 
 impl Authorized for DescribeConfigsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeConfigsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeConfigsResponse> {
         let judge = |it: &milena_wire::describe_configs::DescribeConfigsResource| {
             let error_code =
                 on_configs(caller, Operation::DescribeConfigs, it.resource_type, &it.resource_name)?;
@@ -52,7 +52,7 @@ impl Authorized for DescribeConfigsRequest {
 }
 
 impl Authorized for AlterConfigsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AlterConfigsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AlterConfigsResponse> {
         let judge = |it: &alter_configs::AlterConfigsResource| {
             let error_code =
                 on_configs(caller, Operation::AlterConfigs, it.resource_type, &it.resource_name)?;
@@ -68,7 +68,7 @@ impl Authorized for AlterConfigsRequest {
 }
 
 impl Authorized for IncrementalAlterConfigsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<IncrementalAlterConfigsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<IncrementalAlterConfigsResponse> {
         let judge = |it: &incremental_alter_configs::AlterConfigsResource| {
             let error_code =
                 on_configs(caller, Operation::AlterConfigs, it.resource_type, &it.resource_name)?;
@@ -84,7 +84,7 @@ impl Authorized for IncrementalAlterConfigsRequest {
 }
 
 impl Authorized for AlterReplicaLogDirsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AlterReplicaLogDirsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AlterReplicaLogDirsResponse> {
         let topics = self.dirs.iter().flat_map(|dir| &dir.topics);
         on_cluster(caller, Operation::Alter, |error_code| {
             let results = topics.map(|topic| AlterReplicaLogDirTopicResult {
@@ -104,7 +104,7 @@ impl Authorized for AlterReplicaLogDirsRequest {
 macro_rules! on_cluster {
     ($($request:ty => $operation:ident $response:ident { $($text:ident)? };)+) => {$(
         impl Authorized for $request {
-            fn authorize(&mut self, caller: &Caller) -> Verdict<$response> {
+            fn authorize(&mut self, caller: &Caller) -> Authorization<$response> {
                 on_cluster(caller, Operation::$operation, |error_code| $response {
                     error_code,
                     $($text: message(error_code),)?

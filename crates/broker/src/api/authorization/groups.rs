@@ -30,51 +30,51 @@ use milena_wire::offset_fetch::{
 };
 use milena_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::{Authorized, Verdict, each, message, refused};
+use super::{Authorized, Authorization, each, message, refused};
 use crate::api::context::Caller;
 
 const GROUP: ResourceType = ResourceType::Group;
 const TOPIC: ResourceType = ResourceType::Topic;
 
 /// Judges a request of a member.
-fn member<R>(caller: &Caller, group: &Text, refuse: impl FnOnce(i16) -> R) -> Verdict<R> {
+fn member<R>(caller: &Caller, group: &Text, refuse: impl FnOnce(i16) -> R) -> Authorization<R> {
     refused(caller, Operation::Read, GROUP, group)
-        .map_or(Verdict::Allowed, |code| Verdict::Refused(refuse(code)))
+        .map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
 }
 
 impl Authorized for JoinGroupRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<JoinGroupResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<JoinGroupResponse> {
         member(caller, &self.group_id, |error_code| JoinGroupResponse { error_code, ..Default::default() })
     }
 }
 
 impl Authorized for SyncGroupRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<SyncGroupResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<SyncGroupResponse> {
         member(caller, &self.group_id, |error_code| SyncGroupResponse { error_code, ..Default::default() })
     }
 }
 
 impl Authorized for HeartbeatRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<HeartbeatResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<HeartbeatResponse> {
         member(caller, &self.group_id, |error_code| HeartbeatResponse { error_code, ..Default::default() })
     }
 }
 
 impl Authorized for LeaveGroupRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<LeaveGroupResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<LeaveGroupResponse> {
         member(caller, &self.group_id, |error_code| LeaveGroupResponse { error_code, ..Default::default() })
     }
 }
 
 impl Authorized for ConsumerGroupHeartbeatRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ConsumerGroupHeartbeatResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ConsumerGroupHeartbeatResponse> {
         let refuse = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
         member(caller, &self.group_id, refuse)
     }
 }
 
 impl Authorized for ConsumerGroupDescribeRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ConsumerGroupDescribeResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ConsumerGroupDescribeResponse> {
         let judge = |group: &Text| {
             let error_code = refused(caller, Operation::Describe, GROUP, group)?;
             let error_message = message(error_code);
@@ -91,7 +91,7 @@ impl Authorized for ConsumerGroupDescribeRequest {
 }
 
 impl Authorized for DescribeGroupsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeGroupsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeGroupsResponse> {
         let judge = |group: &Text| {
             let error_code = refused(caller, Operation::Describe, GROUP, group)?;
             Some(DescribedGroup { group_id: group.clone(), error_code, ..Default::default() })
@@ -102,12 +102,12 @@ impl Authorized for DescribeGroupsRequest {
 
 impl Authorized for ListGroupsRequest {
     /// Never refused: groups that the client may not describe are missing.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ListGroupsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ListGroupsResponse> {
         let session = Arc::clone(&caller.session);
         if session.access.shows(&session.client, Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
-        Verdict::Partly(Box::new(move |response| {
+        Authorization::Partly(Box::new(move |response| {
             let shows =
                 |group: &str| session.access.shows(&session.client, Operation::Describe, GROUP, group);
             response.groups.retain(|group| shows(&group.group_id));
@@ -116,7 +116,7 @@ impl Authorized for ListGroupsRequest {
 }
 
 impl Authorized for DeleteGroupsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DeleteGroupsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DeleteGroupsResponse> {
         let judge = |group: &Text| {
             let error_code = refused(caller, Operation::Delete, GROUP, group)?;
             Some(DeletableGroupResult { group_id: group.clone(), error_code })
@@ -126,9 +126,9 @@ impl Authorized for DeleteGroupsRequest {
 }
 
 impl Authorized for OffsetDeleteRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<OffsetDeleteResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<OffsetDeleteResponse> {
         if let Some(error_code) = refused(caller, Operation::Delete, GROUP, &self.group_id) {
-            return Verdict::Refused(OffsetDeleteResponse { error_code, ..Default::default() });
+            return Authorization::Refused(OffsetDeleteResponse { error_code, ..Default::default() });
         }
         let judge = |topic: &OffsetDeleteRequestTopic| {
             let error_code = refused(caller, Operation::Read, TOPIC, &topic.name)?;
@@ -139,8 +139,8 @@ impl Authorized for OffsetDeleteRequest {
             Some(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() })
         };
         match each(&mut self.topics, judge, |response: &mut OffsetDeleteResponse| &mut response.topics) {
-            // Whether the group exists is told even if nothing is left of the request.
-            Verdict::Refused(refused) => Verdict::Partly(Box::new(|response| {
+            // The response says whether the group exists even if nothing is left of the request.
+            Authorization::Refused(refused) => Authorization::Partly(Box::new(|response| {
                 if response.error_code == 0 {
                     response.topics = refused.topics;
                 }
@@ -152,7 +152,7 @@ impl Authorized for OffsetDeleteRequest {
 
 impl Authorized for OffsetCommitRequest {
     /// An unknown id of a topic is left to the handler.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<OffsetCommitResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<OffsetCommitResponse> {
         let of_group = refused(caller, Operation::Read, GROUP, &self.group_id);
         let judge = |topic: &OffsetCommitRequestTopic| {
             let of_topic = || {
@@ -174,24 +174,24 @@ impl Authorized for OffsetCommitRequest {
             each(&mut self.topics, judge, |response: &mut OffsetCommitResponse| &mut response.topics),
             of_group,
         ) {
-            (Verdict::Allowed, Some(_)) => Verdict::Refused(OffsetCommitResponse::default()),
+            (Authorization::Allowed, Some(_)) => Authorization::Refused(OffsetCommitResponse::default()),
             (verdict, _) => verdict,
         }
     }
 }
 
 impl Authorized for OffsetFetchRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<OffsetFetchResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<OffsetFetchResponse> {
         if !caller.session.access.has_rules() {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         if caller.version >= 8 { several_groups(self, caller) } else { one_group(self, caller) }
     }
 }
 
-fn one_group(request: &mut OffsetFetchRequest, caller: &Caller) -> Verdict<OffsetFetchResponse> {
+fn one_group(request: &mut OffsetFetchRequest, caller: &Caller) -> Authorization<OffsetFetchResponse> {
     if let Some(error_code) = refused(caller, Operation::Describe, GROUP, &request.group_id) {
-        return Verdict::Refused(OffsetFetchResponse { error_code, ..Default::default() });
+        return Authorization::Refused(OffsetFetchResponse { error_code, ..Default::default() });
     }
     let judge = |topic: &OffsetFetchRequestTopic| {
         let error_code = refused(caller, Operation::Describe, TOPIC, &topic.name)?;
@@ -208,21 +208,21 @@ fn one_group(request: &mut OffsetFetchRequest, caller: &Caller) -> Verdict<Offse
         return each(topics, judge, |response| &mut response.topics);
     }
     let session = Arc::clone(&caller.session);
-    Verdict::Partly(Box::new(move |response| {
+    Authorization::Partly(Box::new(move |response| {
         let shows = |name: &str| session.access.shows(&session.client, Operation::Describe, TOPIC, name);
         response.topics.retain(|topic| shows(&topic.name));
     }))
 }
 
-fn several_groups(request: &mut OffsetFetchRequest, caller: &Caller) -> Verdict<OffsetFetchResponse> {
+fn several_groups(request: &mut OffsetFetchRequest, caller: &Caller) -> Authorization<OffsetFetchResponse> {
     let judge_group = |group: &OffsetFetchRequestGroup| {
         let error_code = refused(caller, Operation::Describe, GROUP, &group.group_id)?;
         Some(OffsetFetchResponseGroup { group_id: group.group_id.clone(), error_code, ..Default::default() })
     };
     let groups =
         each(&mut request.groups, judge_group, |response: &mut OffsetFetchResponse| &mut response.groups);
-    if let Verdict::Refused(response) = groups {
-        return Verdict::Refused(response);
+    if let Authorization::Refused(response) = groups {
+        return Authorization::Refused(response);
     }
     let judge_topic = |topic: &OffsetFetchRequestTopics| {
         let name = caller.session.topic_named(&topic.name, topic.topic_id)?;
@@ -255,7 +255,7 @@ fn several_groups(request: &mut OffsetFetchRequest, caller: &Caller) -> Verdict<
         hidden.push((at, refused.into_iter().filter_map(|(answer, _)| answer).collect::<Vec<_>>()));
     }
     let session = Arc::clone(&caller.session);
-    Verdict::Partly(Box::new(move |response| {
+    Authorization::Partly(Box::new(move |response| {
         for (at, topics) in hidden {
             if let Some(group) = response.groups.get_mut(at).filter(|group| group.error_code == 0) {
                 group.topics.extend(topics);
@@ -268,7 +268,7 @@ fn several_groups(request: &mut OffsetFetchRequest, caller: &Caller) -> Verdict<
                 group.topics.retain(|topic| name_of(topic).is_some_and(|name| shows(&name)));
             }
         }
-        if let Verdict::Partly(complete) = groups {
+        if let Authorization::Partly(complete) = groups {
             complete(response);
         }
     }))

@@ -20,11 +20,11 @@ use crate::api::context::Caller;
 /// A request that says what it needs.
 pub(crate) trait Authorized: Request {
     /// Judges the request, and takes out of it what the client may not do.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<Self::Response>;
+    fn authorize(&mut self, caller: &Caller) -> Authorization<Self::Response>;
 }
 
 /// What a client may do of a request.
-pub(crate) enum Verdict<R> {
+pub(crate) enum Authorization<R> {
     /// All of it.
     Allowed,
     /// Nothing: this is the response.
@@ -51,10 +51,10 @@ fn message(code: i16) -> Option<Text> {
 }
 
 /// Judges a request that is about the cluster as a whole.
-fn on_cluster<R>(caller: &Caller, operation: Operation, refuse: impl FnOnce(i16) -> R) -> Verdict<R> {
+fn on_cluster<R>(caller: &Caller, operation: Operation, refuse: impl FnOnce(i16) -> R) -> Authorization<R> {
     match refused(caller, operation, ResourceType::Cluster, CLUSTER_NAME) {
-        Some(code) => Verdict::Refused(refuse(code)),
-        None => Verdict::Allowed,
+        Some(code) => Authorization::Refused(refuse(code)),
+        None => Authorization::Allowed,
     }
 }
 
@@ -64,7 +64,7 @@ fn each<T, R: Default + 'static, I: Send + 'static>(
     asked: &mut Vec<T>,
     judge: impl Fn(&T) -> Option<I>,
     of: fn(&mut R) -> &mut Vec<I>,
-) -> Verdict<R> {
+) -> Authorization<R> {
     let mut refused = Vec::new();
     asked.retain(|item| match judge(item) {
         Some(answer) => {
@@ -74,12 +74,12 @@ fn each<T, R: Default + 'static, I: Send + 'static>(
         None => true,
     });
     if refused.is_empty() {
-        return Verdict::Allowed;
+        return Authorization::Allowed;
     }
     if asked.is_empty() {
         let mut response = R::default();
         *of(&mut response) = refused;
-        return Verdict::Refused(response);
+        return Authorization::Refused(response);
     }
-    Verdict::Partly(Box::new(move |response| of(response).extend(refused)))
+    Authorization::Partly(Box::new(move |response| of(response).extend(refused)))
 }

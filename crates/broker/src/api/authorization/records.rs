@@ -14,11 +14,11 @@ use milena_wire::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 
-use super::{Authorized, Verdict, each, refused};
+use super::{Authorized, Authorization, each, refused};
 use crate::api::context::Caller;
 
 impl Authorized for ListOffsetsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ListOffsetsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ListOffsetsResponse> {
         let judge = |topic: &milena_wire::list_offsets::ListOffsetsTopic| {
             let error_code = refused(caller, Operation::Describe, ResourceType::Topic, &topic.name)?;
             let partitions = topic.partitions.iter().map(|it| ListOffsetsPartitionResponse {
@@ -34,11 +34,11 @@ impl Authorized for ListOffsetsRequest {
 
 impl Authorized for OffsetForLeaderEpochRequest {
     /// Programs that follow partitions like a replica need no right on their topics.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<OffsetForLeaderEpochResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<OffsetForLeaderEpochResponse> {
         let session = &caller.session;
         let (action, cluster) = (Operation::ClusterAction, ResourceType::Cluster);
         if session.access.shows(&session.client, action, cluster, CLUSTER_NAME) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let judge = |topic: &milena_wire::offset_for_leader_epoch::OffsetForLeaderTopic| {
             let error_code = refused(caller, Operation::Describe, ResourceType::Topic, &topic.topic)?;
@@ -54,7 +54,7 @@ impl Authorized for OffsetForLeaderEpochRequest {
 }
 
 impl Authorized for DeleteRecordsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DeleteRecordsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DeleteRecordsResponse> {
         let judge = |topic: &milena_wire::delete_records::DeleteRecordsTopic| {
             let error_code = refused(caller, Operation::Delete, ResourceType::Topic, &topic.name)?;
             let partitions = topic.partitions.iter().map(|it| DeleteRecordsPartitionResult {
@@ -69,7 +69,7 @@ impl Authorized for DeleteRecordsRequest {
 }
 
 impl Authorized for DescribeProducersRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeProducersResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeProducersResponse> {
         let judge = |topic: &milena_wire::describe_producers::TopicRequest| {
             let error_code = refused(caller, Operation::Read, ResourceType::Topic, &topic.name)?;
             let partitions = topic.partition_indexes.iter().map(|index| PartitionResponse {

@@ -16,11 +16,11 @@ use milena_wire::describe_user_scram_credentials::{
     DescribeUserScramCredentialsResult,
 };
 
-use super::{Authorized, Verdict, message, on_cluster};
+use super::{Authorized, Authorization, message, on_cluster};
 use crate::api::context::Caller;
 
 impl Authorized for DescribeAclsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeAclsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeAclsResponse> {
         on_cluster(caller, Operation::Describe, |error_code| DescribeAclsResponse {
             error_code,
             error_message: message(error_code),
@@ -30,7 +30,7 @@ impl Authorized for DescribeAclsRequest {
 }
 
 impl Authorized for CreateAclsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<CreateAclsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<CreateAclsResponse> {
         let count = self.creations.len();
         on_cluster(caller, Operation::Alter, |error_code| {
             let result = AclCreationResult { error_code, error_message: message(error_code) };
@@ -40,7 +40,7 @@ impl Authorized for CreateAclsRequest {
 }
 
 impl Authorized for DeleteAclsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DeleteAclsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DeleteAclsResponse> {
         let count = self.filters.len();
         on_cluster(caller, Operation::Alter, |error_code| {
             let error_message = message(error_code);
@@ -51,7 +51,7 @@ impl Authorized for DeleteAclsRequest {
 }
 
 impl Authorized for DescribeUserScramCredentialsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeUserScramCredentialsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeUserScramCredentialsResponse> {
         let users = self.users.iter().flatten();
         on_cluster(caller, Operation::Describe, |error_code| {
             let results = users.map(|user| DescribeUserScramCredentialsResult {
@@ -71,7 +71,7 @@ impl Authorized for DescribeUserScramCredentialsRequest {
 }
 
 impl Authorized for AlterUserScramCredentialsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AlterUserScramCredentialsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AlterUserScramCredentialsResponse> {
         let deleted = self.deletions.iter().map(|it| &it.name);
         let users: BTreeSet<_> = deleted.chain(self.upsertions.iter().map(|it| &it.name)).collect();
         on_cluster(caller, Operation::Alter, |error_code| {
@@ -86,7 +86,7 @@ impl Authorized for AlterUserScramCredentialsRequest {
 }
 
 impl Authorized for DescribeClientQuotasRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeClientQuotasResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeClientQuotasResponse> {
         on_cluster(caller, Operation::DescribeConfigs, |error_code| DescribeClientQuotasResponse {
             error_code,
             error_message: message(error_code),
@@ -97,7 +97,7 @@ impl Authorized for DescribeClientQuotasRequest {
 }
 
 impl Authorized for AlterClientQuotasRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AlterClientQuotasResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AlterClientQuotasResponse> {
         let entities = self.entries.iter().map(|entry| &entry.entity);
         on_cluster(caller, Operation::AlterConfigs, |error_code| {
             let entries = entities.map(|entity| alter_client_quotas::ResponseEntryData {

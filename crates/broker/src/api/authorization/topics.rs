@@ -22,17 +22,17 @@ use milena_wire::list_partition_reassignments::{
 };
 use milena_wire::{ErrorCode, Text};
 
-use super::{Authorized, Verdict, each, message, on_cluster, refused};
+use super::{Authorized, Authorization, each, message, on_cluster, refused};
 use crate::api::context::Caller;
 
 const TOPIC: ResourceType = ResourceType::Topic;
 
 impl Authorized for CreateTopicsRequest {
     /// The settings of a new topic are only shown to a client that may describe settings.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<CreateTopicsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<CreateTopicsResponse> {
         let access = &caller.session.access;
         if !access.has_rules() {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let client = &caller.session.client;
         let may_create_all = access.shows(client, Operation::Create, ResourceType::Cluster, CLUSTER_NAME);
@@ -57,9 +57,9 @@ impl Authorized for CreateTopicsRequest {
             }
         };
         match verdict {
-            Verdict::Refused(response) => Verdict::Refused(response),
-            Verdict::Allowed => Verdict::Partly(Box::new(hide)),
-            Verdict::Partly(complete) => Verdict::Partly(Box::new(move |response| {
+            Authorization::Refused(response) => Authorization::Refused(response),
+            Authorization::Allowed => Authorization::Partly(Box::new(hide)),
+            Authorization::Partly(complete) => Authorization::Partly(Box::new(move |response| {
                 hide(response);
                 complete(response);
             })),
@@ -70,12 +70,12 @@ impl Authorized for CreateTopicsRequest {
 impl Authorized for DeleteTopicsRequest {
     /// A client that names an id does not learn the name, unless it may describe the topic. One that may, learns that a
     /// topic does not exist.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DeleteTopicsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DeleteTopicsResponse> {
         let (access, client) = (&caller.session.access, &caller.session.client);
         // Only a permission is written to the audit log: most clients delete by their rights on the topic.
         let (delete, cluster) = (Operation::Delete, ResourceType::Cluster);
         if access.shows(client, delete, cluster, CLUSTER_NAME) && caller.may(delete, cluster, CLUSTER_NAME) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let may_describe = |name: &str| access.shows(client, Operation::Describe, TOPIC, name);
         let is_refused = |name: &str| {
@@ -110,7 +110,7 @@ impl Authorized for DeleteTopicsRequest {
 }
 
 impl Authorized for CreatePartitionsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<CreatePartitionsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<CreatePartitionsResponse> {
         let judge = |topic: &CreatePartitionsTopic| {
             let error_code = refused(caller, Operation::Alter, TOPIC, &topic.name)?;
             let (name, error_message) = (topic.name.clone(), message(error_code));
@@ -121,7 +121,7 @@ impl Authorized for CreatePartitionsRequest {
 }
 
 impl Authorized for ElectLeadersRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ElectLeadersResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ElectLeadersResponse> {
         on_cluster(caller, Operation::Alter, |error_code| {
             let partition = |index: &i32| PartitionResult {
                 partition_id: *index,
@@ -140,7 +140,7 @@ impl Authorized for ElectLeadersRequest {
 }
 
 impl Authorized for AlterPartitionReassignmentsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AlterPartitionReassignmentsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AlterPartitionReassignmentsResponse> {
         on_cluster(caller, Operation::Alter, |error_code| {
             let partition = |it: &ReassignablePartition| ReassignablePartitionResponse {
                 partition_index: it.partition_index,
@@ -162,7 +162,7 @@ impl Authorized for AlterPartitionReassignmentsRequest {
 }
 
 impl Authorized for ListPartitionReassignmentsRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ListPartitionReassignmentsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ListPartitionReassignmentsResponse> {
         on_cluster(caller, Operation::Describe, |error_code| ListPartitionReassignmentsResponse {
             error_code,
             error_message: message(error_code),

@@ -24,7 +24,7 @@ use milena_wire::write_txn_markers::{
 };
 use milena_wire::{ErrorCode, Text};
 
-use super::{Authorized, Verdict, each, on_cluster, refused};
+use super::{Authorized, Authorization, each, on_cluster, refused};
 use crate::api::context::Caller;
 
 const TRANSACTION: ResourceType = ResourceType::TransactionalId;
@@ -33,7 +33,7 @@ const TOPIC: ResourceType = ResourceType::Topic;
 impl Authorized for InitProducerIdRequest {
     /// A producer without transactions needs no right of its own if it may write to any topic: since Kafka 3 all
     /// producers are idempotent.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<InitProducerIdResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<InitProducerIdResponse> {
         let access = &caller.session.access;
         let refuse = |error_code| InitProducerIdResponse {
             error_code,
@@ -46,13 +46,13 @@ impl Authorized for InitProducerIdRequest {
             None if access.may_on_any(&caller.session.client, Operation::Write, TOPIC) => None,
             None => refused(caller, Operation::IdempotentWrite, ResourceType::Cluster, CLUSTER_NAME),
         };
-        code.map_or(Verdict::Allowed, |code| Verdict::Refused(refuse(code)))
+        code.map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
     }
 }
 
 impl Authorized for AddPartitionsToTxnRequest {
     /// From version 4 on only brokers send it. Before, one refused partition keeps the others out of the transaction.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AddPartitionsToTxnResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AddPartitionsToTxnResponse> {
         if caller.version >= 4 {
             let refuse = |error_code| AddPartitionsToTxnResponse { error_code, ..Default::default() };
             return on_cluster(caller, Operation::ClusterAction, refuse);
@@ -64,7 +64,7 @@ impl Authorized for AddPartitionsToTxnRequest {
             .map(|topic| of_id.or_else(|| refused(caller, Operation::Write, TOPIC, &topic.name)))
             .collect();
         if codes.iter().all(Option::is_none) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let results = topics.iter().zip(codes).map(|(topic, code)| AddPartitionsToTxnTopicResult {
             name: topic.name.clone(),
@@ -78,29 +78,29 @@ impl Authorized for AddPartitionsToTxnRequest {
                 .collect(),
         });
         let results_by_topic_v3_and_below = results.collect();
-        Verdict::Refused(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
+        Authorization::Refused(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
     }
 }
 
 impl Authorized for AddOffsetsToTxnRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<AddOffsetsToTxnResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<AddOffsetsToTxnResponse> {
         let of_group = || refused(caller, Operation::Read, ResourceType::Group, &self.group_id);
         let code = refused(caller, Operation::Write, TRANSACTION, &self.transactional_id).or_else(of_group);
         let refuse = |error_code| AddOffsetsToTxnResponse { error_code, ..Default::default() };
-        code.map_or(Verdict::Allowed, |code| Verdict::Refused(refuse(code)))
+        code.map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
     }
 }
 
 impl Authorized for EndTxnRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<EndTxnResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<EndTxnResponse> {
         let refuse = |error_code| EndTxnResponse { error_code, ..Default::default() };
         let code = refused(caller, Operation::Write, TRANSACTION, &self.transactional_id);
-        code.map_or(Verdict::Allowed, |code| Verdict::Refused(refuse(code)))
+        code.map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
     }
 }
 
 impl Authorized for TxnOffsetCommitRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<TxnOffsetCommitResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<TxnOffsetCommitResponse> {
         let of_group = || refused(caller, Operation::Read, ResourceType::Group, &self.group_id);
         let of_all = refused(caller, Operation::Write, TRANSACTION, &self.transactional_id).or_else(of_group);
         let judge = |topic: &TxnOffsetCommitRequestTopic| {
@@ -115,17 +115,17 @@ impl Authorized for TxnOffsetCommitRequest {
             each(&mut self.topics, judge, |response: &mut TxnOffsetCommitResponse| &mut response.topics),
             of_all,
         ) {
-            (Verdict::Allowed, Some(_)) => Verdict::Refused(TxnOffsetCommitResponse::default()),
+            (Authorization::Allowed, Some(_)) => Authorization::Refused(TxnOffsetCommitResponse::default()),
             (verdict, _) => verdict,
         }
     }
 }
 
 impl Authorized for WriteTxnMarkersRequest {
-    fn authorize(&mut self, caller: &Caller) -> Verdict<WriteTxnMarkersResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<WriteTxnMarkersResponse> {
         let (access, client) = (&caller.session.access, &caller.session.client);
         if access.shows(client, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let markers = &self.markers;
         on_cluster(caller, Operation::ClusterAction, |error_code| {
@@ -147,9 +147,9 @@ impl Authorized for WriteTxnMarkersRequest {
 
 impl Authorized for DescribeTransactionsRequest {
     /// Topics that the client may not describe are missing.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<DescribeTransactionsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<DescribeTransactionsResponse> {
         if !caller.session.access.has_rules() {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let judge = |id: &Text| {
             let error_code = refused(caller, Operation::Describe, TRANSACTION, id)?;
@@ -159,16 +159,16 @@ impl Authorized for DescribeTransactionsRequest {
             each(&mut self.transactional_ids, judge, |response: &mut DescribeTransactionsResponse| {
                 &mut response.transaction_states
             });
-        if let Verdict::Refused(response) = refused {
-            return Verdict::Refused(response);
+        if let Authorization::Refused(response) = refused {
+            return Authorization::Refused(response);
         }
         let session = Arc::clone(&caller.session);
-        Verdict::Partly(Box::new(move |response| {
+        Authorization::Partly(Box::new(move |response| {
             let shows = |name: &str| session.access.shows(&session.client, Operation::Describe, TOPIC, name);
             for transaction in &mut response.transaction_states {
                 transaction.topics.retain(|topic| shows(&topic.topic));
             }
-            if let Verdict::Partly(complete) = refused {
+            if let Authorization::Partly(complete) = refused {
                 complete(response);
             }
         }))
@@ -177,12 +177,12 @@ impl Authorized for DescribeTransactionsRequest {
 
 impl Authorized for ListTransactionsRequest {
     /// Never refused: transactions that the client may not describe are missing.
-    fn authorize(&mut self, caller: &Caller) -> Verdict<ListTransactionsResponse> {
+    fn authorize(&mut self, caller: &Caller) -> Authorization<ListTransactionsResponse> {
         let session = Arc::clone(&caller.session);
         if !session.access.has_rules() {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
-        Verdict::Partly(Box::new(move |response| {
+        Authorization::Partly(Box::new(move |response| {
             let shows =
                 |id: &str| session.access.shows(&session.client, Operation::Describe, TRANSACTION, id);
             response.transaction_states.retain(|transaction| shows(&transaction.transactional_id));

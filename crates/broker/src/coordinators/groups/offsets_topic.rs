@@ -39,13 +39,13 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(crate) struct ChangedGroups {
     /// `None` while this broker leads no partition of the topic.
-    moved: Mutex<Option<Changed>>,
+    moved: Mutex<Option<ChangedOffsets>>,
     filled: Notify,
 }
 
 /// The groups that have changed.
 #[derive(Debug, PartialEq, Eq)]
-enum Changed {
+enum ChangedOffsets {
     These(BTreeSet<String>),
     /// The whole state was replaced.
     All,
@@ -54,7 +54,7 @@ enum Changed {
 impl ChangedGroups {
     /// Records a change of the pair under this key.
     pub(super) fn changed(&self, key: &[u8]) {
-        if let Some(Changed::These(groups)) = self.moved.lock().unwrap().as_mut()
+        if let Some(ChangedOffsets::These(groups)) = self.moved.lock().unwrap().as_mut()
             && let Some(group) = milena_group::group_of_offset(key)
         {
             if !groups.contains(group) {
@@ -67,14 +67,14 @@ impl ChangedGroups {
     /// Records that the whole state was replaced.
     pub(super) fn replaced(&self) {
         if let Some(moved) = self.moved.lock().unwrap().as_mut() {
-            *moved = Changed::All;
+            *moved = ChangedOffsets::All;
             self.filled.notify_one();
         }
     }
 
     /// Returns the changes since the last call; at the first call all groups.
-    fn take(&self) -> Changed {
-        self.moved.lock().unwrap().replace(Changed::These(BTreeSet::new())).unwrap_or(Changed::All)
+    fn take(&self) -> ChangedOffsets {
+        self.moved.lock().unwrap().replace(ChangedOffsets::These(BTreeSet::new())).unwrap_or(ChangedOffsets::All)
     }
 
     /// Stops collecting changes.
@@ -172,7 +172,7 @@ impl OffsetsTopic {
     }
 
     /// Appends what one partition lacks. After a read or write error the partition is read again in the next round.
-    fn catch_up(&self, led: &mut LedPartition, moved: &Changed) {
+    fn catch_up(&self, led: &mut LedPartition, moved: &ChangedOffsets) {
         let belongs = |group: &str| offsets_partition(group, led.partitions) == led.replica.index;
         let (written, is_new) = match led.written.take() {
             Some(written) => (Some(written), false),
@@ -182,7 +182,7 @@ impl OffsetsTopic {
         let missing = {
             let groups = self.groups.read().unwrap();
             match moved {
-                Changed::These(names) if !is_new => {
+                ChangedOffsets::These(names) if !is_new => {
                     let names = names.iter().filter(|group| belongs(group));
                     names.flat_map(|group| written.missing(&groups, group)).collect()
                 }

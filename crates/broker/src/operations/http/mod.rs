@@ -77,7 +77,7 @@ pub(crate) fn open(
         tasks.spawn(async move { _ = stop.run_until_cancelled(tls.watch()).await });
     }
     let viewers = Viewers::new(config, !address.ip().to_canonical().is_loopback(), tls.is_some())?;
-    let server = Arc::new(Server { node: startup.clone(), viewers, tls });
+    let server = Arc::new(HttpServer { node: startup.clone(), viewers, tls });
     for socket in sockets {
         tasks.spawn(Arc::clone(&server).listen(socket, shutdown.clone()));
     }
@@ -123,13 +123,13 @@ fn encryption(config: &BrokerConfig) -> Result<Option<Arc<ListenerTls>>, milena_
 }
 
 /// What all connections have in common.
-struct Server {
+struct HttpServer {
     node: Arc<dyn Probed>,
     viewers: Viewers,
     tls: Option<Arc<ListenerTls>>,
 }
 
-impl Server {
+impl HttpServer {
     async fn listen(self: Arc<Self>, socket: std::net::TcpListener, shutdown: CancellationToken) {
         let socket = match Listener::new(socket) {
             Ok(socket) => socket,

@@ -1,6 +1,6 @@
 //! Who may see what names topics, directories and nodes: metrics, and the reasons of probes.
 //!
-//! Whether a node is alive, ready and may stop is told to everybody: what asks, such as an orchestrator, has no password.
+//! Every client may ask whether a node is alive, is ready and may stop: an orchestrator has no password.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};

@@ -80,7 +80,7 @@ impl FetcherContext {
 }
 
 /// The state of fetching over one connection.
-struct Session<'a> {
+struct FetchSession<'a> {
     fetcher: &'a Fetcher,
     partitions: HashMap<PartitionKey, FetchedPartition>,
     /// Partitions that wait before they send their position again, in no order.
@@ -142,7 +142,7 @@ impl Fetcher {
         });
         let mut answers = fetch(identity, leader, &address, positions).await?;
         debug!(leader = %self.leader, address, "fetching");
-        let mut session = Session {
+        let mut session = FetchSession {
             fetcher: self,
             partitions: HashMap::new(),
             waiting: Vec::new(),
@@ -165,7 +165,7 @@ impl Fetcher {
     }
 }
 
-impl Session<'_> {
+impl FetchSession<'_> {
     /// Sends the positions of all partitions.
     async fn begin(&mut self) {
         let all = self.fetcher.followed.all();
