@@ -77,7 +77,7 @@ def cpu(bench, sides, authority):
             consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
             read = 0
             while read < count:
-                records = consumer.consume(1_000, 30)
+                records = consumer.consume(min(1_000, count - read), 30)
                 assert records and not any(record.error() for record in records), records[:1]
                 read += len(records)
             figures[f"{name} produced"] = (produced - before) / (count * RECORD / GIB)

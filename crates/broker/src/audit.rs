@@ -130,8 +130,12 @@ mod tests {
     #[test]
     fn decision_is_one_line_in_kafkas_words() {
         let client = Client { principal: Principal::user("a\nb"), host: "::ffff:10.0.0.7".parse().unwrap() };
-        let action =
-            AccessRequest { request: "Fetch", operation: Operation::Read, kind: ResourceType::Topic, name: "c\rd" };
+        let action = AccessRequest {
+            request: "Fetch",
+            operation: Operation::Read,
+            kind: ResourceType::Topic,
+            name: "c\rd",
+        };
         assert_eq!(
             decision(&client, action, Rule::DefaultDeny),
             "Principal = User:a\\nb is Denied operation = READ from host = 10.0.0.7 on resource = Topic:LITERAL:c\\rd \

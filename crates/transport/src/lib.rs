@@ -5,6 +5,7 @@
 
 mod connect;
 mod listen;
+mod read_ahead;
 mod stream;
 
 pub use connect::{connect, connect_to, resolve};

@@ -16,6 +16,11 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use crate::read_ahead::ReadAhead;
+
+/// Bytes that are encrypted before they are written. With rustls' 64 KiB a fetch of 1 MiB takes 16 writes.
+const WRITE_BUFFER: usize = 512 * 1024;
+
 /// A connection, ready for the bytes of a protocol.
 #[derive(Debug)]
 pub struct Stream(Kind);
@@ -24,7 +29,7 @@ pub struct Stream(Kind);
 enum Kind {
     Plain(TcpStream),
     /// Boxed, so that unencrypted connections do not carry its size.
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<ReadAhead>>),
 }
 
 impl Stream {
@@ -38,7 +43,9 @@ impl Stream {
     /// The server's end of an encrypted connection, after the handshake.
     pub(crate) async fn accept_tls(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let stream = TlsAcceptor::from(config)
+            .accept_with(ReadAhead::new(stream), |tls| tls.set_buffer_limit(Some(WRITE_BUFFER)))
+            .await?;
         Ok(Self(Kind::Tls(Box::new(stream.into()))))
     }
 
@@ -46,7 +53,7 @@ impl Stream {
     pub async fn encrypt(self, config: Arc<ClientConfig>, host: &str) -> io::Result<Self> {
         let Kind::Plain(stream) = self.0 else { return Err(io::ErrorKind::AlreadyExists.into()) };
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(config).connect(host, stream).await?;
+        let stream = TlsConnector::from(config).connect(host, ReadAhead::new(stream)).await?;
         Ok(Self(Kind::Tls(Box::new(stream.into()))))
     }
 
@@ -95,7 +102,7 @@ impl Stream {
     fn socket(&self) -> &TcpStream {
         match &self.0 {
             Kind::Plain(stream) => stream,
-            Kind::Tls(stream) => stream.get_ref().0,
+            Kind::Tls(stream) => &stream.get_ref().0.socket,
         }
     }
 }

@@ -12,7 +12,7 @@ use milena_security::{CLUSTER_NAME, Operation, ResourceType};
 use milena_wire::{AnyRequest, ApiKey, Reader, RequestHeader};
 use tracing::{debug, warn};
 
-use crate::api::authorization::{Authorized, Authorization};
+use crate::api::authorization::{Authorization, Authorized};
 use crate::api::context::{Caller, Context, Session};
 use crate::api::response::{Responder, Started, close};
 use crate::api::services::{Part, Services};

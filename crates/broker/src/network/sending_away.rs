@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_peer::liveness::{Cause, Health, Authorization};
+use milena_peer::liveness::{Authorization, Cause, Health};
 use milena_quorum::GroupHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -18,7 +18,7 @@ use milena_wire::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResp
 use milena_wire::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use milena_wire::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Authorized, Authorization, each, message, on_cluster, refused};
+use super::{Authorization, Authorized, each, message, on_cluster, refused};
 use crate::api::context::Caller;
 
 /// Codes of resources with settings of their own rights; those of brokers and loggers belong to the cluster.

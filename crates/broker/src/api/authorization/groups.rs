@@ -30,7 +30,7 @@ use milena_wire::offset_fetch::{
 };
 use milena_wire::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::{Authorized, Authorization, each, message, refused};
+use super::{Authorization, Authorized, each, message, refused};
 use crate::api::context::Caller;
 
 const GROUP: ResourceType = ResourceType::Group;

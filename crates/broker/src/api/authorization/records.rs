@@ -14,7 +14,7 @@ use milena_wire::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 
-use super::{Authorized, Authorization, each, refused};
+use super::{Authorization, Authorized, each, refused};
 use crate::api::context::Caller;
 
 impl Authorized for ListOffsetsRequest {

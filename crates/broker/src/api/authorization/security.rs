@@ -16,7 +16,7 @@ use milena_wire::describe_user_scram_credentials::{
     DescribeUserScramCredentialsResult,
 };
 
-use super::{Authorized, Authorization, message, on_cluster};
+use super::{Authorization, Authorized, message, on_cluster};
 use crate::api::context::Caller;
 
 impl Authorized for DescribeAclsRequest {

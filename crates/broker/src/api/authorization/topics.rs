@@ -22,7 +22,7 @@ use milena_wire::list_partition_reassignments::{
 };
 use milena_wire::{ErrorCode, Text};
 
-use super::{Authorized, Authorization, each, message, on_cluster, refused};
+use super::{Authorization, Authorized, each, message, on_cluster, refused};
 use crate::api::context::Caller;
 
 const TOPIC: ResourceType = ResourceType::Topic;

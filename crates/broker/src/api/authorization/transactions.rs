@@ -24,7 +24,7 @@ use milena_wire::write_txn_markers::{
 };
 use milena_wire::{ErrorCode, Text};
 
-use super::{Authorized, Authorization, each, on_cluster, refused};
+use super::{Authorization, Authorized, each, on_cluster, refused};
 use crate::api::context::Caller;
 
 const TRANSACTION: ResourceType = ResourceType::TransactionalId;
@@ -78,7 +78,10 @@ impl Authorized for AddPartitionsToTxnRequest {
                 .collect(),
         });
         let results_by_topic_v3_and_below = results.collect();
-        Authorization::Refused(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
+        Authorization::Refused(AddPartitionsToTxnResponse {
+            results_by_topic_v3_and_below,
+            ..Default::default()
+        })
     }
 }
 

@@ -74,7 +74,11 @@ impl ChangedGroups {
 
     /// Returns the changes since the last call; at the first call all groups.
     fn take(&self) -> ChangedOffsets {
-        self.moved.lock().unwrap().replace(ChangedOffsets::These(BTreeSet::new())).unwrap_or(ChangedOffsets::All)
+        self.moved
+            .lock()
+            .unwrap()
+            .replace(ChangedOffsets::These(BTreeSet::new()))
+            .unwrap_or(ChangedOffsets::All)
     }
 
     /// Stops collecting changes.
