@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_peer::liveness::{Authorization, Cause, Health};
+use milena_peer::liveness::{Cause, Health, Verdict};
 use milena_quorum::GroupHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ fn is_away(cut_off: Duration) -> bool {
 /// Whether some peers are silent and none is alive. Peers that are known to be dead say nothing about the network.
 fn is_cut_off(peers: &Health) -> bool {
     let is = |verdict| peers.values().any(|peer| peer.verdict == verdict);
-    is(Authorization::Dead(Cause::Silence)) && !is(Authorization::Alive)
+    is(Verdict::Dead(Cause::Silence)) && !is(Verdict::Alive)
 }
 
 #[cfg(test)]
@@ -89,16 +89,16 @@ mod tests {
 
     #[test]
     fn broker_is_cut_off_when_others_are_silent_and_none_is_heard() {
-        let (silent, gone) = (Authorization::Dead(Cause::Silence), Authorization::Dead(Cause::Refused));
+        let (silent, gone) = (Verdict::Dead(Cause::Silence), Verdict::Dead(Cause::Refused));
         for (verdicts, want) in [
             (&[silent, silent][..], true),
             (&[silent, gone], true),
-            (&[silent, Authorization::Alive], false),
+            (&[silent, Verdict::Alive], false),
             (&[gone, gone], false),
-            (&[Authorization::Unknown, Authorization::Unknown], false),
+            (&[Verdict::Unknown, Verdict::Unknown], false),
             (&[], false),
         ] {
-            let peer = |verdict: &Authorization| PeerHealth { verdict: *verdict, ..PeerHealth::default() };
+            let peer = |verdict: &Verdict| PeerHealth { verdict: *verdict, ..PeerHealth::default() };
             let peers = verdicts.iter().enumerate().map(|(id, it)| (NodeId(id as u64), peer(it)));
             assert_eq!(is_cut_off(&Arc::new(peers.collect())), want, "{verdicts:?}");
         }
