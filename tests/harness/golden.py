@@ -1,12 +1,13 @@
 """Data directories that hold a little of everything, and the brokers that open them."""
 
 import pathlib
+import subprocess
 import time
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
-from harness.cluster import Cluster
+from harness.cluster import MILENA, Cluster
 from harness.configs import alter
 from harness.inventory import COMPACTED
 
@@ -24,6 +25,35 @@ def brokers(
     if count == 1:
         cluster.brokers[1].settings = dict(SETTINGS)
     return cluster
+
+
+def enable_authorizer(cluster: Cluster) -> None:
+    """Only with it do brokers answer requests about access control lists."""
+    for broker in cluster.brokers.values():
+        broker.settings |= {
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:ANONYMOUS",
+        }
+
+
+def tool(cluster: Cluster, line: str) -> list[str]:
+    command = [MILENA, *line.split(), "--bootstrap-server", cluster.bootstrap]
+    return sorted(subprocess.check_output(command, text=True, timeout=60).splitlines())
+
+
+def add_security(cluster: Cluster) -> None:
+    """A user with a quota and permissions."""
+    user = "kafka-configs --alter --entity-type users --entity-name shop --add-config"
+    tool(cluster, f"{user} SCRAM-SHA-512=[password=golden]")
+    tool(cluster, f"{user} producer_byte_rate=1048576")
+    tool(cluster, "kafka-acls --add --allow-principal User:shop --producer --topic a")
+    tool(cluster, "kafka-acls --add --deny-principal User:shop --group b")
+
+
+def security(cluster: Cluster) -> list[str]:
+    """Users, quotas and permissions as the tools print them."""
+    users = tool(cluster, "kafka-configs --describe --entity-type users")
+    return users + tool(cluster, "kafka-acls --list")
 
 
 class Writer:

@@ -12,7 +12,7 @@ import pytest
 from harness.broker import KIND, REPO
 from harness.cluster import MILENA
 from harness.drivers import until
-from harness.golden import Writer, brokers
+from harness.golden import Writer, brokers, enable_authorizer, security
 from harness.inventory import differences, inventory
 from harness.releases import LAST
 
@@ -38,8 +38,12 @@ def unpacked(archive, folder):
 )
 def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archive):
     cluster, expected = unpacked(archive, tmp_path)
+    if users := expected.pop("security", None):
+        enable_authorizer(cluster)
     with cluster:
         assert differences(expected, inventory(cluster.bootstrap)) == []
+        if users:
+            assert security(cluster) == users
 
 
 def test_the_last_release_takes_its_directory_back(tmp_path, last_release):

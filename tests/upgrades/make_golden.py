@@ -17,19 +17,26 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from harness.golden import Writer, brokers
+from harness.golden import Writer, add_security, brokers, enable_authorizer, security
 from harness.inventory import inventory
 
 
-def make(binary: pathlib.Path, archive: pathlib.Path, nodes: int, killed: bool) -> None:
+def make(
+    binary: pathlib.Path, archive: pathlib.Path, nodes: int, killed: bool, users: bool
+) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
         cluster = brokers(root, nodes, binary)
+        if users:
+            enable_authorizer(cluster)
         with cluster:
             Writer(cluster.bootstrap, nodes).fill()
             # Cleaning and the snapshots of producers run a moment later.
             time.sleep(3)
             expected = inventory(cluster.bootstrap)
+            if users:
+                add_security(cluster)
+                expected["security"] = security(cluster)
             if not killed:
                 for broker in cluster.brokers.values():
                     broker.stop()
@@ -55,10 +62,14 @@ if __name__ == "__main__":
     parser.add_argument(
         "--killed", action="store_true", help="end the brokers by kill -9"
     )
+    parser.add_argument(
+        "--users", action="store_true", help="add a user, a quota and permissions"
+    )
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
         arguments.archive,
         arguments.nodes,
         arguments.killed,
+        arguments.users,
     )
