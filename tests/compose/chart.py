@@ -75,6 +75,7 @@ def start_pods(engine, network, objects, *flags):
             value = variable.get("value") or fields.get(
                 variable["valueFrom"]["fieldRef"]["fieldPath"], ""
             )
+            value = value.replace("$(POD_NAME)", pod)
             run += ["-e", f"{variable['name']}={value}"]
         if service := objects.get(("Service", f"{pod}-outside")):
             run += [

@@ -52,18 +52,16 @@ spec:
             - -euc
             - |
               ordinal=${POD_NAME##*-}
-              advertised=INSIDE://$POD_NAME.{{ $domain }}:9092
               {{- if $external.type }}
               {{- $host := $external.host | replace "{ordinal}" "${ordinal}" | default "$NODE_IP" }}
               {{- if eq $external.type "NodePort" }}
               [[ $NODE_IP != *:* ]] || NODE_IP=[$NODE_IP]
-              advertised+=,OUTSIDE://{{ $host }}:$(({{ $external.firstNodePort }} + ordinal))
+              KAFKA_ADVERTISED_LISTENERS+=,OUTSIDE://{{ $host }}:$(({{ $external.firstNodePort }} + ordinal))
               {{- else }}
-              advertised+=,OUTSIDE://{{ $host }}:9094
+              KAFKA_ADVERTISED_LISTENERS+=,OUTSIDE://{{ $host }}:9094
               {{- end }}
               {{- end }}
-              exec /etc/kafka/docker/run "KAFKA_NODE_ID=$ordinal" "KAFKA_ADVERTISED_LISTENERS=$advertised" \
-                ${ZONE:+"KAFKA_BROKER_RACK=$ZONE"}
+              exec /etc/kafka/docker/run "KAFKA_NODE_ID=$ordinal" ${ZONE:+"KAFKA_BROKER_RACK=$ZONE"}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -74,6 +72,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: KAFKA_CONTROLLER_QUORUM_VOTERS
               value: "{{ range $n := until 3 }}{{ if $n }},{{ end }}{{ $n }}@{{ $name }}-{{ $n }}.{{ $domain }}:9093{{ end }}"
+            - name: KAFKA_ADVERTISED_LISTENERS
+              value: INSIDE://$(POD_NAME).{{ $domain }}:9092
             - name: KAFKA_LISTENERS
               value: INSIDE://:9092,CONTROLLER://:9093{{ if $external.type }},OUTSIDE://:9094{{ end }}
             - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
