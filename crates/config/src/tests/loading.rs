@@ -15,6 +15,19 @@ fn variables(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
+fn panic_that_prints_the_settings_shows_no_secret() {
+    let loaded = load_set(&[
+        "ssl.key.password=MARKED-key",
+        "milena.peer.secret=MARKED-secret-of-the-nodes",
+        "delegation.token.secret.key=MARKED-token",
+        "listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a=\"MARKED-login\";",
+    ]);
+    let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| loaded.unwrap_err())).unwrap_err();
+    let text = panic.downcast_ref::<String>().unwrap();
+    assert!(text.contains("BrokerConfig") && !text.contains("MARKED"), "{text}");
+}
+
+#[test]
 fn properties_are_read_as_java_reads_them() {
     let text = "\
 # a comment
