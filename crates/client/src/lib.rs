@@ -6,6 +6,7 @@
 //! transactions, the newer group protocol, cooperative rebalancing.
 
 mod address;
+mod all_brokers;
 mod client;
 mod connection;
 mod consumer;

@@ -308,3 +308,26 @@ async fn broker_that_is_not_where_it_says_is_named_with_the_setting_to_change() 
     let reason = "connection refused".to_owned();
     assert_eq!(failed, Error::Misadvertised { broker: 1, address, reason, is_running: true });
 }
+
+#[tokio::test]
+async fn request_for_all_brokers_is_repeated_without_a_broker_that_died() {
+    let (dead, _) = nobody();
+    let dead_port = dead.local_addr().unwrap().port();
+    let survivor = on_list_groups(|header| Reply::to(header, &answer(ErrorCode::None))).await;
+    let (survivor_port, mut is_fenced) = (survivor.port, false);
+    let bootstrap = Fake::start(move |(header, _)| {
+        (header.api() == Some(ApiKey::Metadata)).then(|| {
+            let mut known = metadata(survivor_port, &[]);
+            if !std::mem::replace(&mut is_fenced, true) {
+                known.brokers.extend(metadata(dead_port, &[]).brokers);
+                known.brokers[1].node_id = 2;
+            }
+            Reply::to(header, &known)
+        })
+    })
+    .await;
+    let client = connect(&bootstrap, options()).await;
+    let answers = client.send_to_all("list", ListGroupsRequest::default(), |it| it.error_code).await;
+    assert_eq!(answers.unwrap(), [(1, answer(ErrorCode::None))]);
+    assert_eq!(survivor.asked().iter().filter(|(api, _)| *api == ApiKey::ListGroups).count(), 2);
+}

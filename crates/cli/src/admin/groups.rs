@@ -70,10 +70,7 @@ pub async fn list(client: &Client, states: &[String], kinds: &[String]) -> Resul
         types_filter: kinds.iter().map(Into::into).collect(),
     };
     let mut groups = Vec::new();
-    for broker in super::live_brokers(client) {
-        let code_of = |it: &milena_wire::list_groups::ListGroupsResponse| it.error_code;
-        let answer = client.send_retrying(Target::Broker(broker), request.clone(), i16::MAX, code_of).await?;
-        check(|| format!("list the groups of broker {broker}"), answer.error_code, None)?;
+    for (_, answer) in client.send_to_all("list the groups", request, |it| it.error_code).await? {
         groups.extend(answer.groups.into_iter().map(listing));
     }
     groups.sort_by(|one, other| one.id.cmp(&other.id));

@@ -80,10 +80,8 @@ pub async fn list(client: &Client, filter: &Filter) -> Result<Vec<Listing>, Erro
         transactional_id_pattern: filter.pattern.as_ref().map(Into::into),
     };
     let mut found = Vec::new();
-    for broker in super::live_brokers(client) {
-        let code_of = |it: &ListTransactionsResponse| it.error_code;
-        let answer = client.send_retrying(Target::Broker(broker), request.clone(), i16::MAX, code_of).await?;
-        check(|| format!("list the transactions of broker {broker}"), answer.error_code, None)?;
+    let code_of = |it: &ListTransactionsResponse| it.error_code;
+    for (broker, answer) in client.send_to_all("list the transactions", request, code_of).await? {
         found.extend(answer.transaction_states.into_iter().map(|it| Listing {
             id: it.transactional_id.to_string(),
             coordinator: broker,
