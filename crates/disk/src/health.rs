@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use crate::ballast::Ballast;
-use crate::space::Level;
+use crate::space::SpaceLevel;
 
 /// Operations that are told apart at one time. More are not counted, which changes nothing: a disk that hangs leaves
 /// all of these unfinished.
@@ -69,7 +69,7 @@ impl Default for Health {
             begun: AtomicU64::new(0),
             finished: [AtomicU64::new(0), AtomicU64::new(0)],
             out_of_room: AtomicBool::new(false),
-            level: AtomicU8::new(Level::Ample as u8),
+            level: AtomicU8::new(SpaceLevel::Ample as u8),
             reserve: AtomicU64::new(0),
             seen: Mutex::default(),
             ballast: Mutex::default(),
@@ -169,7 +169,7 @@ impl Health {
     pub fn failed(&self, error: &io::Error) {
         if is_full(error) {
             self.out_of_room.store(true, Ordering::Release);
-            self.set_level(Level::Full);
+            self.set_level(SpaceLevel::Full);
             self.throw_ballast();
         } else if is_fault(error) {
             self.condemn(error);
@@ -191,12 +191,12 @@ impl Health {
     }
 
     /// What the room left allows.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> SpaceLevel {
         match self.level.load(Ordering::Acquire) {
-            0 => Level::Ample,
-            1 => Level::Low,
-            2 => Level::Scarce,
-            _ => Level::Full,
+            0 => SpaceLevel::Ample,
+            1 => SpaceLevel::Low,
+            2 => SpaceLevel::Scarce,
+            _ => SpaceLevel::Full,
         }
     }
 
@@ -226,7 +226,7 @@ impl Health {
         self.closing.store(true, Ordering::Release);
     }
 
-    pub(crate) fn set_level(&self, level: Level) {
+    pub(crate) fn set_level(&self, level: SpaceLevel) {
         self.level.store(level as u8, Ordering::Release);
     }
 

@@ -16,5 +16,5 @@ mod watch;
 pub use device::Device;
 pub use health::{Health, Kind, Operation, Seen};
 pub use page_cache::{boot_id, mount_id};
-pub use space::{Level, Margins, SpaceKeeper, SpaceWatch, Volume};
+pub use space::{Margins, SpaceKeeper, SpaceLevel, SpaceWatch, Volume};
 pub use watch::{Watch, watch};

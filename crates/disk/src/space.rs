@@ -17,7 +17,7 @@ const LARGEST_PART: u64 = 16;
 
 /// What the room left allows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
+pub enum SpaceLevel {
     /// Everything.
     #[default]
     Ample = 0,
@@ -64,15 +64,15 @@ impl Margins {
     }
 
     /// What `free` bytes allow, after `before`. `failed` if a write has met the end of the disk meanwhile.
-    fn judge(self, before: Level, free: u64, failed: bool) -> Level {
+    fn judge(self, before: SpaceLevel, free: u64, failed: bool) -> SpaceLevel {
         // A disk that was full is so until there is some more room: it must not be full again at once.
-        let full = if before == Level::Full { self.reserve + self.reserve / 2 } else { self.reserve };
+        let full = if before == SpaceLevel::Full { self.reserve + self.reserve / 2 } else { self.reserve };
         match free {
-            _ if failed => Level::Full,
-            free if free < full => Level::Full,
-            free if free < 2 * self.reserve => Level::Scarce,
-            free if free < 4 * self.reserve => Level::Low,
-            _ => Level::Ample,
+            _ if failed => SpaceLevel::Full,
+            free if free < full => SpaceLevel::Full,
+            free if free < 2 * self.reserve => SpaceLevel::Scarce,
+            free if free < 4 * self.reserve => SpaceLevel::Low,
+            _ => SpaceLevel::Ample,
         }
     }
 }
@@ -93,7 +93,7 @@ impl SpaceKeeper {
     }
 
     /// Looks once; returns the level and the bytes that producers may still use.
-    pub fn look(&self) -> Option<(Level, u64)> {
+    pub fn look(&self) -> Option<(SpaceLevel, u64)> {
         let volume = Volume::of(&self.directory)?;
         let margins = self.margins.on(volume);
         self.health.set_reserve(margins.reserve);
@@ -103,7 +103,7 @@ impl SpaceKeeper {
         let free = volume.free.saturating_sub(missing);
         let level = margins.judge(self.health.level(), free, failed);
         self.health.set_level(level);
-        if level == Level::Full {
+        if level == SpaceLevel::Full {
             self.health.throw_ballast();
         } else if missing > 0 && free >= 2 * margins.reserve {
             self.health.take_ballast(margins.ballast);
@@ -116,11 +116,11 @@ impl SpaceKeeper {
     ///
     /// # Errors
     /// If there can be no thread.
-    pub fn run(self, report: impl Fn(Level, u64) + Send + 'static) -> std::io::Result<SpaceWatch> {
+    pub fn run(self, report: impl Fn(SpaceLevel, u64) + Send + 'static) -> std::io::Result<SpaceWatch> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         std::thread::Builder::new().name("disk-space".to_owned()).spawn(move || {
-            let mut last = Level::Ample;
+            let mut last = SpaceLevel::Ample;
             while !stopped.load(Ordering::Relaxed) {
                 if let Some((level, free)) = self.look()
                     && level != last
@@ -155,16 +155,16 @@ mod tests {
     fn producers_are_warned_of_then_slowed_then_refused() {
         let margins = Margins { reserve: 100, ballast: 50 };
         for (before, free, failed, want) in [
-            (Level::Ample, 400, false, Level::Ample),
-            (Level::Ample, 399, false, Level::Low),
-            (Level::Low, 200, false, Level::Low),
-            (Level::Low, 199, false, Level::Scarce),
-            (Level::Scarce, 100, false, Level::Scarce),
-            (Level::Scarce, 99, false, Level::Full),
-            (Level::Ample, 1_000, true, Level::Full),
-            (Level::Full, 149, false, Level::Full),
-            (Level::Full, 150, false, Level::Scarce),
-            (Level::Full, 400, false, Level::Ample),
+            (SpaceLevel::Ample, 400, false, SpaceLevel::Ample),
+            (SpaceLevel::Ample, 399, false, SpaceLevel::Low),
+            (SpaceLevel::Low, 200, false, SpaceLevel::Low),
+            (SpaceLevel::Low, 199, false, SpaceLevel::Scarce),
+            (SpaceLevel::Scarce, 100, false, SpaceLevel::Scarce),
+            (SpaceLevel::Scarce, 99, false, SpaceLevel::Full),
+            (SpaceLevel::Ample, 1_000, true, SpaceLevel::Full),
+            (SpaceLevel::Full, 149, false, SpaceLevel::Full),
+            (SpaceLevel::Full, 150, false, SpaceLevel::Scarce),
+            (SpaceLevel::Full, 400, false, SpaceLevel::Ample),
         ] {
             assert_eq!(margins.judge(before, free, failed), want, "{before:?} {free} {failed}");
         }
@@ -173,9 +173,9 @@ mod tests {
     #[test]
     fn without_a_reserve_only_a_failed_write_makes_the_disk_full() {
         let margins = Margins { reserve: 0, ballast: 0 };
-        assert_eq!(margins.judge(Level::Ample, 0, false), Level::Ample);
-        assert_eq!(margins.judge(Level::Ample, 0, true), Level::Full);
-        assert_eq!(margins.judge(Level::Full, 0, false), Level::Ample);
+        assert_eq!(margins.judge(SpaceLevel::Ample, 0, false), SpaceLevel::Ample);
+        assert_eq!(margins.judge(SpaceLevel::Ample, 0, true), SpaceLevel::Full);
+        assert_eq!(margins.judge(SpaceLevel::Full, 0, false), SpaceLevel::Ample);
     }
 
     #[test]
@@ -194,14 +194,14 @@ mod tests {
         let margins = Margins { reserve: 0, ballast: 1 << 20 };
         let keeper = SpaceKeeper::new(Arc::clone(&health), dir.path(), margins);
         let held = || dir.path().join("milena.ballast").metadata().map(|it| it.len()).unwrap_or(0);
-        assert_eq!(keeper.look().map(|it| it.0), Some(Level::Ample));
+        assert_eq!(keeper.look().map(|it| it.0), Some(SpaceLevel::Ample));
         assert_eq!((held(), health.ballast_bytes()), (1 << 20, 1 << 20));
         let full = || Err::<(), _>(std::io::ErrorKind::StorageFull.into());
         assert!(health.during(crate::Kind::Change, full).is_err());
-        assert_eq!((held(), health.ballast_bytes(), health.level()), (0, 0, Level::Full));
-        assert_eq!(keeper.look().map(|it| it.0), Some(Level::Full), "the failure is news to it");
+        assert_eq!((held(), health.ballast_bytes(), health.level()), (0, 0, SpaceLevel::Full));
+        assert_eq!(keeper.look().map(|it| it.0), Some(SpaceLevel::Full), "the failure is news to it");
         assert_eq!(held(), 0);
-        assert_eq!(keeper.look().map(|it| it.0), Some(Level::Ample));
+        assert_eq!(keeper.look().map(|it| it.0), Some(SpaceLevel::Ample));
         assert_eq!(held(), 1 << 20);
     }
 }

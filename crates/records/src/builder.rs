@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::varint::{put_varint, put_varlong, size};
 use crate::{
-    BatchHeader, Compression, LeaderEpoch, Level, Offset, ProducerEpoch, ProducerId, RecordHeader,
+    BatchHeader, Compression, CompressionLevel, LeaderEpoch, Offset, ProducerEpoch, ProducerId, RecordHeader,
     StoredBatch, compress,
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub struct BatchBuilder {
     header: BatchHeader,
     codec: Compression,
-    level: Level,
+    level: CompressionLevel,
     records: BytesMut,
 }
 
@@ -37,11 +37,11 @@ impl BatchBuilder {
             base_sequence: -1,
             record_count: 0,
         };
-        Self { header, codec, level: Level::Default, records: BytesMut::new() }
+        Self { header, codec, level: CompressionLevel::Default, records: BytesMut::new() }
     }
 
     /// Sets how hard the codec tries.
-    pub fn level(mut self, level: Level) -> Self {
+    pub fn level(mut self, level: CompressionLevel) -> Self {
         self.level = level;
         self
     }

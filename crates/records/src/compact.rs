@@ -9,7 +9,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::source::{SliceSource, Source};
 use crate::varint::{put_varint, put_varlong, size};
 use crate::{
-    BatchHeader, BatchRecords, Compression, Level, Offset, RecordsError, StoredBatch, TimestampType, compress,
+    BatchHeader, BatchRecords, Compression, CompressionLevel, Offset, RecordsError, StoredBatch,
+    TimestampType, compress,
 };
 
 /// What the cleaner asks of a record: neither value nor headers.
@@ -141,7 +142,7 @@ impl BatchRecords {
         header.record_count = selection.kept;
         let body = match header.compression() {
             Compression::None => plain.freeze(),
-            codec => compress(codec, Level::Default, &plain).into(),
+            codec => compress(codec, CompressionLevel::Default, &plain).into(),
         };
         seal(header, body)
     }

@@ -68,7 +68,7 @@ fn records_that_stay_are_what_they_were_and_the_header_keeps_offsets_and_produce
 fn raw_body(codec: Compression) -> Bytes {
     match codec {
         Compression::None => Bytes::copy_from_slice(sample(codec).body()),
-        _ => compress(codec, Level::Default, sample(codec).body()).into(),
+        _ => compress(codec, CompressionLevel::Default, sample(codec).body()).into(),
     }
 }
 

@@ -9,7 +9,7 @@ mod zstd;
 use std::fmt;
 
 pub(crate) use deflate::Deflater;
-pub use deflate::{Level, compress};
+pub use deflate::{CompressionLevel, compress};
 pub(crate) use inflate::Inflater;
 pub use inflate::decompress;
 

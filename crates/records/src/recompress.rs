@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::compression::{Deflater, Inflater};
 use crate::validate::unreadable;
-use crate::{BatchHeader, Compression, Invalid, Level, Rules, Validated};
+use crate::{BatchHeader, Compression, CompressionLevel, Invalid, Rules, Validated};
 
 /// Writes the records of a validated batch with another codec; offsets, times and the producer's fields stay.
 ///
@@ -16,7 +16,7 @@ use crate::{BatchHeader, Compression, Invalid, Level, Rules, Validated};
 pub fn recompress(
     validated: Validated,
     target: Compression,
-    level: Level,
+    level: CompressionLevel,
     rules: &Rules,
 ) -> Result<Validated, Invalid> {
     let source = validated.header.compression();

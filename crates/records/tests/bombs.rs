@@ -6,8 +6,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use milena_records::{
-    BatchBuilder, BatchHeader, Compression, Invalid, Level, RecordsError, Rules, compress, decompress,
-    validate,
+    BatchBuilder, BatchHeader, Compression, CompressionLevel, Invalid, RecordsError, Rules, compress,
+    decompress, validate,
 };
 
 const MIB: usize = 1 << 20;
@@ -19,7 +19,9 @@ const HEAD: &[u8] = &[0xa0, 0x80, 0x80, 0x80, 0x08, 0, 0, 0, 1, 0x80, 0x80, 0x80
 /// Streams that begin with `HEAD` and go on with zeros, a gigabyte of them where that fits the form.
 fn bombs() -> Vec<(&'static str, Compression, Vec<u8>)> {
     let zeros = vec![0; MIB];
-    let packed = |codec| (compress(codec, Level::Default, HEAD), compress(codec, Level::Default, &zeros));
+    let packed = |codec| {
+        (compress(codec, CompressionLevel::Default, HEAD), compress(codec, CompressionLevel::Default, &zeros))
+    };
     // Streams of gzip and zstd may follow each other; blocks of lz4 and snappy do so within their frame.
     let (head, more) = packed(Compression::Gzip);
     let gzip = [head, more.repeat(1024)].concat();

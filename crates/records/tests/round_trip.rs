@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use milena_records::{
-    BatchBuilder, BatchRecords, Compression, Invalid, LeaderEpoch, Level, Offset, ProducerEpoch, ProducerId,
-    RecordHeader, Rules, TimestampType, Validated, batches, recompress, validate,
+    BatchBuilder, BatchRecords, Compression, CompressionLevel, Invalid, LeaderEpoch, Offset, ProducerEpoch,
+    ProducerId, RecordHeader, Rules, TimestampType, Validated, batches, recompress, validate,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -95,7 +95,7 @@ proptest! {
     #[test]
     fn changing_the_codec_keeps_the_records(from in codec(), to in codec(), records in vec(record(), 1..40)) {
         let batch = build(from, &records);
-        let changed = recompress(accept(&batch), to, Level::Default, &rules()).unwrap();
+        let changed = recompress(accept(&batch), to, CompressionLevel::Default, &rules()).unwrap();
         prop_assert_eq!(changed.header.compression(), to);
         let stored = changed.into_stored(Offset::ZERO, LeaderEpoch::NONE).to_bytes();
         let again = accept(&stored);
@@ -134,7 +134,7 @@ fn recompression_past_the_largest_message_is_refused() {
     let validated = validate(&builder.build().to_bytes(), &Rules::default()).unwrap();
     let size = 61 + validated.inflated_size as usize;
     assert_eq!(
-        recompress(validated, Compression::None, Level::Default, &Rules::default()),
+        recompress(validated, Compression::None, CompressionLevel::Default, &Rules::default()),
         Err(Invalid::MessageTooLarge { size, limit: 1_048_588 }),
     );
 }

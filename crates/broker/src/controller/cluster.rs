@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arc_swap::Guard;
 use milena_config::BrokerConfig;
-use milena_disk::{Health, Level};
+use milena_disk::{Health, SpaceLevel};
 use milena_metadata::decide::{Decision, topics};
 use milena_metadata::{BrokerId, Image, Refusal};
 use milena_quorum::GroupHandle;
@@ -112,7 +112,7 @@ impl Cluster {
     /// The error for a change that may still take effect.
     fn not_agreed(&self) -> Explained {
         let why = match self.disk.level() {
-            Level::Full => "the disk of this broker is full",
+            SpaceLevel::Full => "the disk of this broker is full",
             _ => "too few of its voters answer",
         };
         let message =

@@ -40,7 +40,7 @@ pub enum ListenError {
     /// Key or certificates of an encrypted listener cannot be used.
     #[error(transparent)]
     Tls(#[from] milena_tls::Error),
-    /// Nobody could log in to a listener that asks for it.
+    /// A listener requires a login that no client could complete.
     #[error(transparent)]
     Sasl(#[from] SaslError),
     /// The rules for the names of clients with certificates cannot be read.

@@ -34,7 +34,7 @@ pub(crate) struct SaslSettings {
     pub(crate) is_encrypted: bool,
 }
 
-/// The settings do not let anybody in.
+/// The settings let no client log in.
 #[derive(Debug, thiserror::Error)]
 pub enum SaslError {
     /// Kafka's default is Kerberos alone.

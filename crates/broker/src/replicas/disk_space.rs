@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
-use milena_disk::{Health, Level, Margins, SpaceKeeper, SpaceWatch};
+use milena_disk::{Health, Margins, SpaceKeeper, SpaceLevel, SpaceWatch};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ pub(crate) struct DiskSpace {
     _watches: Vec<SpaceWatch>,
     health: Arc<Health>,
     dir: String,
-    level: watch::Receiver<Level>,
+    level: watch::Receiver<SpaceLevel>,
 }
 
 impl DiskSpace {
@@ -39,7 +39,7 @@ impl DiskSpace {
             reserve: bytes(config.disk_reserve_bytes()),
             ballast: bytes(config.disk_ballast_bytes()),
         };
-        let (reported, level) = watch::channel(Level::Ample);
+        let (reported, level) = watch::channel(SpaceLevel::Ample);
         let mut watches = vec![watch_space(data_dir, margins, move |level| {
             reported.send_replace(level);
         })?];
@@ -56,7 +56,7 @@ impl DiskSpace {
         let (liveness, mut level) = (liveness.clone(), self.level.clone());
         let reports = async move {
             loop {
-                let full = *level.borrow_and_update() == Level::Full;
+                let full = *level.borrow_and_update() == SpaceLevel::Full;
                 liveness.is_full(full);
                 if level.changed().await.is_err() {
                     return;
@@ -92,18 +92,18 @@ impl DiskSpace {
 fn watch_space(
     data_dir: &DataDir,
     margins: Margins,
-    report: impl Fn(Level) + Send + 'static,
+    report: impl Fn(SpaceLevel) + Send + 'static,
 ) -> std::io::Result<SpaceWatch> {
     let keeper = SpaceKeeper::new(data_dir.health(), data_dir.root(), margins);
     let dir = data_dir.root().display().to_string();
     keeper.run(move |level, free| {
         match level {
-            Level::Ample => info!(dir, free, event = "disk", "there is room on the disk again"),
-            Level::Low => warn!(dir, free, event = "disk", "the disk is filling up"),
-            Level::Scarce => {
+            SpaceLevel::Ample => info!(dir, free, event = "disk", "there is room on the disk again"),
+            SpaceLevel::Low => warn!(dir, free, event = "disk", "the disk is filling up"),
+            SpaceLevel::Scarce => {
                 warn!(dir, free, event = "disk", "the disk is nearly full: producers are slowed")
             }
-            Level::Full => warn!(dir, free, event = "disk", "the disk is full: producers are refused"),
+            SpaceLevel::Full => warn!(dir, free, event = "disk", "the disk is full: producers are refused"),
         }
         report(level);
     })

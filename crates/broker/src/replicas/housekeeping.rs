@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -64,15 +64,15 @@ impl Housekeeping {
         self.flush(&all, &touched, clock::monotonic_ms() + pause.as_millis() as i64);
         let config = self.settings.broker();
         let millis = |value: i64| Duration::from_millis(value.max(1) as u64);
-        let is_short = all.iter().any(|replica| replica.room() >= Level::Scarce);
+        let is_short = all.iter().any(|replica| replica.disk_space() >= SpaceLevel::Scarce);
         if now >= due.retention || is_short {
             self.retain(&all, config.producer_id_expiration_ms().into());
             due.retention = now + millis(config.log_retention_check_interval_ms());
         }
         // On a full disk, removed segments are deleted without waiting for `file.delete.delay.ms`.
         let unix_ms = clock::unix_ms();
-        let removed_before = |room| if room == Level::Full { i64::MAX } else { unix_ms };
-        all.iter().for_each(|replica| replica.purge(removed_before(replica.room())));
+        let removed_before = |space| if space == SpaceLevel::Full { i64::MAX } else { unix_ms };
+        all.iter().for_each(|replica| replica.purge(removed_before(replica.disk_space())));
         if now >= due.checkpoint && !touched.is_empty() {
             self.data_dirs.checkpoint(&self.partitions);
             due.checkpoint = now + millis(config.replica_high_watermark_checkpoint_interval_ms());

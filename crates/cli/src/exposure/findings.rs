@@ -13,7 +13,7 @@ const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.author
 /// How grave a finding is, the gravest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Level {
+pub enum Severity {
     /// Strangers can read or change data.
     Open,
     /// Something is less protected than it should be.
@@ -24,7 +24,7 @@ pub enum Level {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
     /// How grave it is.
-    pub level: Level,
+    pub level: Severity,
     /// What is wrong.
     pub problem: String,
     /// Lines to add to the settings, in place of others of the same name.
@@ -35,11 +35,11 @@ pub struct Finding {
 
 impl Finding {
     pub(super) fn open(problem: impl Into<String>) -> Self {
-        Self { level: Level::Open, problem: problem.into(), add: Vec::new(), hint: None }
+        Self { level: Severity::Open, problem: problem.into(), add: Vec::new(), hint: None }
     }
 
     pub(super) fn warning(problem: impl Into<String>) -> Self {
-        Self { level: Level::Warning, ..Self::open(problem) }
+        Self { level: Severity::Warning, ..Self::open(problem) }
     }
 
     pub(super) fn add(mut self, line: impl Into<String>) -> Self {

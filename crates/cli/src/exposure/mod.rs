@@ -18,7 +18,7 @@ use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 
 pub use certificates::Held;
-pub use findings::{Finding, Level, findings};
+pub use findings::{Finding, Severity, findings};
 pub use ports::{Port, open_to_everyone};
 
 /// A node by its settings and files.

@@ -30,10 +30,10 @@ fn node(loaded: &Loaded) -> Node<'_> {
     }
 }
 
-/// Level, problem and lines to add of each finding.
+/// Severity, problem and lines to add of each finding.
 fn found(node: &Node<'_>) -> Vec<String> {
     let text = |it: Finding| {
-        let level = if it.level == Level::Open { "open" } else { "warning" };
+        let level = if it.level == Severity::Open { "open" } else { "warning" };
         it.add.iter().fold(format!("{level}: {}", it.problem), |text, line| text + " + " + line)
     };
     findings(node).into_iter().map(text).collect()
@@ -247,7 +247,7 @@ fn gravest_findings_come_first() {
         "milena.bootstrap.user=admin:admin",
         LOGINS,
     ]);
-    let levels: Vec<Level> = findings(&node(&loaded)).iter().map(|finding| finding.level).collect();
-    use Level::{Open, Warning};
+    let levels: Vec<Severity> = findings(&node(&loaded)).iter().map(|finding| finding.level).collect();
+    use Severity::{Open, Warning};
     assert_eq!(levels, [Open, Open, Open, Warning, Warning]);
 }

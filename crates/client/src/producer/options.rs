@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_records::{Compression, Level};
+use milena_records::{Compression, CompressionLevel};
 
 /// Whose word a producer waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct ProducerOptions {
     /// Codec of the batches.
     pub compression: Compression,
     /// How hard the codec tries.
-    pub level: Level,
+    pub level: CompressionLevel,
     /// Longest that a record waits for others to share its batch.
     pub linger: Duration,
     /// Bytes, before compression, at which a batch is full.
@@ -66,7 +66,7 @@ impl Default for ProducerOptions {
             transactional_id: None,
             transaction_timeout: Duration::from_secs(60),
             compression: Compression::None,
-            level: Level::Default,
+            level: CompressionLevel::Default,
             linger: Duration::from_millis(5),
             batch_size: 16 * 1024,
             max_request_size: 1 << 20,

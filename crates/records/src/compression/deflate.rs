@@ -11,7 +11,7 @@ use super::snappy::SnappyWriter;
 
 /// How hard a codec tries, on its own scale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Level {
+pub enum CompressionLevel {
     /// The codec's own choice, which is Kafka's default too: gzip 6, zstd 3.
     #[default]
     Default,
@@ -21,7 +21,7 @@ pub enum Level {
 }
 
 /// Compresses `input` as Kafka's clients expect it: snappy in xerial's framing, lz4 with independent blocks.
-pub fn compress(codec: Compression, level: Level, input: &[u8]) -> Vec<u8> {
+pub fn compress(codec: Compression, level: CompressionLevel, input: &[u8]) -> Vec<u8> {
     let mut deflater = Deflater::new(codec, level, input.len());
     deflater.write(input);
     deflater.finish()
@@ -38,7 +38,7 @@ pub(crate) enum Deflater {
 
 impl Deflater {
     /// Starts a stream that will take `size` bytes.
-    pub(crate) fn new(codec: Compression, level: Level, size: usize) -> Self {
+    pub(crate) fn new(codec: Compression, level: CompressionLevel, size: usize) -> Self {
         let output = Vec::with_capacity(if codec == Compression::None { size } else { size / 2 });
         match codec {
             Compression::None => Self::Plain(output),
@@ -85,10 +85,10 @@ fn in_memory<T>(written: io::Result<T>) -> T {
     written.expect("an encoder that writes into memory does not fail")
 }
 
-fn gzip_level(level: Level) -> flate2::Compression {
+fn gzip_level(level: CompressionLevel) -> flate2::Compression {
     match level {
-        Level::Default => flate2::Compression::default(),
-        Level::Of(level) => flate2::Compression::new(level.clamp(1, 9) as u32),
+        CompressionLevel::Default => flate2::Compression::default(),
+        CompressionLevel::Of(level) => flate2::Compression::new(level.clamp(1, 9) as u32),
     }
 }
 
@@ -98,10 +98,14 @@ fn frame_info() -> FrameInfo {
 }
 
 /// The frame tells its content size, so that readers can allocate once.
-fn zstd_encoder(output: Vec<u8>, level: Level, size: usize) -> io::Result<ZstdEncoder<'static, Vec<u8>>> {
+fn zstd_encoder(
+    output: Vec<u8>,
+    level: CompressionLevel,
+    size: usize,
+) -> io::Result<ZstdEncoder<'static, Vec<u8>>> {
     let level = match level {
-        Level::Default => ::zstd::DEFAULT_COMPRESSION_LEVEL,
-        Level::Of(level) => {
+        CompressionLevel::Default => ::zstd::DEFAULT_COMPRESSION_LEVEL,
+        CompressionLevel::Of(level) => {
             let allowed = ::zstd::compression_level_range();
             level.clamp(*allowed.start(), *allowed.end())
         }

@@ -1,13 +1,13 @@
 use std::io::Write;
 
-use crate::{Compression, Level, RecordsError, compress, decompress};
+use crate::{Compression, CompressionLevel, RecordsError, compress, decompress};
 
 fn inflate(stream: &[u8]) -> Result<Vec<u8>, RecordsError> {
     decompress(Compression::Zstd, stream, 1 << 20)
 }
 
 fn pack(content: &[u8]) -> Vec<u8> {
-    compress(Compression::Zstd, Level::Default, content)
+    compress(Compression::Zstd, CompressionLevel::Default, content)
 }
 
 #[test]

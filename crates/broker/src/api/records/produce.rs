@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use milena_metadata::BrokerId;
 use milena_partition::Guard;
 use milena_quotas::QuotaKind;
@@ -266,7 +266,7 @@ fn append_topic(
                     partitions.missed(&reference, index, &batch);
                     with_leader(partitions, &reference, failed(index, code, None))
                 }
-                (Ok(replica), _) if replica.room() == Level::Full => {
+                (Ok(replica), _) if replica.disk_space() == SpaceLevel::Full => {
                     replica.record_refused_bytes(&batch);
                     failed(index, ErrorCode::KafkaStorageError, Some(DISK_FULL.to_owned()))
                 }
@@ -286,7 +286,7 @@ fn append_topic(
                     failed(index, code, None)
                 }
                 (Ok(replica), Ok(guard)) => {
-                    *is_scarce |= replica.room() == Level::Scarce;
+                    *is_scarce |= replica.disk_space() == SpaceLevel::Scarce;
                     let bytes = batch.len() as u64;
                     // A transaction is only as durable as its least durable batch.
                     let acks = if milena_records::looks_transactional(&batch) { Acks::All } else { acks };

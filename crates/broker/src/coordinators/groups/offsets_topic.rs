@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use milena_group::{Groups, OffsetRecord, OffsetRecords, offsets_partition};
 use milena_metadata::names;
 use milena_quorum::GroupHandle;
@@ -202,7 +202,7 @@ impl OffsetsTopic {
     /// Returns whether all records were appended.
     fn append(&self, replica: &Arc<Replica>, mut records: &[OffsetRecord]) -> bool {
         while !records.is_empty() {
-            if !self.partitions.may_lead() || replica.room() == Level::Full {
+            if !self.partitions.may_lead() || replica.disk_space() == SpaceLevel::Full {
                 return false;
             }
             let mut batch = BatchBuilder::new(Compression::None);

@@ -12,41 +12,9 @@ use milena_security::{Mechanism, NodeSecrets, Principal, Secret, super_users};
 use milena_tls::RawKeys;
 use tokio_util::sync::CancellationToken;
 
+use super::credentials_error::{CredentialsError, MOST, SHORTEST};
 use super::node_certificates::{self, Certificates};
 use crate::network::sasl_settings;
-
-/// Fewest characters of a secret. Whoever can listen to the network could find out a shorter one by trying.
-const SHORTEST: usize = 16;
-/// Most secrets at a time: a new one and the one that it replaces.
-const MOST: usize = 2;
-
-/// Why nodes could not prove who they are.
-#[derive(Debug, thiserror::Error)]
-pub enum CredentialsError {
-    /// A secret is too easy to guess.
-    #[error(
-        "milena.peer.secret needs at least {SHORTEST} characters; `openssl rand -base64 24` makes a good one"
-    )]
-    Short,
-    /// More secrets than a change of the secret needs.
-    #[error("milena.peer.secret has {0} secrets, separated by commas; {MOST} are the most")]
-    Many(usize),
-    /// There is nothing by which to recognise other nodes.
-    #[error(
-        "milena.peer.security={0} needs a secret that all nodes know: set milena.peer.secret to the same text on each; \
-         `openssl rand -base64 24` makes one"
-    )]
-    Missing(String),
-    /// Key or certificates cannot be used.
-    #[error(transparent)]
-    Tls(#[from] milena_tls::Error),
-    /// The rules for the names of certificates cannot be read.
-    #[error("ssl.principal.mapping.rules: {0}")]
-    Names(#[from] milena_security::InvalidRule),
-    /// No key could be made.
-    #[error("keys for connections between nodes: {0}")]
-    Keys(#[from] milena_tls::rustls::Error),
-}
 
 /// How nodes recognise each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 //! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
 
 mod credentials;
+mod credentials_error;
 mod duplicate_node;
 pub(crate) mod join_service;
 mod node_certificates;
@@ -29,7 +30,8 @@ use crate::operations::http::progress::Progress;
 use crate::random;
 use crate::replicas::data_dir::DataDir;
 
-pub use credentials::{CredentialsError, NodeProof};
+pub use credentials::NodeProof;
+pub use credentials_error::CredentialsError;
 pub(crate) use join_service::{JoinService, StartState};
 pub(crate) use peering::Peering;
 pub use verdict::Refusal;

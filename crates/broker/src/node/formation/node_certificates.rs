@@ -14,7 +14,7 @@ use milena_tls::rustls::{ClientConfig, ServerConfig};
 use milena_tls::{Certificate, Settings, names_host};
 use tracing::warn;
 
-use super::credentials::CredentialsError;
+use super::credentials_error::CredentialsError;
 use crate::network::listener_tls::ListenerTls;
 
 /// The certificate of this node, and what is known about those of others.

@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use milena_log::CleaningError;
 use tracing::{error, info, warn};
 
@@ -185,7 +185,7 @@ impl LogCleaner {
         let free = all
             .into_iter()
             // Cleaning needs free space before it frees any.
-            .filter(|replica| replica.room() != Level::Full)
+            .filter(|replica| replica.disk_space() != SpaceLevel::Full)
             .filter(|replica| !state.under_way.contains(&(Arc::clone(&replica.topic), replica.index)));
         let chosen = choice::dirtiest(free, now_ms, &self.meters)?;
         state.under_way.insert((Arc::clone(&chosen.replica.topic), chosen.replica.index));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use milena_log::{Cleaning, CleaningError, CleaningOptions};
 use milena_records::Offset;
 use tracing::info;
@@ -62,7 +62,7 @@ impl LogCleaner {
             let per_second = self.settings.broker().log_cleaner_io_max_bytes_per_second();
             let wait = self.throttle.spend(bytes, per_second, Instant::now());
             !replica.is_closed()
-                && replica.room() != Level::Full
+                && replica.disk_space() != SpaceLevel::Full
                 && if wait.is_zero() { !self.is_stopping() } else { self.sleep(wait) }
         };
         let end = cleaning.map_keys(&mut pace)?;

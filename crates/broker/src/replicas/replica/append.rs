@@ -8,8 +8,8 @@ use bytes::Bytes;
 use milena_config::{CompressionType, TopicConfig};
 use milena_partition::{AppendRefusal, Guard, Replication, SequenceRefusal, SequenceVerdict};
 use milena_records::{
-    BatchFault, BatchHeader, Compression, ControlRecord, HeaderError, Invalid, LeaderEpoch, Level, Offset,
-    RecordError, Rules, StoredBatch, TimestampType, Validated,
+    BatchFault, BatchHeader, Compression, CompressionLevel, ControlRecord, HeaderError, Invalid, LeaderEpoch,
+    Offset, RecordError, Rules, StoredBatch, TimestampType, Validated,
 };
 use milena_wire::ErrorCode;
 use tracing::error;
@@ -472,13 +472,13 @@ impl OpenReplica {
 }
 
 /// The compression of a topic's stored data; `None` keeps the producer's.
-fn stored_codec(topic: &TopicConfig) -> Option<(Compression, Level)> {
+fn stored_codec(topic: &TopicConfig) -> Option<(Compression, CompressionLevel)> {
     Some(match topic.compression_type() {
         CompressionType::Producer => return None,
-        CompressionType::Uncompressed => (Compression::None, Level::Default),
-        CompressionType::Gzip => (Compression::Gzip, Level::Of(topic.compression_gzip_level())),
-        CompressionType::Snappy => (Compression::Snappy, Level::Default),
-        CompressionType::Lz4 => (Compression::Lz4, Level::Default),
-        CompressionType::Zstd => (Compression::Zstd, Level::Of(topic.compression_zstd_level())),
+        CompressionType::Uncompressed => (Compression::None, CompressionLevel::Default),
+        CompressionType::Gzip => (Compression::Gzip, CompressionLevel::Of(topic.compression_gzip_level())),
+        CompressionType::Snappy => (Compression::Snappy, CompressionLevel::Default),
+        CompressionType::Lz4 => (Compression::Lz4, CompressionLevel::Default),
+        CompressionType::Zstd => (Compression::Zstd, CompressionLevel::Of(topic.compression_zstd_level())),
     })
 }

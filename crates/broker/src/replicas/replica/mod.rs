@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use milena_config::TopicConfig;
-use milena_disk::{Health, Level};
+use milena_disk::{Health, SpaceLevel};
 use milena_log::Log;
 use milena_partition::{
     Leadership, Lives, LogBounds, ProducerEntry, Producers, ReplicaState, Role, Transition,
@@ -214,7 +214,7 @@ impl Replica {
     }
 
     /// Free space on the disk with the log.
-    pub(crate) fn room(&self) -> Level {
+    pub(crate) fn disk_space(&self) -> SpaceLevel {
         self.disk.level()
     }
 

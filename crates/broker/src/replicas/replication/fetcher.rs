@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use milena_disk::Level;
+use milena_disk::SpaceLevel;
 use milena_log::FlushHandle;
 use milena_metadata::BrokerId;
 use milena_peer::Identity;
@@ -230,7 +230,7 @@ impl FetchSession<'_> {
         let fetched = self.partitions.get_mut(&key)?;
         let bytes = answer.records.len();
         // On a full disk only the log start offset is followed, which may free space.
-        let is_full = fetched.replica.room() == Level::Full;
+        let is_full = fetched.replica.disk_space() == SpaceLevel::Full;
         if is_full {
             answer.records.clear();
         }

@@ -35,7 +35,7 @@ const TOPIC: Uuid = Uuid([7; 16]);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A broker's replica and its fetchers.
-struct Node {
+struct TestBroker {
     id: i32,
     fetchers: Arc<Fetchers>,
     stop: CancellationToken,
@@ -43,17 +43,17 @@ struct Node {
 }
 
 /// The metadata and data directories of all brokers.
-struct Cluster {
+struct TestCluster {
     committed: Committed,
     state: State,
     dirs: Vec<TempDir>,
-    nodes: Vec<Option<Node>>,
+    nodes: Vec<Option<TestBroker>>,
     leadership: Leadership,
     /// Dynamic settings of all brokers.
     settings: Overrides,
 }
 
-impl Cluster {
+impl TestCluster {
     /// `size` brokers with ids from 0; all are replicas, and there is no leader.
     async fn new(size: i32, min_insync_replicas: i32) -> Self {
         Self::with(size, min_insync_replicas, Overrides::new()).await
@@ -86,7 +86,7 @@ impl Cluster {
         cluster
     }
 
-    async fn start(&mut self, id: i32) -> Node {
+    async fn start(&mut self, id: i32) -> TestBroker {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer_address = listener.local_addr().unwrap().to_string();
         let broker = Broker { peer_address, ..testing::registered(id) };
@@ -135,7 +135,7 @@ impl Cluster {
             quota: quota(Side::Follower),
         };
         let fetchers = Fetchers::new(context, stop.clone());
-        Node { id, fetchers, stop, replica }
+        TestBroker { id, fetchers, stop, replica }
     }
 
     /// Ends a broker without a clean shutdown; its files stay.
@@ -160,7 +160,7 @@ impl Cluster {
         self.tell();
     }
 
-    fn node(&self, id: i32) -> &Node {
+    fn node(&self, id: i32) -> &TestBroker {
         self.nodes[id as usize].as_ref().unwrap()
     }
 
@@ -218,7 +218,7 @@ impl Cluster {
     }
 }
 
-impl Node {
+impl TestBroker {
     async fn produce(&self, batch: Bytes) -> ErrorCode {
         match self.replica.append(batch, Acks::All, true, None) {
             Ok(appended) if appended.replicated => ErrorCode::None,
@@ -271,7 +271,7 @@ fn sequenced(words: &[&str], producer: Option<(i64, i32)>) -> Bytes {
 
 #[tokio::test]
 async fn a_batch_is_acknowledged_when_all_in_sync_replicas_have_it() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(0, &[0, 1, 2]);
     for at in 0..50 {
         let word = at.to_string();
@@ -285,7 +285,7 @@ async fn a_batch_is_acknowledged_when_all_in_sync_replicas_have_it() {
 
 #[tokio::test]
 async fn a_new_leaders_log_replaces_what_only_the_old_one_had() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(0, &[0, 1, 2]);
     assert_eq!(cluster.node(0).produce(batch(&["both"])).await, ErrorCode::None);
     // As in a network partition, no broker fetches from broker 0 while it still acts as the leader.
@@ -307,7 +307,7 @@ async fn a_new_leaders_log_replaces_what_only_the_old_one_had() {
 
 #[tokio::test]
 async fn logs_that_parted_over_several_epochs_become_one() {
-    let mut cluster = Cluster::new(2, 1).await;
+    let mut cluster = TestCluster::new(2, 1).await;
     // Each broker leads alone in turn, as after unclean elections, and writes records that the other never sees.
     for round in 0..4 {
         let leader = round % 2;
@@ -332,7 +332,7 @@ async fn logs_that_parted_over_several_epochs_become_one() {
 
 #[tokio::test]
 async fn a_follower_that_was_killed_goes_on_where_it_was() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(0, &[0, 1, 2]);
     for at in 0..10 {
         let sent = sequenced(&["a", "b"], Some((9, 2 * at)));
@@ -363,7 +363,7 @@ async fn a_follower_that_was_killed_goes_on_where_it_was() {
 
 #[tokio::test]
 async fn too_few_in_sync_replicas_refuse_a_batch_before_it_is_written() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(0, &[0]);
     assert_eq!(cluster.node(0).produce(batch(&["never"])).await, ErrorCode::NotEnoughReplicas);
     assert_eq!(cluster.node(0).ends().1, Offset(0));
@@ -381,7 +381,7 @@ async fn too_few_in_sync_replicas_refuse_a_batch_before_it_is_written() {
 /// OUT_OF_ORDER_SEQUENCE_NUMBER would make librdkafka resend batches that are in the logs of other partitions.
 #[tokio::test]
 async fn what_was_sent_behind_a_batch_that_was_turned_away_is_turned_away_too() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(0, &[0, 1, 2]);
     assert_eq!(cluster.node(0).produce(sequenced(&["first"], Some((7, 0)))).await, ErrorCode::None);
     let gap = cluster.node(0).produce(sequenced(&["gap"], Some((7, 2)))).await;
@@ -408,7 +408,7 @@ async fn what_was_sent_behind_a_batch_that_was_turned_away_is_turned_away_too() 
 /// permanently.
 #[tokio::test]
 async fn second_batch_of_a_new_producer_does_not_take_the_place_of_its_first() {
-    let mut cluster = Cluster::new(3, 2).await;
+    let mut cluster = TestCluster::new(3, 2).await;
     cluster.elect(1, &[0, 1, 2]);
     cluster.settle().await;
     let early = cluster.node(0).produce(sequenced(&["first"], Some((7, 0)))).await;
@@ -428,7 +428,7 @@ async fn second_batch_of_a_new_producer_does_not_take_the_place_of_its_first() {
 
 #[tokio::test]
 async fn an_isr_that_shrinks_after_the_append_fails_the_producer_that_waits() {
-    let mut cluster = Cluster::new(2, 2).await;
+    let mut cluster = TestCluster::new(2, 2).await;
     cluster.elect(0, &[0, 1]);
     cluster.node(1).fetchers.stop(PartitionKey::of(&cluster.node(1).replica));
     let leader = cluster.node(0);
@@ -442,7 +442,7 @@ async fn an_isr_that_shrinks_after_the_append_fails_the_producer_that_waits() {
 
 #[tokio::test]
 async fn consumers_of_a_follower_read_up_to_its_high_watermark_only() {
-    let mut cluster = Cluster::new(2, 2).await;
+    let mut cluster = TestCluster::new(2, 2).await;
     cluster.elect(0, &[0, 1]);
     assert_eq!(cluster.node(0).produce(batch(&["seen"])).await, ErrorCode::None);
     cluster.settle().await;
@@ -473,7 +473,7 @@ async fn consumers_of_a_follower_read_up_to_its_high_watermark_only() {
 /// A member of the ISR may become leader, and replicas that have had the records on disk for months would follow it.
 #[tokio::test]
 async fn a_new_copy_is_on_disk_before_it_is_let_into_the_isr() {
-    let mut cluster = Cluster::new(2, 1).await;
+    let mut cluster = TestCluster::new(2, 1).await;
     cluster.elect(0, &[0]);
     cluster.node(0).write(batch(&["months", "years"]));
     let joined = async {

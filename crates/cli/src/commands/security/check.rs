@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::init::random_text;
 use crate::broker_settings::{self, SettingsArgs};
-use crate::exposure::{Finding, Held, Level, Node, Port, findings};
+use crate::exposure::{Finding, Held, Node, Port, Severity, findings};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Align, Format, Table};
 use crate::{container, outside};
@@ -46,8 +46,8 @@ impl CheckArgs {
         output::print(self.format, &report, tables)?;
         match report.findings.first().map(|finding| finding.level) {
             None => Ok(()),
-            Some(Level::Warning) => Err(Failure::Reported),
-            Some(Level::Open) => Err(Failure::ReportedAs(OPEN)),
+            Some(Severity::Warning) => Err(Failure::Reported),
+            Some(Severity::Open) => Err(Failure::ReportedAs(OPEN)),
         }
     }
 }
@@ -116,7 +116,7 @@ fn tables(report: &Report) -> Vec<Table> {
     }
     let mut findings = Table::new([("LEVEL", Align::Left), ("FINDING", Align::Left)]);
     for Finding { level, problem, add, hint } in &report.findings {
-        let level = if *level == Level::Open { "open" } else { "warning" };
+        let level = if *level == Severity::Open { "open" } else { "warning" };
         findings.row([level.to_owned(), problem.clone()]);
         add.iter().for_each(|line| findings.row(["add".to_owned(), line.clone()]));
         hint.iter().for_each(|hint| findings.row(["hint".to_owned(), (*hint).to_owned()]));
