@@ -4,12 +4,12 @@ use milena_wire::Uuid;
 
 use crate::{BrokerEpoch, BrokerId};
 
-/// A registered broker: one process life of it.
+/// A registered broker. Each restart of its process is a new registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
     /// Its number.
     pub id: BrokerId,
-    /// Its process life. Filled in when the registration is applied.
+    /// Broker epoch. Filled in when the registration is applied.
     pub epoch: BrokerEpoch,
     /// Random id of the process.
     pub incarnation: Uuid,
@@ -17,9 +17,9 @@ pub struct Broker {
     pub endpoints: Vec<Endpoint>,
     /// Rack, if it has one.
     pub rack: Option<String>,
-    /// Not to be relied on: unreachable, or not yet caught up. A fenced broker is in no ISR and leads nothing.
+    /// The broker is unreachable or has not caught up yet. A fenced broker is in no ISR and leads nothing.
     pub fenced: bool,
-    /// On its way out: it gives its leaderships away and enters no ISR.
+    /// The broker is shutting down: it hands over its leaderships and joins no ISR.
     pub in_controlled_shutdown: bool,
     /// Ids of its log directories.
     pub log_dirs: Vec<Uuid>,

@@ -1,4 +1,4 @@
-//! What goes through the Raft log: records that take effect together.
+//! The entries of the Raft log: records that take effect together.
 
 use bytes::Bytes;
 use milena_levels::{Level, whole};
@@ -15,7 +15,7 @@ use crate::{Image, Record};
      {needs}, raise it with: milena cluster upgrade finalize"
 )]
 pub struct TooEarly {
-    /// The level from which on it may be written.
+    /// The lowest level that allows the change.
     pub needs: Level,
     /// The level that the cluster writes at.
     pub cluster: Level,
@@ -49,13 +49,13 @@ impl Command {
         self.records.iter().rev().find_map(Record::raises_to)
     }
 
-    /// The bytes of a command that nobody else decides on.
+    /// Encodes a command that no other node can propose at the same time.
     pub fn encode(&self) -> Bytes {
         self.encode_as(0)
     }
 
-    /// The bytes to propose. `proposal` is random and tells them from those of whoever decides the same on the same image:
-    /// of two brokers that ask for producer ids, one must not take the other's for its own.
+    /// The bytes to propose. `proposal` is random and distinguishes equal commands decided on the same image: if two
+    /// brokers ask for producer ids, neither may mistake the other's command for its own.
     pub fn encode_as(&self, proposal: u64) -> Bytes {
         let records = self.records.iter().map(Record::to_message).collect();
         proto::Command { decided_at: self.decided_at, records, proposal }.encode_to_vec().into()

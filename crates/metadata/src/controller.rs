@@ -4,13 +4,13 @@ use milena_wire::Uuid;
 
 use crate::BrokerId;
 
-/// A node with `process.roles=controller`. One that is broker too is registered as [`crate::Broker`] alone.
+/// A node with `process.roles=controller`. A node that is also a broker is registered only as a [`crate::Broker`].
 ///
-/// It is not told to clients. That it is registered says which voters cannot coordinate groups, and by its directory a
-/// voter that has lost its log is recognized.
+/// Clients do not see it. The registration shows which voters cannot coordinate groups, and its directory id reveals a
+/// voter that has lost its log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DedicatedController {
-    /// Its number; brokers and controllers share one series.
+    /// Node id, unique among brokers and controllers.
     pub id: BrokerId,
     /// Id of its data directory.
     pub directory: Uuid,

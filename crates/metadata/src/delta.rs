@@ -7,7 +7,8 @@ use milena_wire::Uuid;
 
 use crate::{BrokerId, Image, Partition, Resource, Topic};
 
-/// The differences of a later image from an earlier one. Costs as much as there are changes, not as there is metadata.
+/// The differences of a later image from an earlier one. The cost depends on the number of changes, not on the size of
+/// the metadata.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Delta {
     /// Topics that are new; their partitions are in `partitions` too.

@@ -1,8 +1,8 @@
 //! From one record of a partition to the next: ISR, eligible leaders, leader, epochs (KIP-966, KIP-455).
 //!
-//! What is left out: choosing among several replicas after an unclean stop of all of them by their log ends
-//! (balanced recovery, `unclean.recovery.strategy`), which KIP-966 plans and Kafka 4.3 has no setting for. With ISR and
-//! ELR empty only the last known leader comes back by itself; an operator's unclean election takes any live replica.
+//! Not implemented: choosing among several replicas after an unclean stop of all of them by their log ends (balanced
+//! recovery, `unclean.recovery.strategy`), which KIP-966 plans and Kafka 4.3 has no setting for. With ISR and ELR empty
+//! only the last known leader is elected automatically; an operator's unclean election takes any live replica.
 
 use milena_bugs::{Bug, is_on};
 use milena_records::LeaderEpoch;
@@ -10,14 +10,14 @@ use milena_records::LeaderEpoch;
 use crate::partition::LOST_DIRECTORY;
 use crate::{BrokerId, MoveCause, Partition, PartitionEpoch};
 
-/// How far an election may go.
+/// Which replicas an election may choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
     /// Keep a leader that can stay; else take the first eligible replica.
     Online,
     /// Take the first replica if it is eligible; else as [`Election::Online`].
     Preferred,
-    /// As [`Election::Online`], and if nobody is eligible take any live replica, losing what it lacks.
+    /// As [`Election::Online`], and if no replica is eligible take any live replica, losing the records that it lacks.
     Unclean,
 }
 
@@ -25,7 +25,7 @@ pub enum Election {
 pub struct PartitionChange<'a> {
     /// The record before.
     pub before: &'a Partition,
-    /// The ISR wanted; fenced brokers are the caller's to leave out.
+    /// The ISR wanted. The caller must leave out fenced brokers.
     pub isr: Vec<BrokerId>,
     /// The replicas wanted.
     pub replicas: Vec<BrokerId>,
@@ -35,17 +35,17 @@ pub struct PartitionChange<'a> {
     pub removing: Vec<BrokerId>,
     /// `min.insync.replicas` wanted.
     pub min_insync_replicas: i32,
-    /// Whether the leader is still settling after an unclean election.
+    /// Whether the leader is still recovering after an unclean election.
     pub recovering: bool,
     /// Whether a client has chosen the replicas.
     pub assigned_manually: bool,
     /// Why the balancer is moving the partition.
     pub moving: Option<MoveCause>,
-    /// How far to go for a leader.
+    /// Which replicas may be elected.
     pub election: Election,
-    /// A broker that lost its tail: it is no longer eligible, whatever it held.
+    /// A broker that may have lost the tail of its log, and is therefore no longer eligible.
     pub unclean_shutdown: Option<BrokerId>,
-    /// Replicas whose directories failed or are gone: alive as their brokers are, they do not lead.
+    /// Replicas whose directories failed or are missing. They cannot lead, even if their brokers are alive.
     pub lost: Vec<BrokerId>,
     /// Whether a broker may lead.
     pub is_active: &'a dyn Fn(BrokerId) -> bool,
@@ -94,7 +94,7 @@ impl<'a> PartitionChange<'a> {
         self.elect(&mut after);
         self.remember_last_leader(&mut after);
         if self.before.leader.is_none() && after.leader.is_some() {
-            // They may begin anew, as there is somebody again to copy from.
+            // Lost replicas may start empty now that there is a leader to copy from.
             self.lost.clear();
         }
         after.directories = self.directories();
@@ -109,7 +109,7 @@ impl<'a> PartitionChange<'a> {
         Some(after)
     }
 
-    /// A reassignment is complete when all that it adds is in sync, and somebody who stays is.
+    /// A reassignment is complete when all added replicas and at least one remaining replica are in sync.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -127,19 +127,19 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Whether the partition can live on these alone when it has so many replicas: they are its minimum, and one at least.
+    /// Whether `isr` is non-empty and meets the minimum for a partition with this number of replicas.
     pub(crate) fn is_enough(&self, isr: &[BrokerId], replicas: usize) -> bool {
         isr.len() >= self.min_isr_of(replicas).max(1)
     }
 
-    /// The minimum in force for so many replicas.
+    /// The effective minimum ISR size for this number of replicas.
     fn min_isr_of(&self, replicas: usize) -> usize {
         usize::try_from(self.min_insync_replicas).unwrap_or(0).min(replicas)
     }
 
-    /// Who is eligible besides the ISR: while it is below its minimum, everybody who was in it or eligible before and
-    /// did not lose its tail. The high watermark cannot have moved since they left. A new minimum starts afresh where
-    /// there is a leader, as it may have advanced under the old one.
+    /// The next ELR. While the ISR is below its minimum, this is every replica outside it that was in the ISR or ELR
+    /// and did not lose its log tail: the high watermark cannot have moved since it left. A change of the minimum
+    /// resets the ELR if there is a leader, which may have advanced the high watermark under the old minimum.
     fn eligible(&self) -> Vec<BrokerId> {
         if self.isr.len() >= self.min_isr_of(self.replicas.len()) {
             return Vec::new();
@@ -177,7 +177,7 @@ impl<'a> PartitionChange<'a> {
                     after.recovering |= unclean;
                 }
                 after.elr.retain(|id| *id != leader);
-                // A leader that is enough by itself may advance the high watermark past the others.
+                // A leader that meets the minimum alone may advance the high watermark past the others.
                 if unclean || after.isr.len() >= after.effective_min_isr() {
                     after.elr.clear();
                 }
@@ -186,8 +186,8 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Who leads although it may lack records: the last leader once nobody is eligible, or whoever was in sync with it if
-    /// what it had is gone; where allowed, anybody.
+    /// Chooses a leader that may lack records. With ISR and ELR empty, this is the last leader or, if its log is lost,
+    /// a replica that was in sync with it. An unclean election may choose any live replica.
     fn unclean_leader(&self, after: &Partition) -> Option<BrokerId> {
         let nobody = after.isr.is_empty() && after.elr.is_empty();
         let is_there = |id: &BrokerId| after.replicas.contains(id) && !self.lost.contains(id);
@@ -200,12 +200,13 @@ impl<'a> PartitionChange<'a> {
         })
     }
 
-    /// Whether a replica is alive, and its directory with it.
+    /// Whether the replica's broker is active and its directory is not lost.
     fn may_lead(&self, id: BrokerId) -> bool {
         (self.is_active)(id) && !self.lost.contains(&id)
     }
 
-    /// Keeps the last leader while there is none and nobody is in sync, and behind it those who were in sync with it.
+    /// While there is no leader and the ISR is empty, records the last leader followed by the replicas that were in
+    /// sync with it.
     fn remember_last_leader(&self, after: &mut Partition) {
         if after.leader.is_some() {
             after.last_known_elr.clear();
@@ -222,8 +223,8 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The directories in the order of the new replicas; a new replica's broker chooses, and so does that of one which
-    /// is lost no longer.
+    /// The directories in the order of the new replicas. The broker chooses the directory of a replica that is new or
+    /// no longer lost.
     fn directories(&self) -> Vec<milena_wire::Uuid> {
         let of = |id: &BrokerId| {
             if self.lost.contains(id) {

@@ -1,4 +1,4 @@
-//! Numbers that must not be taken for each other.
+//! Distinct types for numbers that must not be confused.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ macro_rules! ids {
 ids! {
     /// Number of a broker (`node.id`); at least 0.
     BrokerId(i32);
-    /// One process life of a broker: index of the command that registered it. Fences messages of earlier lives
+    /// Identifies one run of a broker: the index of the command that registered it. Fences messages from earlier runs
     /// (KIP-903).
     BrokerEpoch(i64);
     /// Version of a partition's record; grows with every change of it (KIP-497).

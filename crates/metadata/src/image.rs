@@ -14,7 +14,7 @@ use crate::{Broker, BrokerId, DedicatedController, Partition, Record, Resource, 
 
 /// All metadata at one moment. Cloning costs a few reference counts; a changed copy shares what did not change.
 ///
-/// Readers hold one and are never surprised by a change; [`crate::Delta`] tells two apart.
+/// An image never changes while a reader holds it. [`crate::Delta`] gives the difference between two images.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Image {
     pub(crate) index: u64,
@@ -93,17 +93,17 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// All nodes that are registered as controllers alone, by id.
+    /// All nodes that are registered as dedicated controllers, by id.
     pub fn controllers(&self) -> impl Iterator<Item = &Arc<DedicatedController>> {
         self.controllers.values()
     }
 
-    /// The node with this id, if it is a controller alone.
+    /// The node with this id, if it is a dedicated controller.
     pub fn controller(&self, id: BrokerId) -> Option<&Arc<DedicatedController>> {
         self.controllers.get(&id)
     }
 
-    /// Brokers that are not fenced: those that clients are told of.
+    /// Brokers that are not fenced. Clients see only these.
     pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.brokers.values().filter(|broker| !broker.fenced)
     }
@@ -178,7 +178,7 @@ impl Image {
         &self.acls
     }
 
-    /// What is kept of a user's password for a SCRAM mechanism.
+    /// A user's stored credential for a SCRAM mechanism.
     pub fn credential(&self, user: &str, hash: ScramHash) -> Option<&Arc<ScramCredential>> {
         self.users.get(&(user.into(), hash))
     }

@@ -5,7 +5,7 @@
 //! every broker. [`Delta`] tells a broker what is new. A command that was decided on another state does nothing, so a
 //! decision never rests on what is no longer true.
 //!
-//! Absent on purpose: I/O, clocks, randomness of its own, knowledge of who is the controller.
+//! Absent on purpose: I/O, clocks, randomness of its own, knowledge of which node is the controller.
 
 mod broker;
 mod command;

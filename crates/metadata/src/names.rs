@@ -38,7 +38,7 @@ pub fn fault(name: &str) -> Option<String> {
     Some(format!("Topic name is invalid: {reason}"))
 }
 
-/// The name with `.` and `_` made equal: metrics cannot tell topics apart that agree in it.
+/// The name with `.` and `_` made equal: metrics cannot tell two topics apart if this form is the same.
 pub fn unified(name: &str) -> String {
     name.replace('.', "_")
 }

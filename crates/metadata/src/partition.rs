@@ -12,7 +12,7 @@ pub const LOST_DIRECTORY: Uuid = {
     Uuid(id)
 };
 
-/// Who holds a partition, who leads it, and who may (KIP-966).
+/// A partition's replicas, leader and eligible leaders (KIP-966).
 ///
 /// Invariants: `isr`, `elr` and `leader` lie within `replicas`; `isr` and `elr` are disjoint; the leader is in the ISR;
 /// both epochs only grow over the life of the partition.
@@ -25,7 +25,7 @@ pub struct Partition {
     /// Brokers outside the ISR that still hold everything below the high watermark, as that cannot have moved since
     /// they left: eligible leader replicas.
     pub elr: Vec<BrokerId>,
-    /// While nobody leads: the last leader, and behind it those who were in sync with it.
+    /// While there is no leader: the last leader, followed by the replicas that were in sync with it.
     pub last_known_elr: Vec<BrokerId>,
     /// Leader; none while no eligible replica is alive.
     pub leader: Option<BrokerId>,
@@ -40,10 +40,10 @@ pub struct Partition {
     /// Log directory of each replica, in the order of `replicas`: zero where the broker chooses, [`LOST_DIRECTORY`]
     /// where it was in one that failed or is gone.
     pub directories: Vec<Uuid>,
-    /// `min.insync.replicas` in force. It stands here, and not only among the settings, so that it changes in the same
-    /// step as the ISR it is compared with.
+    /// `min.insync.replicas` in force. It is stored here, and not only among the settings, so that it changes in the
+    /// same step as the ISR it is compared with.
     pub min_insync_replicas: i32,
-    /// The leader was elected uncleanly and has not yet settled.
+    /// The leader was elected uncleanly and has not yet recovered.
     pub recovering: bool,
     /// A client has chosen the replicas, at the creation or by a reassignment.
     pub assigned_manually: bool,
@@ -97,8 +97,8 @@ impl Partition {
         self.leader.is_some() && self.leader == self.replicas.first().copied()
     }
 
-    /// Whether the replica of `broker` was in a directory that failed or is gone. It is no replica then but by name:
-    /// it may neither lead nor be in sync (KIP-858).
+    /// Whether the replica of `broker` was in a directory that failed or is gone. Such a replica stays assigned, but
+    /// may neither lead nor be in sync (KIP-858).
     pub fn is_lost(&self, broker: BrokerId) -> bool {
         let at = self.replicas.iter().position(|id| *id == broker);
         at.and_then(|at| self.directories.get(at)) == Some(&LOST_DIRECTORY)
@@ -109,7 +109,7 @@ impl Partition {
         self.replicas.iter().copied().filter(|id| self.is_lost(*id)).collect()
     }
 
-    /// Whether `broker` is a replica, or stands in any other list.
+    /// Whether `broker` is a replica, or appears in any other list.
     pub fn names(&self, broker: BrokerId) -> bool {
         [&self.replicas, &self.isr, &self.elr, &self.last_known_elr].iter().any(|list| list.contains(&broker))
     }

@@ -1,4 +1,4 @@
-//! Why a request is not done: one variant per reason, each with its Kafka error and Kafka's sentence.
+//! Why a request is refused: one variant per reason, each with its Kafka error and Kafka's message.
 
 use milena_config::Invalid;
 use milena_wire::{ErrorCode, Uuid};
@@ -6,10 +6,10 @@ use thiserror::Error;
 
 use crate::{BrokerEpoch, BrokerId};
 
-/// A request, or one item of it, that is not done.
+/// The refusal of a request, or of one item in it.
 ///
-/// The texts reach people through tools that print them, and scripts that search them: they are worded as Kafka's
-/// controller words them, capital letter and full stop included.
+/// Tools print these texts and scripts search them, so they are worded as Kafka's controller words them, capital letter
+/// and full stop included.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Refusal {

@@ -1,4 +1,4 @@
-//! What settings can belong to.
+//! Resources that can have settings.
 
 /// Something with settings of its own. The order is that of Kafka's type codes, then of names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

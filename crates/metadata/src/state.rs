@@ -8,7 +8,7 @@ use milena_state::{Changes, Replicated};
 use crate::stored::{DecodeError, number};
 use crate::{Command, Image, Record};
 
-/// What became of a committed command.
+/// The result of applying a committed command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// Its records took effect.
@@ -32,9 +32,9 @@ const INDEX: &[u8] = b"m/index";
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one at a time")]
 pub enum Stored {
-    /// What is true of the cluster.
+    /// A metadata record.
     Record(Record),
-    /// Index of the last command that changed it.
+    /// Index of the last command that changed the metadata.
     Index(u64),
 }
 
@@ -111,7 +111,7 @@ impl State {
     }
 }
 
-/// Whether a command takes effect although it was decided on another state: never, but for a mistake made on purpose.
+/// Whether a command takes effect although it was decided on another state. True only with an injected bug.
 fn is_taken_all_the_same(command: &Command) -> bool {
     is_on(Bug::M4) && command.records.iter().all(Record::is_of_partition)
 }

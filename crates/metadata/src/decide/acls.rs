@@ -6,13 +6,13 @@ use super::Decision;
 use crate::Image;
 use crate::records::{AclAdded, AclRemoved};
 
-/// Adds entries. One that exists already is as good as new.
+/// Adds entries. Adding an existing entry succeeds and changes nothing.
 pub fn create(image: &Image, entries: &[Acl]) -> Decision<()> {
     let new = entries.iter().filter(|entry| !image.acls().contains(entry));
     Decision { records: new.map(|entry| AclAdded(entry.clone()).into()).collect(), answer: () }
 }
 
-/// Removes the entries that any of the filters chooses. Answers with those of each filter.
+/// Removes the entries that match any filter. Returns the matches of each filter.
 pub fn delete(image: &Image, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
     let find = |filter| image.acls().find(filter).into_iter().cloned().collect::<Vec<_>>();
     let answer: Vec<_> = filters.iter().map(find).collect();

@@ -1,6 +1,6 @@
 //! Registration, fencing, shutdown and removal of brokers (KIP-631), and producer id blocks.
 //!
-//! When a broker must be fenced is the caller's to know: it has the clock and the connections. One decision moves all
+//! The caller decides when to fence a broker, because it has the clock and the connections. One decision moves all
 //! partitions of the broker, so that they fail over together.
 
 use std::collections::BTreeSet;
@@ -17,13 +17,13 @@ use crate::records::{
 use crate::{Broker, BrokerEpoch, BrokerId, Endpoint, Image, Partition, Record, Refusal};
 use milena_config::BrokerConfig;
 
-/// Since when a broker has kept everything that it ever reported as stored: its last life, if it stopped cleanly or only
-/// the process died. Empty if something may be lost, or if it is new.
+/// The registrations for which a broker still has all data that it reported as stored. This covers its previous run if
+/// it stopped cleanly or only the process died. Empty if data may be lost, or if the broker is new.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// The last registration that it has heard of.
+    /// Epoch of the last registration that the broker saw confirmed.
     pub epoch: Option<BrokerEpoch>,
-    /// Its processes that asked to be registered after that and ended before they heard of it.
+    /// Later incarnations that asked to register and ended before they saw the result.
     pub incarnations: Vec<Uuid>,
 }
 
@@ -43,13 +43,13 @@ pub struct Registration {
     pub incarnation: Uuid,
     /// The cluster id in its data directory, if it has one.
     pub cluster_id: Option<String>,
-    /// What it can vouch for.
+    /// The earlier registrations whose data the broker still has.
     pub kept: Kept,
-    /// The caller knows that no other process lives under this number: its session expired, or it is this machine's.
+    /// The caller knows that no other process runs with this id: its session expired, or it ran on this machine.
     pub predecessor_is_gone: bool,
-    /// Other brokers whose registered processes, by incarnation, are known to have ended. Whoever restarts before it was
-    /// fenced may be the first of a cluster that failed as a whole: nobody has noticed yet that the others are gone, and
-    /// none of them may be elected in its place.
+    /// Other brokers whose registered processes, by incarnation, are known to have ended. A broker that restarts before
+    /// it is fenced may be the first one back after the whole cluster failed. The other brokers are then not fenced
+    /// yet, but must not be elected in its place.
     pub gone: Vec<(BrokerId, Uuid)>,
     /// Addresses for clients.
     pub endpoints: Vec<Endpoint>,
@@ -57,19 +57,18 @@ pub struct Registration {
     pub rack: Option<String>,
     /// Ids of its log directories; the first holds the metadata.
     pub log_dirs: Vec<Uuid>,
-    /// Its replicas that should be in a directory and are in none, although one may have held them that is gone: topic
-    /// and partition.
+    /// Replicas (topic and partition) that are in none of the broker's directories and may have been in a missing one.
     pub absent: BTreeSet<(Uuid, i32)>,
     /// Where other brokers reach it.
     pub peer_address: String,
-    /// It is no controller (`process.roles=broker`).
+    /// The node is not a controller (`process.roles=broker`).
     pub broker_only: bool,
 }
 
 /// Registers a broker, fenced at first. Its epoch is the index at which the command is applied: read it from the
 /// image by the incarnation.
 ///
-/// A broker that may have lost its tail leaves every ISR and ELR in the same step (notes: KIP-966).
+/// A broker that may have lost the tail of its logs leaves every ISR and ELR in the same step (KIP-966).
 pub fn register(
     image: &Image,
     config: &BrokerConfig,
@@ -121,8 +120,8 @@ pub fn register(
     Ok(decision)
 }
 
-/// Fences brokers: they leave all ISRs (for the ELR where they fall short) and others lead in their place. Those who
-/// fail together are fenced together, so that none of them is elected in another's place.
+/// Fences brokers: they leave every ISR (and join the ELR if the ISR falls below its minimum), and other replicas take
+/// over as leaders. Brokers that fail together are fenced together, so that none is elected in another's place.
 pub fn fence(image: &Image, config: &BrokerConfig, ids: &[BrokerId]) -> Result<Decision<()>, Refusal> {
     let brokers = ids.iter().map(|id| image.broker(*id).ok_or(Refusal::BrokerNotRegistered(*id)));
     let brokers = brokers.collect::<Result<Vec<_>, _>>()?;
@@ -141,7 +140,8 @@ fn fenced(broker: &Broker) -> Record {
     Record::BrokerChanged(BrokerChanged { id, fenced: true, in_controlled_shutdown })
 }
 
-/// Lets a broker take part that has caught up with its own registration; it leads partitions that waited for it.
+/// Unfences a broker that has caught up with its own registration. It becomes leader of the partitions that waited for
+/// it.
 pub fn unfence(
     image: &Image,
     config: &BrokerConfig,
@@ -217,7 +217,7 @@ pub fn allocate_producer_ids(
     Ok(Decision { records: vec![Record::ProducerIdsAllocated(ProducerIdsAllocated { next })], answer: first })
 }
 
-/// The broker, if it is the process life that `epoch` says.
+/// The broker, if `epoch` is its current broker epoch.
 pub(crate) fn check_epoch(image: &Image, id: BrokerId, epoch: BrokerEpoch) -> Result<&Broker, Refusal> {
     let broker = image.broker(id).ok_or(Refusal::BrokerNotRegistered(id))?;
     if broker.epoch != epoch {
@@ -226,7 +226,7 @@ pub(crate) fn check_epoch(image: &Image, id: BrokerId, epoch: BrokerEpoch) -> Re
     Ok(broker)
 }
 
-/// The changes that take brokers out of every ISR and leadership, and one that stopped uncleanly out of every ELR.
+/// The changes that take brokers out of every ISR and leadership, and a broker that stopped uncleanly out of every ELR.
 fn without(
     image: &Image,
     config: &BrokerConfig,

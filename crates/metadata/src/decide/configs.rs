@@ -59,7 +59,7 @@ pub struct Target {
 /// Changes of one resource: whole or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alteration {
-    /// Whose settings.
+    /// The resource to change.
     pub target: Target,
     /// Setting, code of the [`Operation`], value.
     pub operations: Vec<(String, i8, Option<String>)>,
@@ -68,7 +68,7 @@ pub struct Alteration {
 /// Replacement of one resource's overrides by others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replacement {
-    /// Whose settings.
+    /// The resource to change.
     pub target: Target,
     /// Setting and value.
     pub configs: Vec<(String, Option<String>)>,
@@ -77,8 +77,7 @@ pub struct Replacement {
 /// Answers by resource, in the order asked.
 pub type AlterConfigsAnswer = Vec<(Target, Result<(), Refusal>)>;
 
-/// Changes overrides one by one. `receiver` is the broker that got the request: a broker's settings are altered there
-///.
+/// Changes overrides one by one. `receiver` is the broker that got the request: a broker's settings are altered there.
 pub fn alter_incrementally(
     image: &Image,
     config: &BrokerConfig,
@@ -225,7 +224,7 @@ fn check_name(receiver: BrokerId, resource: &Resource) -> Result<(), Refusal> {
     }
 }
 
-/// Whether what is altered is there. Groups and subscriptions need not be.
+/// Checks that the resource exists. Groups and subscriptions need not exist.
 fn check_exists(image: &Image, resource: &Resource) -> Result<(), Refusal> {
     match resource {
         Resource::Topic(name) if image.topic(name).is_none() => {
@@ -314,8 +313,9 @@ fn in_force(list: &Setting, resource: &Resource, config: &BrokerConfig) -> Strin
     entry.and_then(|entry| entry.value).or_else(|| list.default.map(str::to_owned)).unwrap_or_default()
 }
 
-/// Brings the minimum in the partitions' records in line with a setting that stands in a file or the environment, and so
-/// changes without a command. A controller that was told none knows of none: the brokers' own files may have one.
+/// Updates `min.insync.replicas` in the partition records when the setting comes from a file or the environment, where
+/// it changes without a command. Does nothing if the controller has no such setting, because the brokers' own files may
+/// have one.
 pub(super) fn settle_minimum(image: &Image, config: &BrokerConfig) -> Vec<Record> {
     let cluster = Resource::Broker(String::new());
     match config.is_set("min.insync.replicas") {
@@ -324,7 +324,7 @@ pub(super) fn settle_minimum(image: &Image, config: &BrokerConfig) -> Vec<Record
     }
 }
 
-/// Changes of partitions that follow from a change of settings: `min.insync.replicas` stands in their records.
+/// Changes of partitions that follow from a change of settings: `min.insync.replicas` is stored in their records.
 fn move_minimum(image: &Image, config: &BrokerConfig, resource: &Resource, next: &Overrides) -> Vec<Record> {
     let topics: Vec<_> = match resource {
         Resource::Topic(name) => image.topic(name).into_iter().collect(),
@@ -341,7 +341,7 @@ fn move_minimum(image: &Image, config: &BrokerConfig, resource: &Resource, next:
         let own = Resource::Topic(topic.name.to_string());
         let known = image.overrides(&own);
         let overrides = if *resource == own { next } else { &*known };
-        // Most topics have none of their own, and there may be thousands.
+        // Most topics do not override the minimum, and there may be thousands.
         let minimum = match overrides.contains_key("min.insync.replicas") {
             true => TopicConfig::resolve(overrides, &future).min_insync_replicas(),
             false => default,

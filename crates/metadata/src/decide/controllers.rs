@@ -3,8 +3,8 @@
 use crate::decide::Decision;
 use crate::{DedicatedController, Image, Record, Refusal};
 
-/// Registers a controller, or takes over what changed of it. A broker must have left the cluster before its number
-/// is used by one.
+/// Registers a controller or updates its registration. A controller can reuse a broker's id only after that broker is
+/// unregistered.
 pub fn register(image: &Image, controller: &DedicatedController) -> Result<Decision<()>, Refusal> {
     if image.broker(controller.id).is_some() {
         return Err(Refusal::RegisteredAsBroker(controller.id));

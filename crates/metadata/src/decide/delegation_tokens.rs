@@ -21,8 +21,8 @@ pub fn create(token: &DelegationToken) -> Decision<()> {
     Decision { records: vec![DelegationTokenSet(token.clone()).into()], answer: () }
 }
 
-/// Lets the token with this digest live longer, for the time that the client asks for or that the settings allow. Answers
-/// when it expires.
+/// Renews the token with this digest for the time that the client asks for or that the settings allow. Returns the
+/// expiry time.
 pub fn renew(
     image: &Image,
     config: &BrokerConfig,
@@ -59,7 +59,7 @@ pub fn expire(
     Ok(prolong(token, period_ms, now_ms))
 }
 
-/// Removes the tokens that have expired. Answers which.
+/// Removes the expired tokens and returns them.
 pub fn remove_expired(image: &Image, now_ms: i64) -> Decision<Vec<Arc<DelegationToken>>> {
     let expired: Vec<_> = image.delegation_tokens().filter(|it| it.has_expired(now_ms)).cloned().collect();
     let records = expired.iter().map(|it| DelegationTokenRemoved { id: it.id.clone() }.into()).collect();
@@ -83,7 +83,7 @@ fn prolong(token: &DelegationToken, period_ms: i64, now_ms: i64) -> Decision<i64
     Decision { records: vec![DelegationTokenSet(token).into()], answer: expires_ms }
 }
 
-/// Of the most that is allowed and what the client asks for, the shorter time. 0 and -1 ask for the most.
+/// The shorter of the maximum and the time that the client asks for. 0 and -1 mean the maximum.
 fn shorter(most_ms: i64, asked_ms: i64) -> i64 {
     if asked_ms > 0 { asked_ms.min(most_ms) } else { most_ms }
 }

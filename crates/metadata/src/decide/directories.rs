@@ -1,4 +1,4 @@
-//! Data directories that a broker loses while it lives, or has lost when it comes back (KIP-112, KIP-858).
+//! Data directories that fail while a broker runs, or are missing when it restarts (KIP-112, KIP-858).
 //!
 //! A replica that is lost is marked in its partition's record: see [`Partition::is_lost`].
 
@@ -12,9 +12,9 @@ use super::brokers::{Registration, changes, check_epoch};
 use crate::election::PartitionChange;
 use crate::{BrokerEpoch, BrokerId, Image, Partition, Record, Refusal};
 
-/// Takes replicas of a broker out whose directory has failed, and has others lead: all in one step. They are in no ELR
-/// either, as after an error of the device nobody knows what of the last writes is there. They come back with the next
-/// process, which knows what it finds.
+/// Removes the replicas in a failed directory from their ISRs and elects other leaders, in one step. The replicas also
+/// leave the ELR, because a device error may have lost the last writes. They return after a restart, when the broker
+/// has checked what is on disk.
 pub fn lose(
     image: &Image,
     config: &BrokerConfig,
@@ -31,8 +31,8 @@ pub fn lose(
     Ok(Decision { records, answer: () })
 }
 
-/// A broker that is not yet unfenced found these logs damaged: it is not to lead them for what they held. Where another
-/// leads, or once one does, it copies them anew. What only it has is left to it, for an operator to bring back.
+/// Handles logs that a broker found damaged before it was unfenced. Those replicas are no longer eligible to lead, and
+/// the broker copies them again once another replica leads. A partition's only copy is left for an operator to restore.
 pub fn found_damaged(
     image: &Image,
     config: &BrokerConfig,
@@ -52,9 +52,10 @@ pub fn found_damaged(
     Ok(Decision { records: changes(image, config, concerned, change, &is_active), answer: () })
 }
 
-/// A leader found that batches in these logs have rotted. It leaves them to the others where enough of those are in sync, and
-/// then copies them anew. With fewer it stays in the ISR and only has another lead, who may have those batches for a replica
-/// that still copies; but once, as that one's may have rotted, too: `true` says that it has tried. All else can be read.
+/// Handles corrupt batches that a leader found in these logs. If enough other replicas are in sync, the leader leaves
+/// the ISR and copies the log again. Otherwise it stays in the ISR and only hands over leadership: the new leader may
+/// have those batches for a replica that is catching up. It does so only once, because the other copy may be corrupt
+/// too; `true` means that it has already tried. The rest of the log stays readable.
 pub fn found_rotten(
     image: &Image,
     config: &BrokerConfig,
@@ -81,9 +82,9 @@ pub fn found_rotten(
     Ok(Decision { records: changes(image, config, concerned, change, &is_active), answer: () })
 }
 
-/// What follows a broker's registration, as it was `decided`, for the replicas that it lost: it has them again, or begins
-/// them anew where somebody else leads. Until then those that are absent are lost: an empty log that led would have the
-/// others cut off what they have.
+/// The records that follow the registration `decided` for the broker's lost replicas. The broker either has a replica
+/// again, or recreates it empty if another broker leads. Until then an absent replica stays marked as lost: a leader
+/// with an empty log would make the followers truncate theirs.
 pub(super) fn register(
     image: &Image,
     config: &BrokerConfig,

@@ -12,7 +12,7 @@ use crate::{BrokerId, Image, Record, Refusal, Resource, Topic};
 pub enum ElectionType {
     /// The first replica of each partition.
     Preferred,
-    /// Anybody alive, for partitions without leader.
+    /// Any live replica, for partitions without a leader.
     Unclean,
 }
 
@@ -30,8 +30,8 @@ impl ElectionType {
 /// Answers by topic and partition. When all partitions were asked for, those that need no election are left out.
 pub type ElectLeadersAnswer = Vec<(String, Vec<(i32, Result<(), Refusal>)>)>;
 
-/// Elects leaders of the partitions named, or of all. Only for those named an unclean election may take a replica whose
-/// directory is lost, and which begins with an empty log: it may yet come back.
+/// Elects leaders for the named partitions, or for all. An unclean election may choose a replica with a lost directory,
+/// which starts with an empty log, only for a named partition: the directory may still come back.
 pub fn elect(
     image: &Image,
     kind: ElectionType,
@@ -111,7 +111,7 @@ fn elect_one(
     }
 }
 
-/// How far an election of this topic may go when it happens by itself: `unclean.leader.election.enable`.
+/// The kind of automatic election that `unclean.leader.election.enable` allows for this topic.
 pub(crate) fn allowed(image: &Image, config: &BrokerConfig, topic: &str) -> Election {
     let overrides = image.overrides(&Resource::Topic(topic.to_owned()));
     // Most topics have no settings of their own, and a dead broker may have thousands of topics.

@@ -21,9 +21,9 @@ pub struct NewIsr {
     pub leader_epoch: LeaderEpoch,
     /// The version of the record that the change starts from.
     pub partition_epoch: PartitionEpoch,
-    /// The members, each with the process life in which the leader saw it caught up.
+    /// The members, each with the broker epoch in which the leader saw it caught up.
     pub isr: Vec<(BrokerId, BrokerEpoch)>,
-    /// Whether the leader is still settling after an unclean election.
+    /// Whether the leader is still recovering after an unclean election.
     pub recovering: bool,
 }
 
@@ -32,7 +32,7 @@ pub struct NewIsr {
 /// The leader takes ISR and minimum from it together.
 pub type AlterPartitionAnswer = Vec<(Uuid, i32, Result<Partition, Refusal>)>;
 
-/// Changes ISRs for the leader `sender`, each partition for itself.
+/// Changes ISRs for the leader `sender`, each partition independently.
 ///
 /// A change that completes a reassignment may move leadership away from the sender: it then answers
 /// [`Refusal::NewLeaderElected`] although it takes effect.
@@ -76,7 +76,7 @@ fn alter_one(
     if after.leader != Some(sender) { Err(Refusal::NewLeaderElected) } else { Ok(after) }
 }
 
-/// In the order of Kafka's controller: epochs above ours first, as then we are the ones who are behind.
+/// Checks in the same order as Kafka's controller. Newer epochs come first: they mean that this controller is behind.
 fn check(image: &Image, partition: &Partition, sender: BrokerId, wanted: &NewIsr) -> Result<(), Refusal> {
     if wanted.leader_epoch > partition.leader_epoch || wanted.partition_epoch > partition.partition_epoch {
         return Err(Refusal::ControllerBehind);
@@ -101,11 +101,11 @@ fn check(image: &Image, partition: &Partition, sender: BrokerId, wanted: &NewIsr
         return Err(Refusal::InvalidIsr);
     }
     for (id, epoch) in &wanted.isr {
-        // Kafka's brokers of old send -1 for an epoch they do not know.
+        // Old Kafka brokers send -1 for an epoch they do not know.
         let same_life = |broker: &crate::Broker| epoch.0 == -1 || broker.epoch == *epoch || is_on(Bug::M5);
         let may_join = |broker: &crate::Broker| broker.is_active() || is_on(Bug::M3);
         let is_eligible = image.broker(*id).is_some_and(|broker| may_join(broker) && same_life(broker));
-        // A leader may have seen it caught up just before its directory failed.
+        // A leader may have seen the replica caught up just before its directory failed.
         if !is_eligible || partition.is_lost(*id) {
             return Err(Refusal::IneligibleReplica(*id));
         }

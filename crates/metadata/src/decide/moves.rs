@@ -16,7 +16,7 @@ pub enum MoveStep {
     Leader,
     /// Elects the replica that [`MoveStep::Leader`] has chosen, if it is still in sync.
     Elect,
-    /// Takes a reassignment of the balancer back.
+    /// Cancels a reassignment that the balancer started.
     Cancel,
 }
 
@@ -69,7 +69,7 @@ impl MoveStep {
     }
 }
 
-/// Whether a reassignment can be taken back without a risk: no new replica counts for acknowledged records yet.
+/// Whether a reassignment can be cancelled safely: no new replica counts for acknowledged records yet.
 pub fn may_cancel(partition: &Partition) -> bool {
     let counts = |id| partition.isr.contains(id) || partition.elr.contains(id);
     partition.is_reassigning()

@@ -13,16 +13,16 @@ use crate::{BrokerId, Image, Partition, Record, Refusal, Resource};
 pub struct MorePartitions {
     /// The topic.
     pub name: String,
-    /// How many it shall have.
+    /// The new total number of partitions.
     pub count: i32,
     /// Replicas of each new one, chosen by the client.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// Answers by topic, in the order asked; a name that was asked for twice stands there once.
+/// Answers by topic, in the order asked; a name that was asked for twice appears once.
 pub type CreatePartitionsAnswer = Vec<(String, Result<(), Refusal>)>;
 
-/// Adds partitions, each topic for itself. With `validate_only` everything is checked and nothing created.
+/// Adds partitions, each topic independently. With `validate_only` everything is checked and nothing created.
 pub fn create(
     image: &Image,
     config: &BrokerConfig,
@@ -110,7 +110,8 @@ pub(crate) fn active(image: &Image, replicas: &[BrokerId]) -> Vec<BrokerId> {
     replicas.iter().copied().filter(|id| image.is_active(*id)).collect()
 }
 
-/// Whether a client's list of replicas can be: known brokers, none twice, as many as the partitions before it have.
+/// Validates a client's replica list: known brokers, no duplicates, and as many replicas as the earlier partitions
+/// have.
 pub(crate) fn check_assignment(
     image: &Image,
     replicas: &[BrokerId],

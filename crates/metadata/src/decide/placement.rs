@@ -1,10 +1,10 @@
 //! Which brokers hold a new partition: spread over racks, leaderships spread over brokers.
 //!
-//! Racks are visited in a circle, and so are the brokers of each. The first replica of partition n comes from the n-th
+//! Racks are visited round-robin, and so are the brokers of each. The first replica of partition n comes from the n-th
 //! rack on, from a random start, so leaders alternate between racks; the further replicas come from the racks that
 //! follow, so that no rack holds two while another holds none. Fenced brokers take replicas only when the others do not
-//! suffice, and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless
-//! the others are too few.
+//! suffice, and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless the others
+//! are too few.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub fn place(
     Ok((0..partitions).map(|_| racks.next(wanted)).collect())
 }
 
-/// The brokers by rack, with a place in the circle.
+/// The brokers by rack, with the round-robin position.
 struct Racks {
     /// Per rack the brokers that take replicas first, then the fenced ones.
     racks: Vec<(Vec<BrokerId>, Vec<BrokerId>)>,
@@ -45,7 +45,7 @@ struct Racks {
     unfenced: usize,
     /// Rack that the next partition starts at.
     start: usize,
-    /// Partitions placed so far, over a random start: the place in each rack's circle.
+    /// A random start plus the number of partitions placed so far. Determines the position within each rack.
     round: usize,
 }
 
@@ -76,8 +76,8 @@ impl Racks {
     /// one of them is not fenced.
     fn next(&mut self, wanted: usize) -> Vec<BrokerId> {
         let racks = self.racks.len();
-        // One step in the circle of a rack each time the circle of racks is through, so that with several brokers per
-        // rack every broker gets its turn as leader.
+        // Advance within each rack once per pass over all racks, so that every broker of a rack gets its turn as
+        // leader.
         let turn = self.round / racks;
         let mut replicas = Vec::with_capacity(wanted);
         let first = (0..racks)
@@ -100,7 +100,7 @@ impl Racks {
         replicas
     }
 
-    /// The broker that comes `n`-th in a rack when its circle starts at `turn`, fenced ones last.
+    /// The `n`-th broker of a rack, counted from position `turn`. Fenced brokers come last.
     fn nth(&self, rack: usize, turn: usize, n: usize) -> Option<BrokerId> {
         let (unfenced, fenced) = &self.racks[rack];
         if n < unfenced.len() {

@@ -25,7 +25,7 @@ pub struct Reassignment {
 /// Answers in the order asked.
 pub type ReassignAnswer = Vec<Result<(), Refusal>>;
 
-/// Starts or cancels reassignments, each for itself.
+/// Starts or cancels reassignments, each independently.
 pub fn alter(
     image: &Image,
     config: &BrokerConfig,
@@ -77,7 +77,7 @@ fn alter_one(
     Ok(())
 }
 
-/// KIP-860: as many replicas as there will be once a reassignment under way is through.
+/// The target must have as many replicas as the partition has after any ongoing reassignment (KIP-860).
 fn check_replication_factor(partition: &Partition, target: &[BrokerId]) -> Result<(), Refusal> {
     let from = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).count();
     if from == target.len() {
@@ -87,7 +87,7 @@ fn check_replication_factor(partition: &Partition, target: &[BrokerId]) -> Resul
     }
 }
 
-/// Back to the replicas from before, those that were being added left out; refused if only they could lead.
+/// Restores the previous replicas and drops those being added. Refused if only the added replicas could lead.
 fn cancel(
     change: &mut PartitionChange<'_>,
     wanted: &Reassignment,
@@ -110,9 +110,9 @@ fn cancel(
 
 /// The union of target and present replicas, in the target's order.
 ///
-/// What an earlier reassignment was adding and this one does not want leaves at once if the partition has its minimum in
-/// sync without it. Otherwise it may hold what nobody else does, and is removed like any other: by the change that
-/// completes this reassignment.
+/// A replica that an earlier reassignment was adding and that is not in `target` leaves at once, if the ISR has its
+/// minimum size without it. Otherwise it may hold the only copy of some records, so it is removed only when this
+/// reassignment completes.
 pub(super) fn retarget(change: &mut PartitionChange<'_>, target: &[BrokerId]) {
     let before = change.before;
     let was_adding = |id: &BrokerId| before.adding.contains(id);

@@ -13,7 +13,7 @@ use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
 
 /// Most partitions that one request may create, as in Kafka: it bounds the command.
 pub const MAX_PARTITIONS: usize = 10_000;
-/// The two settings that say how many copies of a record there are, and how many count.
+/// The two settings that say how many copies of a record there are, and how many must be in sync.
 const REPLICATION: &str = "default.replication.factor";
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -33,8 +33,7 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic with the broker's defaults, as automatic creation makes it; internal topics get their own settings
-    ///.
+    /// A topic with the broker's defaults, as automatic creation makes it; internal topics get their own settings.
     pub fn automatic(name: &str, config: &BrokerConfig, live_brokers: usize) -> Self {
         let setting = |name: &str, value: String| (name.to_owned(), Some(value));
         let (partitions, replication_factor, configs) = match name {
@@ -80,10 +79,10 @@ pub struct CreatedTopic {
     pub overrides: Overrides,
 }
 
-/// Answers by topic, in the order asked; a name that was asked for twice stands there once.
+/// Answers by topic, in the order asked; a name that was asked for twice appears once.
 pub type CreateTopicsAnswer = Vec<(String, Result<CreatedTopic, Refusal>)>;
 
-/// Creates topics, each for itself. With `validate_only` everything is checked and nothing created.
+/// Creates topics, each independently. With `validate_only` everything is checked and nothing created.
 pub fn create(
     image: &Image,
     config: &BrokerConfig,
@@ -144,7 +143,7 @@ fn create_one(
         wanted => wanted,
     };
     let is_default = topic.assignments.is_empty() && topic.replication_factor == -1;
-    // Who leaves the number of replicas to us gets what goes with it: one may fail, and nothing is lost.
+    // The default replication factor comes with a matching minimum, so that one broker can fail without data loss.
     if is_default && replication >= 3 && !config.is_set(REPLICATION) && !config.is_set(MIN_ISR) {
         overrides.entry(MIN_ISR.to_owned()).or_insert_with(|| "2".to_owned());
     }
@@ -290,7 +289,7 @@ pub struct DoomedTopic {
     pub id: Uuid,
 }
 
-/// What became of one [`DoomedTopic`].
+/// The result for one [`DoomedTopic`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
     /// The name, where it was given or the id is known.
@@ -301,7 +300,7 @@ pub struct DeletedTopic {
     pub outcome: Result<(), Refusal>,
 }
 
-/// Deletes topics, each for itself. The name may be used again at once: a new topic has another id.
+/// Deletes topics, each independently. The name may be used again at once: a new topic has another id.
 pub fn delete(
     image: &Image,
     config: &BrokerConfig,

@@ -24,7 +24,7 @@ pub struct Member {
 /// A node's release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Said {
-    /// Its release; empty for the first one, which does not tell.
+    /// Its release; empty for the first one, which does not report it.
     pub release: String,
     /// The newest level that it knows.
     pub newest: Level,
@@ -73,8 +73,9 @@ fn readers(image: &Image, members: &[Member]) -> BTreeSet<BrokerId> {
     brokers.chain(controllers).chain(members.iter().map(|member| member.id)).collect()
 }
 
-/// How long every node must have run before the level rises automatically: `configured`, which keeps the way back open. A
-/// cluster that was founded at the first level, because a founder was not heard in time, has no way back to keep.
+/// How long every node must have run before the level rises automatically. Normally `configured`, which leaves time for
+/// a rollback. A cluster that was founded at the first level, because a founder did not answer in time, has no earlier
+/// release to roll back to.
 pub fn patience(image: &Image, configured: Duration) -> Duration {
     if image.feature(FEATURE) == Level::FIRST.0 { Duration::ZERO } else { configured }
 }

@@ -1,4 +1,4 @@
-//! What a controller sets right now and then, because it follows from no command.
+//! Periodic corrections by the controller, for changes that no command triggers.
 
 use milena_config::BrokerConfig;
 
@@ -6,8 +6,8 @@ use super::brokers::changes;
 use super::{Decision, configs};
 use crate::{Image, Partition};
 
-/// Records that follow from the settings as they are now: `min.insync.replicas` of the partitions, and leaders for those
-/// without where an unclean election has been allowed meanwhile.
+/// Records that follow from the settings as they are now: `min.insync.replicas` of the partitions, and leaders for
+/// leaderless partitions for which an unclean election has been allowed meanwhile.
 pub fn upkeep(image: &Image, config: &BrokerConfig) -> Decision<()> {
     let mut decision = Decision { records: configs::settle_minimum(image, config), answer: () };
     let next = decision.foresee(image);

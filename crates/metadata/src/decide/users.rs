@@ -6,8 +6,8 @@ use super::{Decision, acls};
 use crate::Image;
 use crate::records::{ClusterSecretSet, ScramCredentialSet};
 
-/// Sets and removes credentials. Answers for each whether there was something to do: a credential that does not exist
-/// cannot be removed.
+/// Sets and removes credentials. Returns for each whether it took effect: a credential that does not exist cannot be
+/// removed.
 ///
 /// The first credential of a cluster comes with the secret that its brokers share, made of `random` bytes.
 pub fn alter(image: &Image, asked: &[ScramCredentialSet], random: &Secret) -> Decision<Vec<bool>> {
@@ -22,8 +22,8 @@ pub fn alter(image: &Image, asked: &[ScramCredentialSet], random: &Secret) -> De
     Decision { records, answer }
 }
 
-/// Creates the first users of a cluster together with what they may do. Answers whether it did: a cluster that has had
-/// users gets none in this way, so that nobody comes back by a restart.
+/// Creates the first users of a cluster and their ACLs. Returns whether it did. Does nothing if the cluster has ever
+/// had users, so that a restart cannot bring a deleted user back.
 pub fn create_first(
     image: &Image,
     credentials: &[ScramCredentialSet],

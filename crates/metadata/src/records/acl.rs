@@ -1,4 +1,4 @@
-//! Access control lists. Each entry is stored as `a/` and its message, which says it all.
+//! Access control lists. Each entry is stored as `a/` and its message, so the key holds the whole entry.
 
 use bytes::Bytes;
 use milena_levels::{Ability, whole};

@@ -74,7 +74,7 @@ impl Kind for BrokerRegistered {
 /// A broker was fenced, unfenced, or began to shut down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerChanged {
-    /// Which.
+    /// The broker's id.
     pub id: BrokerId,
     /// Whether it is fenced now.
     pub fenced: bool,
@@ -106,10 +106,10 @@ impl Kind for BrokerChanged {
     }
 }
 
-/// A broker is forgotten.
+/// A broker was unregistered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerUnregistered {
-    /// Which.
+    /// The broker's id.
     pub id: BrokerId,
 }
 

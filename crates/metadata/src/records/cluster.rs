@@ -1,4 +1,4 @@
-//! What there is once in a cluster. Stored as `m/` and a name for each.
+//! Cluster-wide values. Stored as `m/` and a name for each.
 
 use bytes::Bytes;
 use milena_levels::Ability;

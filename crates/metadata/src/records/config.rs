@@ -14,9 +14,9 @@ use crate::{Image, Resource};
 /// A setting was overridden, or its override removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSet {
-    /// Whose.
+    /// The resource that has the setting.
     pub resource: Resource,
-    /// Which.
+    /// Name of the setting.
     pub name: String,
     /// The text, or none for "removed".
     pub value: Option<String>,

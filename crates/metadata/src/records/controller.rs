@@ -1,4 +1,4 @@
-//! Nodes that are controllers alone. Stored as `d/` and the node's id in four bytes.
+//! Dedicated controllers. Stored as `d/` and the node's id in four bytes.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{Kind, Record};
 use crate::stored::{DecodeError, encoded, proto, uuid};
 use crate::{BrokerId, DedicatedController, Image};
 
-/// A node that is no broker votes, or has moved.
+/// A dedicated controller registered, or its registration changed.
 pub type ControllerRegistered = DedicatedController;
 
 impl Kind for ControllerRegistered {
@@ -34,10 +34,10 @@ impl Kind for ControllerRegistered {
     }
 }
 
-/// A node is a controller alone no longer.
+/// A node is no longer a dedicated controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerUnregistered {
-    /// Which.
+    /// The node's id.
     pub id: BrokerId,
 }
 

@@ -25,7 +25,7 @@ use milena_state::Changes;
 use crate::Image;
 use crate::stored::{DecodeError, proto};
 
-/// All about one kind of record.
+/// The behaviour of one kind of record.
 pub(crate) trait Kind: Sized {
     /// Its message in the log.
     type Message;
@@ -43,7 +43,7 @@ pub(crate) trait Kind: Sized {
     /// Takes note of the position in the log at which it was committed.
     fn committed(&mut self, _index: u64) {}
 
-    /// Makes it true in the image, and adds the pairs that hold it to `changes`. It cannot refuse: a record about
+    /// Applies the record to the image, and adds the pairs that hold it to `changes`. It cannot refuse: a record about
     /// something that does not exist does nothing. Decisions on the same image never produce one.
     fn replay(&self, image: &mut Image, changes: &mut Changes);
 }

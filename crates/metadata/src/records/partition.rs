@@ -19,7 +19,7 @@ pub struct PartitionSet {
     pub topic: Uuid,
     /// The partition's number; new ones follow the last.
     pub index: i32,
-    /// What it is now.
+    /// The partition's new state.
     pub partition: Partition,
 }
 

@@ -12,7 +12,7 @@ use crate::stored::{DecodeError, encoded, number, proto};
 /// A quota was set or removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaSet {
-    /// Whom it is for.
+    /// The entity that the quota applies to.
     pub entity: Entity,
     /// What it limits.
     pub kind: QuotaKind,

@@ -45,7 +45,7 @@ impl Kind for TopicCreated {
 /// A topic, its partitions and its settings are gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDeleted {
-    /// Which.
+    /// The topic's id.
     pub id: Uuid,
 }
 

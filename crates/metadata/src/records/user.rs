@@ -18,7 +18,7 @@ pub struct ScramCredentialSet {
     pub user: String,
     /// The mechanism.
     pub hash: ScramHash,
-    /// What is kept of the password; none once it is removed.
+    /// The stored credential; `None` removes it.
     pub credential: Option<ScramCredential>,
 }
 

@@ -36,7 +36,7 @@ fn a_number_is_taken_over_only_from_the_dead() {
     assert_eq!(lab.register(wrong), Err(Refusal::DuplicateRegistration));
     let right = Registration { kept: since(epoch), ..newcomer.clone() };
     assert!(lab.register(right).is_ok());
-    // A fenced one is not in the way.
+    // A fenced registration does not block a new one.
     assert!(lab.register(newcomer).is_ok());
     let stranger = Registration { cluster_id: Some("other".into()), ..registration(2, None) };
     assert_eq!(
@@ -45,7 +45,7 @@ fn a_number_is_taken_over_only_from_the_dead() {
     );
 }
 
-/// A process that died before it heard of its registration has lost no more than one that heard of it.
+/// A process that died before it saw its registration confirmed has lost no more data than one that saw it.
 #[test]
 fn a_registration_that_nobody_heard_of_is_vouched_for_by_its_incarnation() {
     let shape_after = |vouches_for: &[u8]| {
@@ -129,7 +129,7 @@ fn below_the_minimum_those_who_leave_stay_eligible_and_lead_again() {
     assert_eq!(lab.shape("t", 0), (vec![1, 2], vec![1], vec![2], Some(1)));
 }
 
-/// With the minimum lowered meanwhile, the new leader is enough by itself and may move on alone.
+/// With the minimum lowered meanwhile, the new leader meets it alone and may advance the high watermark.
 #[test]
 fn a_leader_that_is_enough_by_itself_leaves_nobody_else_eligible() {
     let mut lab = Lab::of(2);
@@ -145,7 +145,7 @@ fn a_leader_that_is_enough_by_itself_leaves_nobody_else_eligible() {
     assert_eq!(lab.shape("t", 0), (vec![1, 2], vec![2], vec![], Some(2)));
 }
 
-/// KIP-966: who lost its tail is not eligible, whatever it held before.
+/// KIP-966: a replica that lost its log tail is not eligible.
 #[test]
 fn an_unclean_stop_leaves_every_list() {
     let mut lab = Lab::of(2);
@@ -163,8 +163,8 @@ fn an_unclean_stop_leaves_every_list() {
     assert_eq!(lab.shape("t", 0), (vec![1, 2], vec![], vec![2], None), "1 may not lead, alive as it is");
 }
 
-/// All lose their power, and come back one by one. Nobody was there to fence them. The last leader may have flushed what
-/// the others had not.
+/// All brokers lose power and restart one by one. No controller was running to fence them. The last leader may have
+/// flushed what the others had not.
 #[test]
 fn after_a_power_cut_of_all_the_last_leader_leads() {
     for order in [[1, 2, 3], [3, 2, 1], [2, 1, 3]] {
@@ -185,7 +185,7 @@ fn those_who_are_gone_are_not_elected_when_a_broker_restarts() {
     let mut lab = Lab::of(3);
     lab.assign("t", &[&[1, 2, 3]]);
     let incarnation = lab.image().broker(BrokerId(2)).unwrap().incarnation;
-    // Of 3 only an earlier process is known to have ended.
+    // For broker 3, only an earlier process is known to have ended.
     let gone = vec![(BrokerId(2), incarnation), (BrokerId(3), Uuid([9; 16]))];
     let kept = since(lab.epoch(1));
     lab.register(Registration { gone, kept, ..registration(1, None) }).unwrap();
@@ -225,7 +225,7 @@ fn a_broker_that_shuts_down_hands_over_and_stays_out() {
     // Clients still see it: its connections are open.
     assert_eq!(lab.image().live_brokers().count(), 2);
     assert_eq!(lab.create(&[assigned("u", &[&[1]])]).unwrap()[0].1, Err(Refusal::InactiveAssignment(0)));
-    // In a rolling restart topics are created as before: it is coming back.
+    // In a rolling restart topics are created as before: the broker is coming back.
     for fenced in [false, true] {
         if fenced {
             lab.fence(1);

@@ -1,4 +1,4 @@
-//! Nodes that are controllers alone.
+//! Dedicated controllers.
 
 use super::*;
 use crate::DedicatedController;
@@ -21,7 +21,7 @@ fn controller_is_known_once_and_followed_when_it_moves() {
         assert_eq!(lab.image().controller(BrokerId(101)).unwrap().peer_address, address);
     }
     assert_eq!(lab.image().controllers().count(), 1);
-    // It is no broker: nothing is placed on it, and no client hears of it.
+    // A dedicated controller gets no replicas, and clients do not see it.
     assert_eq!((lab.image().brokers().count(), lab.image().broker(BrokerId(101))), (2, None));
 }
 

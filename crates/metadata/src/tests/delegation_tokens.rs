@@ -45,7 +45,7 @@ fn owner_and_renewers_prolong_a_token_until_its_end() {
     for (id, client, asked_ms, now_ms, want) in [
         ("other", "alice", -1, 1_500, Err(Refusal::DelegationTokenNotFound)),
         ("t", "carol", -1, 1_500, Err(Refusal::DelegationTokenOwnerMismatch)),
-        // An expired token is no secret, whoever asks.
+        // Any client may learn that a token has expired.
         ("t", "carol", -1, 2_001, Err(Refusal::DelegationTokenExpired)),
         ("t", "alice", -1, 2_000, Ok(3_000)),
         ("t", "bob", 9_000, 3_000, Ok(4_000)),

@@ -7,7 +7,7 @@ use crate::decide::directories;
 use crate::decide::elect::{self, ElectionType};
 use crate::decide::isr::{self, NewIsr};
 
-/// The directory of broker 1 fails that holds these partitions.
+/// Fails the directory of broker 1 that holds these partitions.
 fn lose(lab: &mut Lab, partitions: &[(Uuid, i32)]) {
     let lost = partitions.iter().copied().collect();
     let decision = directories::lose(lab.image(), &lab.config, BrokerId(1), lab.epoch(1), &lost).unwrap();
@@ -49,7 +49,7 @@ fn one_command_takes_the_replicas_of_a_failed_directory_out_and_leaves_the_other
     let untouched = lab.partition("2", 0);
     lose(&mut lab, &[all[0], all[1], all[3], (all[0].0, 99)]);
     assert_eq!(lab.shape("0", 0), (vec![1, 2, 3], vec![2, 3], vec![], Some(2)));
-    // Below its minimum, and still it is not eligible: nobody knows what of the last writes is there.
+    // The ISR is below its minimum, but broker 1 is not eligible: its last writes may be lost.
     assert_eq!(lab.shape("1", 0), (vec![2, 1], vec![2], vec![], Some(2)));
     assert_eq!(lab.partition("2", 0), untouched, "its directory is another");
     assert_eq!(lab.shape("3", 0), (vec![1], vec![], vec![], None));
@@ -84,7 +84,7 @@ fn lost_replica_neither_leads_nor_joins_although_its_broker_lives() {
     assert_eq!(preferred.answer[0].1, [(0, Err(Refusal::PreferredLeaderNotAvailable))]);
     lab.fence(2);
     assert_eq!(leaders(&lab, 1), [None], "not even uncleanly");
-    // To be fenced and back is no new life: the directory is as dead as before.
+    // Fencing and unfencing is not a restart, so the directory stays failed.
     lab.fence(1);
     lab.unfence(1);
     assert_eq!((leaders(&lab, 1), lost(&lab, 1)), (vec![None], vec![true]));
@@ -97,14 +97,15 @@ fn next_process_has_its_lost_replicas_again_or_begins_them_anew_where_others_lea
     lose(&mut lab, &all);
     restart(&mut lab, &[all[0], all[2]]);
     assert_eq!(lost(&lab, 3), [false, false, true], "the last had what nobody else has");
-    // What was found leads again: it was the last to lead.
+    // The replica that was found again leads, because it was the last leader.
     assert_eq!(leaders(&lab, 3), [Some(2), Some(1), None]);
     // The directory is back.
     restart(&mut lab, &[]);
     assert_eq!(lab.shape("2", 0), (vec![1], vec![1], vec![], Some(1)));
 }
 
-/// The only broker keeps what it has, whatever happened to it: nobody else has it. That does not hold for what is gone.
+/// A single broker leads the logs that it still has, even damaged ones, because no other copy exists. It does not lead
+/// missing logs.
 #[test]
 fn single_broker_does_not_lead_what_is_gone() {
     let mut lab = Lab::of(1);
@@ -139,8 +140,8 @@ fn unclean_election_takes_a_lost_replica_when_there_is_no_other() {
     assert_eq!((leaders(&lab, 2), lost(&lab, 2)), (vec![Some(1), Some(2)], vec![false, false]));
 }
 
-/// All lose their power, and the disk of the last leader does not come back. Empty, it would have the others cut off all
-/// that they have.
+/// All brokers lose power, and the last leader's disk does not come back. If it led with an empty log, the followers
+/// would truncate all their records.
 #[test]
 fn after_a_power_cut_of_all_an_empty_replica_does_not_lead() {
     for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
@@ -175,7 +176,7 @@ fn replica_that_alone_had_everything_does_not_begin_anew_before_somebody_decides
     }
 }
 
-/// Whoever waits for a log that cannot be read waits for ever.
+/// A partition that waited for an unreadable log would never get a leader.
 #[test]
 fn damaged_log_is_not_eligible_and_is_copied_anew_once_another_leads() {
     for others_are_down in [false, true] {
@@ -202,7 +203,7 @@ fn damaged_log_is_not_eligible_and_is_copied_anew_once_another_leads() {
     }
 }
 
-/// What only one has is better served with a hole than not at all.
+/// Serving the only copy with a gap is better than not serving it.
 #[test]
 fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
     let mut lab = Lab::of(3);
@@ -215,7 +216,7 @@ fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
     lab.commit(decision);
     assert_eq!(lab.shape("0", 0), (vec![1, 2, 3], vec![2, 3], vec![], Some(2)));
     assert_eq!((leaders(&lab, 4), lost(&lab, 4)), (vec![Some(2), Some(2), Some(1), Some(1)], vec![false; 4]));
-    // The other may have those batches, and a replica to give them to.
+    // The other in-sync replica may have those batches, and a follower may need them.
     let decision = ask(&lab, false);
     lab.commit(decision);
     assert_eq!(lab.shape("2", 0), (vec![1, 2], vec![1, 2], vec![], Some(2)));

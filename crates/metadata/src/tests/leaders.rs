@@ -1,4 +1,4 @@
-//! Who leads after a change of one partition.
+//! Leader election after a change of one partition.
 
 use super::*;
 use crate::election::{Election, PartitionChange};
@@ -10,7 +10,7 @@ fn ids(list: &[i32]) -> Vec<BrokerId> {
 #[test]
 fn a_leader_is_alive_and_eligible_whatever_the_election() {
     let (online, preferred, unclean) = (Election::Online, Election::Preferred, Election::Unclean);
-    // ISR, ELR, last known leader, who lives, election, who leads.
+    // ISR, ELR, last known leader, live brokers, election, expected leader.
     for (isr, elr, last, alive, election, leader) in [
         (&[1, 2][..], &[][..], &[][..], &[1, 2, 3][..], online, Some(2)),
         (&[1, 2], &[], &[], &[1, 2, 3], preferred, Some(1)),
@@ -45,8 +45,8 @@ fn a_leader_is_alive_and_eligible_whatever_the_election() {
     }
 }
 
-/// A new leader epoch would have the others ask anew, and fall out of the ISR one after the other in a rolling restart
-/// (KAFKA-15021).
+/// A new leader epoch would make the followers restart their fetches, and fall out of the ISR one after the other in a
+/// rolling restart (KAFKA-15021).
 #[test]
 fn a_smaller_isr_does_not_change_the_leader_epoch() {
     let before = Partition::new(ids(&[1, 2, 3]), ids(&[1, 2, 3]), 2);

@@ -111,7 +111,7 @@ fn a_leader_shrinks_and_grows_the_isr() {
     let request = wanted(&lab, id, &[1, 2]);
     let after = alter(&mut lab, 1, request).unwrap();
     assert_eq!((numbers(&after.isr), after.leader_epoch.0, after.partition_epoch.0), (vec![1, 2], 0, 1));
-    // Below the minimum, those who leave stay eligible: they hold all below the high watermark.
+    // Below the minimum, replicas that leave stay eligible: they hold all records below the high watermark.
     let request = wanted(&lab, id, &[1]);
     alter(&mut lab, 1, request).unwrap();
     assert_eq!(lab.shape("t", 0), (vec![1, 2, 3], vec![1], vec![2], Some(1)));

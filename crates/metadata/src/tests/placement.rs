@@ -47,7 +47,8 @@ fn fenced_brokers_take_replicas_only_in_need_and_never_lead() {
 }
 
 proptest! {
-    /// No broker twice; no rack holds two replicas more than another, as far as its brokers reach; leaders are even.
+    /// No broker twice; no rack holds two replicas more than another, if the racks have enough brokers; leaders are
+    /// even.
     #[test]
     fn replicas_are_spread_over_racks(
         racks in prop::collection::vec(0..3usize, 1..9),

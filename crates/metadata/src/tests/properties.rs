@@ -1,4 +1,5 @@
-//! Whatever happens, in whatever order: invariants of partitions, and one state however it came about.
+//! For any sequence of events, the partition invariants hold, and applying, replaying and restoring give the same
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -193,8 +194,8 @@ fn check(image: &Image) {
     }
 }
 
-/// Epochs only grow, and grow whenever something changes. Who holds all that was acknowledged stays one who may lead, but
-/// for those whose disks lost it.
+/// Epochs only grow, and grow whenever something changes. A replica with all acknowledged records stays eligible to
+/// lead, unless its disk lost them.
 fn check_step(before: &Image, event: &Event, after: &Image) {
     let somebody = |partition: &Partition| !partition.isr.is_empty() || !partition.elr.is_empty();
     let loses = matches!(

@@ -54,7 +54,7 @@ fn new_replicas_come_first_and_the_old_leave_when_they_are_in_sync() {
     assert_eq!(reassign::list(lab.image(), None), []);
 }
 
-/// What the last one was adding goes at once where the partition has its minimum without it.
+/// Replicas that the first reassignment was adding leave at once if the ISR has its minimum without them.
 #[test]
 fn a_second_reassignment_takes_the_place_of_the_first() {
     let mut lab = Lab::of(4);
@@ -70,7 +70,7 @@ fn a_second_reassignment_takes_the_place_of_the_first() {
     assert_eq!((now.replicas, now.adding, now.removing), (ids(&[4, 1, 2]), ids(&[4]), ids(&[2])));
 }
 
-/// Otherwise nobody would be left who may lead, and what it alone has acknowledged would be lost.
+/// Otherwise no replica could lead, and the records that only this replica has would be lost.
 #[test]
 fn the_last_replica_in_sync_stays_until_others_are() {
     let mut lab = Lab::of(4);
@@ -83,7 +83,7 @@ fn the_last_replica_in_sync_stays_until_others_are() {
     let now = lab.partition("t", 0);
     assert_eq!((now.isr, now.leader), (ids(&[3]), Some(BrokerId(3))));
     assert_eq!((now.replicas, now.adding, now.removing), (ids(&[4, 2, 3, 1]), ids(&[4]), ids(&[3, 1])));
-    // The change that makes another one enough takes the leadership from it.
+    // Once another in-sync replica meets the minimum, the leadership moves to it.
     assert_eq!(sync(&mut lab, &[3, 4]), Err(Refusal::NewLeaderElected));
     assert_eq!(lab.shape("t", 0), (vec![4, 2], vec![4], vec![], Some(4)));
 }
@@ -110,7 +110,8 @@ fn a_cancelled_reassignment_goes_back() {
     assert!(!lab.partition("t", 0).is_reassigning());
 }
 
-/// Where unclean elections are allowed a cancellation may lose records, but not the partition: there must be one to elect.
+/// Where unclean elections are allowed a cancellation may lose records, but not the partition: there must be a replica
+/// to elect.
 #[test]
 fn a_cancellation_needs_somebody_to_go_back_to() {
     for (unclean, is_back, want) in [("false", true, false), ("true", false, false), ("true", true, true)] {

@@ -113,7 +113,7 @@ fn every_kind_survives_the_log_the_store_and_a_restore() {
     }
 }
 
-/// What decides on a record names it too, but nothing else has to know that it exists.
+/// Only the record's folder and the decisions that produce it may name a kind of record.
 #[test]
 fn kinds_are_known_to_their_folder_alone() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

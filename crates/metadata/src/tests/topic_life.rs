@@ -322,7 +322,7 @@ fn a_topic_meant_twice_is_deleted_once_and_said_so() {
     assert_eq!(decision.answer[0].outcome, Err(Refusal::DuplicateTopicId));
 }
 
-/// Nothing of the old topic clings to the new one.
+/// The new topic inherits nothing from the old one.
 #[test]
 fn a_name_may_be_used_again_at_once() {
     let mut lab = Lab::of(1);
@@ -359,7 +359,7 @@ fn a_foreseen_image_is_what_the_command_will_give() {
     assert_eq!(foreseen.index(), image.index());
 }
 
-/// Three brokers survive the loss of one without anybody having configured it; what is configured is obeyed.
+/// By default three brokers survive the loss of one. Explicit settings take precedence.
 #[test]
 fn topics_without_a_replication_factor_have_three_replicas_where_there_are_three_brokers() {
     for (brokers, settings, replicas, min_isr) in [

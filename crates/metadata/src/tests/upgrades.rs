@@ -1,4 +1,4 @@
-//! What releases that differ make of each other's commands, and when a cluster's level rises.
+//! How different releases handle each other's commands, and when a cluster's level rises.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn command_of_a_later_release_is_an_error_and_changes_nothing() {
     for (command, want) in [
         (of_later_release(before.index()), unknown(fields)),
         (with_later_field(before.index()), unknown(fields)),
-        // Applied or not: who cannot read it cannot know.
+        // A node that cannot read a command cannot know whether it takes effect.
         (of_later_release(0), unknown(fields)),
         (raised, LaterRelease { cluster: Level(LATER), found: String::new() }),
     ] {
@@ -84,7 +84,7 @@ fn state_of_a_later_release_is_an_error() {
     }
 }
 
-/// Every kind of record to come passes through here before it reaches the log.
+/// Every future kind of record passes this check before it reaches the log.
 #[test]
 fn record_that_a_member_could_not_read_waits_for_its_level() {
     let mut lab = Lab::of(1);

@@ -24,7 +24,7 @@ fn minimum_of_a_file_reaches_partitions_that_are_there() {
     assert_eq!(keep_up(&mut lab), 2);
     let minimum = |topic, index| lab.partition(topic, index).min_insync_replicas;
     assert_eq!((minimum("plain", 0), minimum("plain", 1), minimum("own", 0)), (2, 2, 3));
-    // The next controller's file has none, as that of a node without partitions may.
+    // The next controller's file lacks the setting, which is plausible for a node without partitions.
     let mut lab = lab.configured(&[]);
     assert_eq!(keep_up(&mut lab), 0);
 }
