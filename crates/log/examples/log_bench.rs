@@ -1,8 +1,8 @@
-//! What a log costs beside the system calls under it, in the same run:
+//! Compares the cost of a log with that of the bare system calls, in the same run:
 //! `cargo run --release -p milena-log --example log_bench [DIR] [MIB]`.
 //!
-//! CPU seconds of the calling thread per GiB moved, median of five rounds; and what partitions cost in number:
-//! to create, close, open and hold. The disk matters little as long as the data fits the page cache.
+//! CPU seconds of the calling thread per GiB moved, median of five rounds; and the cost of creating, closing, opening
+//! and holding many partitions. The disk matters little as long as the data fits the page cache.
 
 use std::error::Error;
 use std::io::IoSlice;

@@ -1,8 +1,8 @@
 //! `.txnindex`: the aborted transactions of a segment, by the offsets of their markers, in Kafka's format.
 //!
 //! Entries are 34 bytes, written when a marker is appended, on leaders and followers alike, and found again by binary
-//! search. A segment without an aborted transaction has no such file. Opening never trusts what lies behind
-//! the newest producer snapshot: those entries are derived from the log once more.
+//! search. A segment without an aborted transaction has no such file. Opening never trusts entries after the newest
+//! producer snapshot: those entries are derived from the log once more.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,16 +17,16 @@ use crate::fs::{File, read_exact_at, read_up_to};
 use crate::log::Log;
 use crate::names::TXN_INDEX;
 
-/// An aborted transaction, as consumers that read committed are told of it.
+/// An aborted transaction, as reported to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
     /// Offset of its first record.
     pub first_offset: Offset,
     /// Offset of its marker.
     pub last_offset: Offset,
-    /// Every transaction whose marker lies behind this one began here or later.
+    /// Every transaction whose marker comes after this one began here or later.
     pub last_stable_offset: Offset,
 }
 
@@ -61,7 +61,7 @@ impl Entry for AbortedTransaction {
             let bytes = numbers[at * 8..][..8].try_into().expect("an entry has four numbers");
             i64::from_be_bytes(bytes)
         };
-        // A version that is not known makes an entry that cannot be right, so that the index is made anew.
+        // An unknown version yields an invalid entry, so that the index is rebuilt.
         let known = version == VERSION.to_be_bytes();
         Self {
             producer_id: ProducerId(if known { number(0) } else { -1 }),
@@ -82,7 +82,7 @@ impl AbortedTransaction {
     }
 }
 
-/// The index of one segment, to be searched without the log at hand.
+/// The index of one segment. It can be searched without holding the log.
 #[derive(Debug)]
 pub struct AbortedIndex {
     file: Arc<dyn File>,
@@ -92,7 +92,7 @@ pub struct AbortedIndex {
     /// Markers before this offset have been looked at. The log may grow between two steps of a search, and the same
     /// index is then asked again.
     from: Offset,
-    /// Where the segment behind it begins; the log end if there is none.
+    /// Base offset of the next segment, or the log end if there is none.
     next: Offset,
 }
 
@@ -100,8 +100,8 @@ impl AbortedIndex {
     /// Aborted transactions that overlap `from..to`, by the offsets of their markers. `index_at` is
     /// [`Log::aborted_index`]; the log need not be held from one call to the next.
     ///
-    /// None is told twice: readers take each entry for a transaction of its own, and what is told twice outlives its
-    /// marker with some of them, and hides what its producer commits next.
+    /// No transaction is returned twice. Consumers treat each entry as a separate transaction, and in some clients a
+    /// duplicate outlives its marker and hides the records that the producer commits next.
     pub fn search<E: From<Error>>(
         from: Offset,
         to: Offset,
@@ -117,8 +117,8 @@ impl AbortedIndex {
         Ok(found)
     }
 
-    /// Adds the transactions to `found` that begin before `to` and whose markers lie where the search stands or behind.
-    /// Returns where to look on, if later markers may end further ones.
+    /// Adds to `found` the transactions that begin before `to` and whose markers are at or after the search position.
+    /// Returns where to continue, if later markers may end more such transactions.
     fn collect(&self, to: Offset, found: &mut Vec<AbortedTransaction>) -> Result<Option<Offset>, Error> {
         let mut visit = |entry: &AbortedTransaction| {
             if entry.last_offset >= self.from && entry.first_offset < to {
@@ -146,7 +146,7 @@ impl AbortedIndex {
         Ok((!complete).then_some(self.next))
     }
 
-    /// Number of the first written entry whose marker is at or behind `from`.
+    /// Number of the first written entry whose marker is at or after `from`.
     fn first_behind(&self, from: Offset) -> io::Result<usize> {
         let (mut low, mut high) = (0, self.written);
         while high - low > BLOCK {
@@ -167,8 +167,9 @@ impl AbortedIndex {
 const BLOCK: usize = 128;
 
 impl Log {
-    /// Adds aborted transactions whose markers have been appended to the index of their segments, and writes it. What
-    /// cannot be written is remembered, found all the same, and tried again: the markers are in the log.
+    /// Adds aborted transactions whose markers have been appended to the index of their segments, and writes it. An
+    /// entry that cannot be written stays searchable in memory and is retried, because its marker is already in the
+    /// log.
     pub fn note_aborted(&mut self, aborted: AbortedTransaction) -> Result<(), Error> {
         let at = self.segment_of(aborted.last_offset);
         let (storage, dir) = (Arc::clone(&self.storage), self.dir.clone());
@@ -191,8 +192,8 @@ impl Log {
         self.segments.iter_mut().try_for_each(|segment| segment.write_aborted(place))
     }
 
-    /// One step of an [`AbortedIndex::search`] for transactions whose markers lie at `from` or behind: the first index with entries,
-    /// of the segment of `from` or a later one.
+    /// One step of an [`AbortedIndex::search`] for transactions whose markers lie at `from` or later: the first index
+    /// with entries, of the segment of `from` or a later one.
     pub fn aborted_index(&self, from: Offset) -> Result<Option<AbortedIndex>, Error> {
         if from >= self.log_end {
             return Ok(None);
@@ -220,7 +221,7 @@ pub(crate) fn read_all(file: &dyn File, count: usize) -> io::Result<Vec<AbortedT
     Ok(bytes.chunks_exact(AbortedTransaction::SIZE).map(AbortedTransaction::decode).collect())
 }
 
-/// Reads what a control batch says that begins at `position`; `None` for data, and for what cannot be read.
+/// Reads the control record of the batch at `position`; `None` for a data batch or an unreadable record.
 pub(crate) fn read_control(
     file: &dyn File,
     header: &BatchHeader,
@@ -234,11 +235,11 @@ pub(crate) fn read_control(
     Ok(ControlRecord::of(header, &bytes.into()))
 }
 
-/// Bytes of records beyond which a control batch is none that a broker wrote.
+/// Upper bound on the record bytes of a control batch that a broker wrote.
 const LARGEST_CONTROL_BATCH: usize = 64 << 10;
 
 /// The index of a segment that holds offsets from `base` to `end`, `len` bytes long, and whether that is all of it: a
-/// power failure can leave garbage behind what was synced.
+/// power failure can leave garbage after the synced part.
 pub(crate) fn load(
     file: &dyn File,
     len: u64,

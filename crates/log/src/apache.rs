@@ -1,5 +1,5 @@
-//! What lies in a directory before it is opened: whether an Apache Kafka left it, and whose partitions are there. All of it
-//! only reads: nothing is locked, created or removed.
+//! Inspects a directory before it is opened: whether Apache Kafka wrote it, and which partitions it holds. Read-only:
+//! nothing is locked, created or removed.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -20,7 +20,7 @@ const FIRST_METADATA_LOG: &str = "@metadata-0";
 /// What Apache's `kafka-storage format` leaves for the first start.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
-/// What an Apache Kafka says of itself in its directory.
+/// The identity of an Apache Kafka node, read from its directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApacheKafka {
     /// `cluster.id`; those that kept their metadata in ZooKeeper may have none.
@@ -32,7 +32,7 @@ pub struct ApacheKafka {
 }
 
 impl ApacheKafka {
-    /// Looks for one in the directory `root`, which need not exist.
+    /// Looks for Apache Kafka's files in the directory `root`, which need not exist.
     ///
     /// # Errors
     /// [`Error::Io`] if something in it cannot be read.

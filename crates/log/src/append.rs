@@ -23,7 +23,7 @@ struct Piece<'a> {
 
 impl<'a> Piece<'a> {
     /// # Panics
-    /// If the header counts other bytes than those that follow it: a length that lies would tear the log.
+    /// If the header's length differs from the batch's size, which would corrupt the log.
     fn new(stored: &'a StoredBatch) -> Self {
         let header = stored.header();
         assert_eq!(header.total_size(), stored.total_size(), "batch length of {header:?}");
@@ -69,7 +69,7 @@ impl Log {
         let before = self.log_end;
         let result = self.append_runs(&batches, now_ms);
         if result.is_err() && self.log_end != before {
-            // A first part is in a segment that has been closed since; take it back as well.
+            // Some batches went into a segment that has been closed since. Remove them too.
             if let Err(error) = self.truncate_to(before) {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot take back a failed append");
                 self.offline = true;
@@ -98,8 +98,7 @@ impl Log {
         let mut rest = batches;
         while let Some(first) = rest.first() {
             if self.must_roll(self.active().size, self.active().first_timestamp, first, now_ms) {
-                // Behind the log end only if the offsets of a compacted log jump so far that an index in
-                // the new segment could not tell them.
+                // The base is past the log end only if a compacted log has a gap too large for the new segment's index.
                 let base = self.log_end.max(Offset(first.extent.last_offset.0 - i64::from(i32::MAX)));
                 self.roll_at(base, now_ms)?;
                 rolled = true;
@@ -139,7 +138,7 @@ impl Log {
             || !active.can_index(batch.extent.last_offset)
     }
 
-    /// Spreads the closing of segments that began together; the same for a segment every time.
+    /// Staggers the rolling of segments that began together. Deterministic for a given segment.
     fn jitter_ms(&self, segment: &Segment) -> i64 {
         let most = self.config.segment_jitter_ms.min(self.config.segment_ms);
         if most <= 0 {
@@ -174,12 +173,12 @@ impl Log {
             self.log_end = batch.extent.last_offset + 1;
         }
         active.modified_ms = now_ms;
-        // From here on failures concern files that opening derives from the log again. They are reported,
-        // as the next write will hardly fare better, but the batches are in.
+        // Failures from here on affect only files that opening rebuilds from the log. The batches are written, but the
+        // error is reported because the next write will probably fail too.
         self.epochs_changed |= new_epoch;
-        // Replacing a small file takes a millisecond, and with a new leader epoch all partitions of a broker are due
-        // at once. An opening walks the batches behind the last entry of the index that is written, and learns from
-        // them of epochs that are later than those in the file: so the file waits for the entries, and no longer.
+        // Replacing a small file takes a millisecond, and with a new leader epoch all partitions of a broker are due at
+        // once. Opening scans the batches after the last written index entry and recovers newer epochs from them. So
+        // the epoch file can wait until index entries are written, but no longer.
         let is_due = active.has_due_entries();
         let may_wait =
             self.latest_saved_epoch != LeaderEpoch::NONE && self.epochs.latest() > self.latest_saved_epoch;

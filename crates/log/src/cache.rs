@@ -1,8 +1,8 @@
 //! Open files of a data directory, bounded in number, so that an idle partition holds none.
 //!
-//! Eviction is by second chance: a file used since the hand last passed stays. Evicting closes the
-//! descriptor and nothing else: written bytes are in the page cache, and the kernel reports a failed
-//! write-back to the next descriptor that is synced.
+//! Eviction is by second chance: a file used since the last sweep stays. Evicting closes the descriptor and nothing
+//! else: written bytes are in the page cache, and the kernel reports a failed write-back to the next descriptor that is
+//! synced.
 
 use std::collections::HashMap;
 use std::io;
@@ -43,12 +43,12 @@ impl FileCache {
         Self { next_key: AtomicU64::new(0), limit: limit.max(1), inner: Mutex::default() }
     }
 
-    /// A key that nobody else has.
+    /// A new, unique key.
     pub fn new_key(&self) -> FileKey {
         FileKey(self.next_key.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The file of `key`, opened if it is not at hand.
+    /// The file of `key`, opened if it is not cached.
     pub fn get(
         &self,
         key: FileKey,
@@ -68,7 +68,7 @@ impl FileCache {
         let _closed = self.lock().remove(key);
     }
 
-    /// Closes the files that nobody used since the last call.
+    /// Closes the files that were not used since the last call.
     pub fn close_idle(&self) {
         let idle: Vec<Slot> = {
             let mut clock = self.lock();

@@ -1,4 +1,4 @@
-//! Small text files that are replaced as a whole: written beside, synced, renamed, directory synced.
+//! Small text files that are replaced as a whole: written to a temporary file, synced, renamed, directory synced.
 
 use std::io::{self, IoSlice};
 use std::path::Path;

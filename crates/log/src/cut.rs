@@ -1,4 +1,5 @@
-//! Where a log ends that cannot be read to its end. What never reached the disk is cut off; what had been there is refused.
+//! Decides where a partly unreadable log ends. Data that never reached the disk is truncated; damage to durable data is
+//! an error.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -14,7 +15,7 @@ use crate::open::{DamagePolicy, TornTail};
 use crate::recovery::Recovery;
 use crate::segment::Place;
 
-/// A place from which on a segment cannot be read.
+/// The position where a segment becomes unreadable.
 pub(crate) struct Cut {
     pub at: usize,
     pub position: u64,
@@ -24,8 +25,8 @@ pub(crate) struct Cut {
 }
 
 impl Recovery<'_> {
-    /// Decides on bytes that are no batch: a torn write is cut off, everything else is up to the owner. `followed` by valid
-    /// batches it is none.
+    /// Handles bytes that are not a batch. A torn write is truncated; the owner's policy decides on other damage. Bytes
+    /// that are `followed` by valid batches are not a torn write.
     pub fn bad(&mut self, cut: Cut, dirty: bool, followed: bool) -> Result<Offset, Error> {
         let later = self.log.segments[cut.at + 1..].iter().any(|segment| segment.size > 0);
         let torn = dirty && !followed && !later && cut.expected >= self.options.recovery_point;
@@ -60,11 +61,11 @@ impl Recovery<'_> {
         Ok(cut.expected)
     }
 
-    /// Whether the batches missing before segment `at` were lost with the power: a segment begins where the one before
-    /// it ends, and compaction, which leaves gaps, keeps to what the recovery point's checkpoint covers. So the name of a
-    /// segment proves nothing of what lay before it.
+    /// Whether a power failure lost the batches missing before segment `at`. A segment begins where the previous one
+    /// ends, and compaction leaves gaps only below the checkpointed recovery point. A segment's name does not prove
+    /// that earlier batches reached the disk.
     pub fn lost_before(&self, at: usize) -> bool {
-        // Kafka's cleaner heeds no recovery point; the checkpoint that says how far it got follows at once.
+        // Kafka's cleaner ignores the recovery point, but checkpoints its own progress at once.
         let whole_from = self.options.recovery_point.max(self.options.cleaned_to);
         let is_unclean = self.options.shutdown == LastShutdown::Unclean;
         at > 0 && is_unclean && self.log.segments[at].base_offset > whole_from
@@ -94,11 +95,11 @@ impl Recovery<'_> {
         Ok(end)
     }
 
-    /// Whether batches behind `end` may go that could be read, were it not for what is missing before them.
+    /// Whether readable batches after a hole at `end` may be truncated.
     fn may_cut_at(&self, end: Offset) -> bool {
         match self.options.damage {
             DamagePolicy::Refuse => false,
-            // The kernel writes files back in any order: a hole in what no flush had reached is no rot.
+            // The kernel writes files back in any order: a hole in unflushed data is not corruption.
             DamagePolicy::CutUnflushed => {
                 self.options.shutdown == LastShutdown::Unclean && end >= self.options.recovery_point
             }
@@ -106,15 +107,15 @@ impl Recovery<'_> {
         }
     }
 
-    /// Keeps what can be read behind a hole at `end`, as nobody has decided to lose it: the segments behind number `last`,
-    /// and the `tail` of that one. It is no part of the log any more. What was kept after an earlier loss goes.
+    /// Saves the readable data after a hole at `end` outside the log, because no operator chose to discard it: the
+    /// segments after number `last`, and the `tail` of that one. Removes the files saved after an earlier loss.
     fn keep_lost(&mut self, last: usize, end: Offset, tail: Option<Range<u64>>) -> Result<(), Error> {
         if self.options.damage != DamagePolicy::CutUnflushed {
             return Ok(());
         }
         let (fs, dir) = (Arc::clone(&self.log.storage.fs), self.log.dir.clone());
         for entry in fs.list(&dir).map_err(Error::io("list", &dir))? {
-            // Not what an opening had kept that did not come to its end.
+            // Keep the files that an interrupted opening saved.
             let is_older = |(offset, suffix): (Offset, &str)| suffix.ends_with(LOST) && offset < end;
             if names::parse(&entry.name).is_some_and(is_older) {
                 let path = dir.join(&entry.name);

@@ -36,7 +36,7 @@ fn at(base: Offset, relative: u32) -> Offset {
     Offset(base.0.saturating_add(i64::from(relative)))
 }
 
-/// The entries before the zeros with which Kafka lets the file of an active segment end.
+/// The entries before the zeros with which Kafka pads the file of an active segment.
 fn used<T>(base: Offset, entries: impl Iterator<Item = T>, offset: impl Fn(&T) -> Offset) -> Vec<T> {
     let mut entries: Vec<T> = entries.collect();
     let end = entries.iter().skip(1).position(|entry| offset(entry) == base).map(|before| before + 1);

@@ -123,7 +123,7 @@ impl<E: Entry> Entries<E> {
         self.last = Some(entry);
     }
 
-    /// Writes what waits. On an error it waits on.
+    /// Writes the pending entries. After an error they stay pending.
     pub fn write_pending(&mut self, file: &dyn File) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(self.pending.len() * E::SIZE);
         for entry in &self.pending {

@@ -1,4 +1,4 @@
-//! What can go wrong with files. A fault takes the partition offline; a full disk can be told from it by kind.
+//! What can go wrong with files. A fault takes the partition offline; a full disk is distinguished by its error kind.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,12 +74,12 @@ pub enum Damage {
     Crc {
         /// Base offset that the batch claims.
         offset: Offset,
-        /// What its header says.
+        /// The checksum in its header.
         stored: u32,
-        /// What its bytes give.
+        /// The checksum computed from its bytes.
         found: u32,
     },
-    /// No batch header can be here.
+    /// The bytes are not a valid batch header.
     #[error("no batch header: {0}")]
     Header(String),
     /// The records of a batch cannot be read.
@@ -96,7 +96,7 @@ pub enum Damage {
     /// The file ends inside a batch or before the recovery point.
     #[error("the file ends at {len}, {missing} bytes short")]
     Short {
-        /// Bytes there are.
+        /// Bytes present.
         len: u64,
         /// Bytes lacking.
         missing: u64,
@@ -106,7 +106,7 @@ pub enum Damage {
     Gap {
         /// First missing offset.
         from: Offset,
-        /// First offset there is again.
+        /// First offset after the gap.
         to: Offset,
     },
     /// A small text file (checkpoint, metadata) that does not parse.
@@ -150,8 +150,8 @@ impl Error {
         }
     }
 
-    /// Whether something was not made for want of room or of a descriptor. A sync is nothing of the kind: what it failed to
-    /// write may be gone.
+    /// Whether the operation failed for lack of disk space or file descriptors. A full disk during a sync does not
+    /// count: the unwritten data may be lost.
     pub(crate) fn is_for_want(&self) -> bool {
         let is_sync = matches!(self, Self::Io { action: "sync", .. });
         self.is_out_of_descriptors() || (self.is_full() && !is_sync)

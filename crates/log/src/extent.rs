@@ -1,4 +1,4 @@
-//! How far a partition's files go, told without opening them: of two copies in two data directories only one can be served.
+//! Measures a partition's log without opening it, to choose between copies in two data directories.
 
 use std::path::Path;
 

@@ -14,21 +14,21 @@ use crate::names::{LOG, TXN_INDEX};
 use crate::segment::{Place, Segment};
 use crate::storage::Storage;
 
-/// What of a log is not on disk yet; shared by the log and its handles.
+/// The parts of a log that are not on disk yet; shared by the log and its handles.
 #[derive(Debug)]
 pub(crate) struct FlushState {
     /// Everything below is durable.
     pub recovery_point: Offset,
     /// Grows when the log is truncated: a flush that began before proves nothing about what came after.
     pub generation: u64,
-    /// A sync failed. The kernel may have dropped the pages, and a second sync would not tell.
+    /// A sync failed. The kernel may have dropped the pages, and a second sync would not report it.
     pub failed: bool,
     /// The directory and its topic id were created without a sync.
     pub created: bool,
-    /// What else a flush has to see to.
+    /// Other files that a flush must sync.
     pub debts: Debts,
-    /// Held by the flush that syncs. Linux tells of a failed write-back once per descriptor, and flushes share those: two
-    /// at once, and one of them would vouch for what the other knows to be lost.
+    /// Serializes flushes. Linux reports a failed write-back once per descriptor, and flushes share descriptors. Of two
+    /// concurrent flushes, one could report success for lost data.
     turn: Arc<Mutex<()>>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct FlushState {
 /// way, and whichever ends first moves the recovery point.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Debts {
-    /// Debts so far: the number of the newest.
+    /// Sequence number of the newest entry.
     count: u64,
     /// Files were created, renamed or removed.
     names: Option<u64>,
@@ -71,7 +71,7 @@ impl Debts {
         self.names.is_none() && self.epochs.is_none() && self.sealed.is_empty()
     }
 
-    /// What was `paid` is gone, unless it has come anew.
+    /// Clears the entries in `paid`, unless they were added again since.
     fn settle(&mut self, paid: &Self) {
         self.names = self.names.filter(|at| *at > paid.count);
         self.epochs = self.epochs.filter(|at| *at > paid.count);
@@ -167,9 +167,8 @@ impl FlushHandle {
     /// Syncs, then moves the recovery point. Returns the recovery point: the offset below which all is
     /// durable, which is lower than planned if the log was truncated meanwhile.
     ///
-    /// After an error the log is offline for good: a sync that failed must not be tried again (ATC'20,
-    /// Rebello et al.). A sync for which there was no descriptor is none that failed: everything is as unsynced as it
-    /// was, and the next flush sees to it.
+    /// After an error the log is offline for good: a sync that failed must not be tried again (ATC'20, Rebello et al.).
+    /// Running out of descriptors is not a failed sync: the data stays unsynced, and the next flush retries.
     pub fn run(self) -> Result<Offset, Error> {
         let turn = Arc::clone(&lock(&self.state).turn);
         let _turn = turn.lock().expect("no panic while the lock is held");

@@ -54,7 +54,7 @@ pub struct Log {
     pub(crate) cleaned_to: Offset,
     /// See [`Log::removals`].
     pub(crate) removals: u64,
-    /// A fault left files and memory apart.
+    /// A fault left the files and the in-memory state inconsistent.
     pub(crate) offline: bool,
 }
 
@@ -80,7 +80,7 @@ impl Log {
             Ok(segment)
         };
         let segment = fill().inspect_err(|_| {
-            // Or the next attempt would find it there. What cannot be removed is known by its missing id.
+            // Remove the directory so that a retry can create it. A leftover is recognized by its missing topic id.
             let _ = storage.fs.remove_dir_all(dir);
         })?;
         Ok(Self {
@@ -139,9 +139,9 @@ impl Log {
         self.segments.len()
     }
 
-    /// How often something that was in the log has left it: by cleaning, retention or truncation. The index of aborted
-    /// transactions goes with a segment, so who reads batches and their aborted transactions one after the other
-    /// compares this.
+    /// How often cleaning, retention or truncation has removed data. A segment's index of aborted transactions is
+    /// removed with it, so a caller that reads batches and then their aborted transactions must check that this is
+    /// unchanged.
     pub fn removals(&self) -> u64 {
         self.removals
     }
@@ -171,11 +171,11 @@ impl Log {
     /// The file follows with the next append, flush or close: until then no record depends on it. Batches
     /// that carry a new epoch are noted by [`Log::append`] itself.
     ///
-    /// Not durable at once, unlike Kafka's: a failover would wait for a sync of each partition. What a loss of power
-    /// takes is the epoch of a leader that wrote nothing durable in it. Batches below the recovery point had theirs
-    /// synced with them, those above are walked at the start and tell their own; and epochs come from the metadata
-    /// quorum, which gives none out twice. Without the entry the replica says of itself that it ends in the epoch
-    /// before, which is what its log shows. The simulator's disk forgets such epochs with every loss of power.
+    /// Unlike in Kafka, the entry is not synced at once, because a failover would then wait for one sync per partition.
+    /// A power failure can only lose an epoch without durable records: epochs below the recovery point were synced with
+    /// their batches, and later ones are recovered from the batches at start-up. The metadata quorum never reuses an
+    /// epoch. Without the entry, the replica reports the previous epoch as its last, which matches its log. The
+    /// simulator's disk drops such epochs at every power failure.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) {
         self.epochs_changed |= self.epochs.assign(epoch, self.log_end);
     }
@@ -194,8 +194,8 @@ impl Log {
         self.snapshots.retain(|known| *known != offset);
         self.snapshots.push(offset);
         self.snapshots.sort_unstable();
-        // After a power failure what lies behind the recovery point is derived from the log again, open transactions
-        // included: the newest snapshot below it stays.
+        // After a power failure the state after the recovery point is derived from the log again, open transactions
+        // included, so the newest snapshot below it stays.
         let recovery_point = self.recovery_point();
         while self.snapshots.len() > SNAPSHOTS_KEPT && self.snapshots[1] <= recovery_point {
             self.remove_snapshot(0)?;
@@ -213,8 +213,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Ends the life of this log in good order: everything durable, indexes complete, a producer snapshot
-    /// at the log end, so that the next open reads next to nothing. Returns the recovery point, the log end.
+    /// Closes the log cleanly: everything durable, indexes complete, a producer snapshot at the log end, so that the
+    /// next open reads next to nothing. Returns the recovery point, the log end.
     pub fn close(mut self, entries: &[ProducerEntry]) -> Result<Offset, Error> {
         self.complete(entries)?;
         if self.needs_flush() {
@@ -231,7 +231,7 @@ impl Log {
         Ok(self.log_end)
     }
 
-    /// Writes what memory holds back: producers, index entries, epochs.
+    /// Writes the state that is only in memory: producers, index entries, epochs.
     fn complete(&mut self, entries: &[ProducerEntry]) -> Result<(), Error> {
         self.check_online()?;
         let end = self.log_end;
@@ -250,17 +250,17 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a fault has ended its service. It does not pass.
+    /// Whether a fault has taken the log offline. This is permanent.
     pub fn has_failed(&self) -> bool {
         self.online_state().is_err()
     }
 
-    /// Ends its service, as if it had failed: its owner lacks what it would need to go on.
+    /// Takes the log offline as if it had failed, when its owner cannot continue.
     pub fn take_offline(&mut self) {
         self.offline = true;
     }
 
-    /// The directory was created before everything was made durable: the first append need not see to it.
+    /// Notes that a full sync followed the directory's creation, so the first append need not sync it.
     pub fn creation_is_durable(&mut self, _synced: &Synced) {
         self.flush.lock().expect("no panic while the lock is held").created = false;
     }
@@ -332,12 +332,12 @@ impl Log {
         self.segments.last().expect("never empty")
     }
 
-    /// Index of the segment that holds `offset` or would: the last one that does not begin behind it.
+    /// Index of the segment that holds `offset` or would: the last one that does not begin after it.
     pub(crate) fn segment_of(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
 
-    /// Offset behind the last that segment number `at` may hold.
+    /// Exclusive upper bound of the offsets in segment number `at`.
     pub(crate) fn segment_end(&self, at: usize) -> Offset {
         self.segments.get(at + 1).map_or(self.log_end, |next| next.base_offset)
     }

@@ -1,4 +1,4 @@
-//! The root of a data directory: who owns it, how the last run ended, checkpoints, and its partitions.
+//! The root of a data directory: its owner, how the last run ended, checkpoints, and its partitions.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ const FUTURE_SUFFIX: &str = "-future";
 const DAMAGED_SUFFIX: &str = "-damaged";
 /// Key of the lines that [`LogDir::mark_registering`] adds.
 const REGISTERING: &str = "registering";
-/// Most of them; a process in a loop of crashes must not make the file grow.
+/// Maximum number of those lines, so that a crash loop cannot grow the file without bound.
 const MAX_REGISTERING: usize = 16;
 /// Longest name that file systems take.
 const MAX_NAME: usize = 255;
@@ -47,16 +47,16 @@ impl std::fmt::Debug for LogDir {
 /// How the process that last used a directory ended, which decides what must be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastShutdown {
-    /// In good order: everything was flushed and closed.
+    /// Cleanly: everything was flushed and closed.
     Clean,
     /// It died, but the kernel did not, nor was the disk unmounted: every completed write is still there, only the last
     /// may be torn.
     ProcessCrash,
-    /// The machine went down, or nobody knows: only what was synced is sure to be there.
+    /// The machine went down, or the cause is unknown: only what was synced is sure to be there.
     Unclean,
 }
 
-/// What a directory says of who used it last.
+/// What a directory records about the last process that used it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastRun {
     /// How it ended.
@@ -79,8 +79,8 @@ pub enum Checkpoint {
     LogStart,
     /// How far compacted partitions have been cleaned.
     Cleaner,
-    /// Recovery points of logs that an unclean end has left behind and that nobody could open since: a clean end later
-    /// on says nothing of them. Kafka has no such file.
+    /// Recovery points of logs that could not be opened since an unclean shutdown. A later clean shutdown does not
+    /// cover them. Kafka has no such file.
     Unrecovered,
 }
 
@@ -163,22 +163,23 @@ impl LogDir {
         &*self.fs
     }
 
-    /// Who the directory belongs to; `None` if it is not formatted.
+    /// The directory's identity; `None` if it is not formatted.
     pub fn meta_properties(&self) -> Result<Option<MetaProperties>, Error> {
         MetaProperties::read(&*self.fs, &self.root)
     }
 
-    /// Formats the directory, or names it anew.
+    /// Formats the directory, or updates its identity.
     pub fn write_meta_properties(&self, meta: &MetaProperties) -> Result<(), Error> {
         self.replace(META_PROPERTIES, &meta.to_string())
     }
 
-    /// The voters with whom this node began to found a cluster; `None` once that is done.
+    /// The voters with which this node began to found a cluster; `None` once that is done.
     pub fn founding(&self) -> Result<Option<String>, Error> {
         checkpoint::read(&*self.fs, &self.root.join(FOUNDING))
     }
 
-    /// Notes with whom a cluster is being founded, or that it is done: a crash in between must not change the list.
+    /// Records the founding voters, or clears them when the cluster is founded. A crash in between must not change the
+    /// list.
     pub fn write_founding(&self, voters: Option<&str>) -> Result<(), Error> {
         match voters {
             Some(voters) => self.replace(FOUNDING, voters),
@@ -191,7 +192,7 @@ impl LogDir {
         checkpoint::read(&*self.fs, &self.root.join(FIRST_USERS))
     }
 
-    /// Notes the users with whom a new cluster begins, or that it has begun.
+    /// Records the first users of a new cluster, or clears them once it has started.
     pub fn write_first_users(&self, users: Option<&str>) -> Result<(), Error> {
         match users {
             Some(users) => self.replace(FIRST_USERS, users),
@@ -225,9 +226,9 @@ impl LogDir {
             text.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
         };
         let same_boot = self.fs.boot_id().is_ok_and(|id| values("boot.id").next() == Some(&*id));
-        // A file system that aborts drops what was not synced, and takes no mark that says so; to be of use it is mounted
-        // again. One that was unmounted in order looks the same, and has lost nothing: its replicas only copy again what
-        // they have. Where either side is not known the boot id alone decides.
+        // A file system that aborts drops unsynced data, accepts no marker of that, and must be remounted. A clean
+        // remount looks the same and has lost nothing; the only cost is that its replicas copy data again. If either
+        // mount id is unknown, the boot id alone decides.
         let mounted_again = match (values("mount.id").next(), self.fs.mount_id(&self.root)) {
             (Some(then), Some(now)) => then != now,
             _ => false,
@@ -241,14 +242,13 @@ impl LogDir {
     }
 
     /// A process with the id `incarnation` is about to ask for a broker epoch. It may be given one and die before it
-    /// hears of it; the next one must be able to tell that nothing was lost in between.
+    /// learns the result; the next process must be able to tell that nothing was lost in between.
     ///
-    /// Without a mark of the last run there is nothing that this could be added to: that run lost something, or nobody
-    /// knows.
+    /// Does nothing without the last run's marker: that run may have lost data.
     pub fn mark_registering(&self, incarnation: &str) -> Result<(), Error> {
         let Some(text) = checkpoint::read(&*self.fs, &self.root.join(RUNNING))? else { return Ok(()) };
         let (before, last): (Vec<_>, Vec<_>) = text.lines().partition(|line| !line.starts_with(REGISTERING));
-        // One that is forgotten counts as one that lost its tail: safe.
+        // Dropping an incarnation is safe: it then counts as having lost its log tail.
         let kept = &last[(last.len() + 1).saturating_sub(MAX_REGISTERING)..];
         let own = format!("{REGISTERING}={incarnation}");
         let lines: Vec<&str> = before.iter().chain(kept).copied().chain([&*own]).collect();
@@ -302,9 +302,9 @@ impl LogDir {
 
     /// All directories of partitions, in order of their names.
     ///
-    /// Those whose creation was cut short, with neither a topic id nor a record, are removed and left out. A folder of that
-    /// kind of name with anything else in it is somebody else's: it is left out, too, and as it is. So is everything in a
-    /// directory that no node of ours has formatted.
+    /// Those whose creation was cut short, with neither a topic id nor a record, are removed and left out. A folder
+    /// with a partition's name but other content belongs to another program, and is skipped and left untouched. The
+    /// same holds for everything in a directory that Milena has not formatted.
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, Error> {
         let is_formatted = self.meta_properties()?.is_some();
         let entries = self.fs.list(&self.root).map_err(Error::io("list", &self.root))?;
@@ -356,7 +356,7 @@ impl LogDir {
         self.rename_away(&format!("{topic}-{partition}"), unique, STRAY_SUFFIX)
     }
 
-    /// Sets a damaged log aside. Its name is free then; nothing looks at it again, or removes it, but an operator.
+    /// Sets a damaged log aside and frees its name. Only an operator reads or removes it afterwards.
     pub fn rename_damaged(&self, topic: &str, partition: i32, unique: u128) -> Result<PathBuf, Error> {
         self.rename_away(&format!("{topic}-{partition}"), unique, DAMAGED_SUFFIX)
     }
@@ -376,7 +376,7 @@ impl LogDir {
 
     fn rename_away(&self, name: &str, unique: u128, suffix: &str) -> Result<PathBuf, Error> {
         let ending = format!(".{unique:032x}{suffix}");
-        // Topic names are ASCII, so any place will do to cut one that would grow too long.
+        // Topic names are ASCII, so a long name can be cut at any byte.
         let kept = name.len().min(MAX_NAME - ending.len());
         let to = self.root.join(format!("{}{ending}", &name[..kept]));
         let from = self.root.join(name);

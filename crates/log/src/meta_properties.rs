@@ -1,4 +1,4 @@
-//! `meta.properties`: who a data directory belongs to.
+//! `meta.properties`: the cluster and node that own a data directory.
 
 use std::fmt;
 use std::path::Path;
@@ -28,15 +28,15 @@ pub struct MetaProperties {
     pub node_id: i32,
     /// `directory.id`: 22 characters, as Kafka writes ids. Empty in directories of older releases.
     pub directory_id: String,
-    /// The level that the cluster writes at, as far as this directory was told.
+    /// The cluster's level, as last recorded in this directory.
     pub level: Level,
 }
 
 impl MetaProperties {
-    /// Who the directory `root` belongs to, whether or not a broker holds it; `None` if it is not formatted.
+    /// The identity of the directory `root`, whether or not a broker holds it; `None` if it is not formatted.
     ///
     /// # Errors
-    /// [`Error::Io`] if it cannot be read, [`Error::Damaged`] if it does not say, [`Error::LaterRelease`] if its level is
+    /// [`Error::Io`] if it cannot be read, [`Error::Damaged`] if it is invalid, [`Error::LaterRelease`] if its level is
     /// not known here.
     pub fn read(fs: &dyn FileSystem, root: &Path) -> Result<Option<Self>, Error> {
         let path = root.join(META_PROPERTIES);
@@ -76,8 +76,8 @@ impl fmt::Display for MetaProperties {
         let mark = level.row().filter(|_| level.allows(Ability::MarkedDirectories));
         match mark {
             None => writeln!(f, "version=1")?,
-            // The first release knows nothing of levels. It starts with version 1 only, and names any other as it is
-            // written, with the advice to remove the file.
+            // The first release knows nothing of levels. It starts with version 1 only, and prints any other version
+            // verbatim, with the advice to remove the file.
             Some(row) => writeln!(
                 f,
                 "version=2 (written at level {level} of Milena: start release {} or later here and keep this file)",
@@ -92,7 +92,7 @@ impl fmt::Display for MetaProperties {
     }
 }
 
-/// The lines of the file, whoever wrote them.
+/// The lines of the file, written by Milena or Apache Kafka.
 #[derive(Debug, Default)]
 pub(crate) struct Pairs(String);
 

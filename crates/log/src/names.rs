@@ -20,14 +20,14 @@ pub(crate) const TXN_INDEX: &str = "txnindex";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 /// Second suffix of a file that is to be unlinked soon.
 pub(crate) const DELETED: &str = "deleted";
-/// Second suffix of a file with what was cut off because the power had taken what lay before it.
+/// Second suffix of a file with data that was truncated because a power failure lost the data before it.
 pub(crate) const LOST: &str = "lost";
 
 /// End of the name of a file that is being written and will be renamed.
 pub(crate) const TEMPORARY: &str = ".tmp";
-/// End of the name of a file of a compacted segment that does not count yet.
+/// End of the name of a file of a compacted segment before its swap is committed.
 pub(crate) const CLEANED: &str = ".cleaned";
-/// Second suffix of a file of a compacted segment on its way to its place.
+/// Second suffix of a file of a compacted segment during its swap.
 pub(crate) const SWAP: &str = "swap";
 
 /// The file of `dir` whose name is an offset.

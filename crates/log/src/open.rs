@@ -1,5 +1,5 @@
-//! Opening a partition's directory: after a clean stop by looking at next to nothing, after anything else by
-//! verifying what may not have reached the disk.
+//! Opens a partition's directory. After a clean stop almost nothing is read; otherwise all data that may not have
+//! reached the disk is verified.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,9 +35,9 @@ pub struct OpenOptions {
     pub log_start: Offset,
     /// What to do about damage.
     pub damage: DamagePolicy,
-    /// Bytes at the end of each segment from the recovery point's on that are verified after a crash of the
-    /// process alone, where only the very last write can be torn; and that are verified below the recovery
-    /// point, too. An owner of very many partitions lowers it to bound the time of a restart.
+    /// Bytes to verify at the end of each segment, starting with the recovery point's segment, even if they are below
+    /// the recovery point. After a process crash only these are verified, as only the last write can be torn. An owner
+    /// of very many partitions lowers it to bound the time of a restart.
     pub verify_tail_bytes: u64,
     /// Offset below which it has been compacted, from the checkpoint; 0 if never.
     pub cleaned_to: Offset,
@@ -66,8 +66,8 @@ pub enum DamagePolicy {
     /// Fail with [`Error::Damaged`]; the partition stays offline and its files untouched.
     #[default]
     Refuse,
-    /// After a loss of power, end the log where something is missing that had not been flushed, and keep what follows in
-    /// files that end in `.lost`. The kernel writes back in any order: it is no rot, and no more was promised. All else is
+    /// After a power failure, truncate the log at a hole in unflushed data, and save the rest in `.lost` files. The
+    /// kernel writes back in any order, so such a hole is not corruption and breaks no guarantee. Other damage is
     /// refused.
     CutUnflushed,
     /// An operator has decided to lose everything from the damage on.
@@ -105,10 +105,10 @@ pub struct TornTail {
 impl Log {
     /// Opens the log in `dir`, giving `replay` what the owner needs to rebuild its producers.
     ///
-    /// After a clean stop only file sizes, the last index entries, and what lies behind them and behind the
-    /// newest producer snapshot are looked at. After a crash every batch from the recovery point on is verified,
-    /// indexes are rebuilt, and an unfinished write at the very end is cut off. Damage below the recovery point,
-    /// or with valid batches behind it, is never cut off unasked ([`DamagePolicy`]; NATS lost half its messages that way).
+    /// After a clean stop only file sizes, the last index entries, and the batches after them and after the newest
+    /// producer snapshot are looked at. After a crash every batch from the recovery point on is verified, indexes are
+    /// rebuilt, and an unfinished write at the very end is cut off. Damage below the recovery point, or with valid
+    /// batches after it, is never cut off unasked ([`DamagePolicy`]; NATS lost half its messages that way).
     pub fn open(
         storage: &Arc<Storage>,
         dir: &Path,
@@ -133,7 +133,7 @@ impl Log {
             epochs: epochs.clone().unwrap_or_default(),
             snapshots: files.snapshots.clone(),
             deleted: files.deleted.iter().map(|base| (*base, options.now_ms)).collect(),
-            // Whoever created the directory may have died before it was durable.
+            // The process that created the directory may have died before it was durable.
             flush: Arc::new(Mutex::new(FlushState::new(
                 options.recovery_point,
                 options.shutdown != LastShutdown::Clean,
@@ -178,7 +178,7 @@ impl Files {
         for entry in storage.fs.list(dir).map_err(Error::io("list", dir))? {
             let path = dir.join(&entry.name);
             if entry.name.ends_with(TEMPORARY) {
-                // Whoever wrote it died before it counted.
+                // The process that wrote it died before the rename.
                 storage.fs.remove_file(&path).map_err(Error::io("remove", &path))?;
                 continue;
             }
@@ -208,7 +208,7 @@ pub(crate) fn read_topic_id(fs: &dyn FileSystem, dir: &Path) -> Result<TopicId, 
     id.and_then(|id| id.trim().parse().ok()).ok_or_else(|| checkpoint::damaged(&path, "no topic id in it"))
 }
 
-/// The epochs' file, or `None` if it cannot be used and the batches must tell.
+/// The epochs' file, or `None` if it cannot be used and must be rebuilt from the batches.
 fn read_epochs(storage: &Storage, dir: &Path) -> Option<EpochCache> {
     let path = dir.join(EPOCHS);
     match checkpoint::read(&*storage.fs, &path) {

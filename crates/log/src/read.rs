@@ -18,9 +18,9 @@ pub struct Slice {
     /// First offset of the first batch: at or before the offset asked for. The offset asked for if
     /// there is no batch.
     pub base_offset: Offset,
-    /// Where to read on: behind the last batch. The offset asked for if there is no batch.
+    /// Where to continue: after the last batch. The offset asked for if there is no batch.
     pub next_offset: Offset,
-    /// Whole batches, one behind the other.
+    /// Whole, consecutive batches.
     pub bytes: Bytes,
 }
 
@@ -79,7 +79,7 @@ impl Hints {
     }
 }
 
-/// A read that has been decided on: it needs the log no more, and may run on any thread.
+/// A prepared read. It no longer needs the log and may run on any thread.
 #[derive(Debug)]
 pub struct ReadPlan {
     file: Arc<dyn File>,
@@ -108,10 +108,10 @@ enum Start {
 impl Log {
     /// Whole batches from the one that holds `from` on, that end below `upper`, together at most `max_bytes`.
     ///
-    /// `upper` is the high watermark or the last stable offset. With `at_least_one` the first batch comes even
-    /// if it alone exceeds `max_bytes`. Nothing between `upper` and the log end is an error: the answer
-    /// is empty. Checksums are verified, so that bytes that have gone bad on disk are reported here, not given
-    /// to consumers who do not look, nor to followers. One answer never spans two segments. Offsets outside of log start to log end, both included,
+    /// `upper` is the high watermark or the last stable offset. With `at_least_one` the first batch comes even if it
+    /// alone exceeds `max_bytes`. An offset between `upper` and the log end gives an empty result, not an error.
+    /// Checksums are verified, so that corrupt bytes are reported here, not given to consumers that do not check them,
+    /// nor to followers. One answer never spans two segments. Offsets outside of log start to log end, both included,
     /// are out of range.
     pub fn read(
         &self,
@@ -250,7 +250,7 @@ impl ReadPlan {
         read_up_to(&*self.file, bytes, at, len).map_err(|error| self.failed(error))
     }
 
-    /// Cuts the bytes behind the last whole batch that may be seen, and remembers where that is.
+    /// Cuts the bytes after the last whole batch that may be seen, and remembers where that is.
     fn trim(&self, mut bytes: Vec<u8>, position: u64) -> Result<Slice, Error> {
         let mut slice = Slice::empty(self.from);
         let mut len = 0;

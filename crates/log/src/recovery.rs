@@ -18,7 +18,7 @@ use crate::replay::{ReplayEvent, newest_snapshot};
 use crate::scan::{Found, Scanner};
 use crate::segment::{Place, Segment, TimestampOffset};
 
-/// A log on its way from files to memory.
+/// A log being recovered.
 pub(crate) struct Recovery<'a> {
     pub log: Log,
     pub options: &'a OpenOptions,
@@ -38,7 +38,7 @@ impl Recovery<'_> {
     ) -> Result<(Log, OpenReport), Error> {
         self.load_segments(files)?;
         let aborted_are_right = self.load_aborted(files)?;
-        // Behind the recovery point a power failure may have taken what a newer snapshot counts on.
+        // After the recovery point, a power failure may have lost data that a newer snapshot depends on.
         let trusted = match self.options.shutdown {
             LastShutdown::Unclean => self.options.recovery_point,
             _ => Offset(i64::MAX),
@@ -56,7 +56,7 @@ impl Recovery<'_> {
         self.walk_all(offset, replay)?;
         let (log, report) = self.finish()?;
         if offset > log.log_end() {
-            // What the snapshot told was cut off.
+            // The snapshot covers batches that were truncated.
             replay(ReplayEvent::Snapshot(&[], Offset::ZERO));
             log.replay(replay)?;
         }
@@ -74,7 +74,7 @@ impl Recovery<'_> {
             let base = segment.base_offset;
             let Some(len) = files.aborted.get(&base) else { continue };
             if *len == 0 {
-                // Perhaps only as far as the kernel knows.
+                // The file may be empty only in the page cache.
                 segment.aborted_were_cut = true;
                 continue;
             }
@@ -90,7 +90,7 @@ impl Recovery<'_> {
         Ok(right)
     }
 
-    /// Aborted transactions whose markers the walk will come by are derived from them.
+    /// Drops the aborted transactions that the scan will rebuild from their markers.
     fn forget_aborted(&mut self, from: Offset) -> Result<(), Error> {
         let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
         let place = Place { storage: &storage, dir: &dir };
@@ -133,15 +133,15 @@ impl Recovery<'_> {
     fn walk_all(&mut self, snapshot: Offset, replay: &mut dyn FnMut(ReplayEvent<'_>)) -> Result<(), Error> {
         let dirty_from = match self.options.shutdown {
             LastShutdown::Clean => self.log.segments.len(),
-            // With a segment that ends at the recovery point: it may have been closed after the flush, and its indexes then
-            // are what they were at some earlier time, perhaps before a truncation.
+            // Include a segment that ends at the recovery point: it may have been closed after the flush, and its
+            // indexes may then be stale, perhaps from before a truncation.
             _ => self.log.segment_of(self.options.recovery_point + -1),
         };
         let mut expected = self.log.segments[0].base_offset;
         let mut at = 0;
         while at < self.log.segments.len() {
             let base = self.log.segments[at].base_offset;
-            // A roll that failed half-way leaves an empty file, behind which the segment before it went on.
+            // A roll that failed half-way leaves an empty file, while the previous segment keeps growing.
             let is_last = at + 1 == self.log.segments.len();
             if self.log.segments[at].size == 0 && at > 0 && (!is_last || base < expected) {
                 self.remove_segment(at)?;
@@ -158,7 +158,7 @@ impl Recovery<'_> {
             let next_base = self.log.segments.get(at + 1).map(|next| next.base_offset);
             let wanted_by_replay = next_base.is_none_or(|next| next > snapshot) || self.all_headers;
             let dirty = at >= dirty_from;
-            // What a process wrote to an index before it died is there; after a power failure who knows.
+            // Index writes survive a process crash, but may not survive a power failure.
             let rebuild =
                 (dirty && self.options.shutdown == LastShutdown::Unclean) || !self.indexes_look_right(at);
             if dirty || rebuild || wanted_by_replay || is_last {
@@ -173,7 +173,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Walks segment `at`; returns the offset behind its last batch.
+    /// Walks segment `at`; returns the offset after its last batch.
     fn walk(
         &mut self,
         at: usize,
@@ -215,7 +215,7 @@ impl Recovery<'_> {
             dirty && (position >= tail || (undurable && options.shutdown == LastShutdown::Unclean))
         };
         let mut scanner = Scanner::new(&*file, start, end, segment.base_offset);
-        // Where the batch before the next one ends; from within a segment that is not known.
+        // End of the previous batch. Unknown if the scan starts inside a segment.
         let mut previous_end = (start == 0).then_some(segment.base_offset);
         loop {
             match scanner.next(verify).map_err(Error::io("read", &path))? {
@@ -274,7 +274,7 @@ impl Recovery<'_> {
         let missing = segment.index.len() == 0 && segment.size > MISSING_INDEX_TOLERATED;
         let times = segment.times.last();
         let times_padded = times.is_some_and(|last| last.timestamp <= 0 && segment.times.len() > 1);
-        // A segment closed in order has its newest time as the last entry, unless no batch has a time.
+        // A segment closed cleanly has its newest time as the last entry, unless no batch has a time.
         let is_last = at + 1 == self.log.segments.len();
         let times_missing = segment.times.len() == 0 && segment.size > 0 && !is_last;
         !(padded || beyond || missing || times_padded || times_missing)
@@ -298,7 +298,7 @@ impl Recovery<'_> {
         let log = &mut self.log;
         let end = log.log_end;
         if end < options.recovery_point && options.damage != DamagePolicy::CutThere {
-            // Ends at a batch, yet earlier than what had been synced: no torn write does that.
+            // The log ends at a batch boundary below the recovery point. A torn write cannot cause that.
             let at = log.segments.len() - 1;
             let len = log.segments[at].size;
             let damage = Damage::Gap { from: end, to: options.recovery_point };
@@ -312,7 +312,7 @@ impl Recovery<'_> {
         while let Some(at) = log.snapshots.iter().position(|snapshot| *snapshot > end) {
             log.remove_snapshot(at)?;
         }
-        // A crash in a truncation leaves a shorter log beside what was gathered from the longer one.
+        // A crash during truncation can leave derived files that still describe the longer log.
         let (storage, dir) = (Arc::clone(&log.storage), log.dir.clone());
         if let Some(last) = log.segments.last_mut() {
             last.truncate_aborted(Place { storage: &storage, dir: &dir }, end)?;

@@ -1,4 +1,4 @@
-//! Giving the owner what it rebuilds its producers from: a snapshot, and the headers of batches.
+//! Replays a snapshot and batch headers, from which the owner rebuilds its producer state.
 
 use milena_partition::{ProducerEntry, Producers};
 use milena_records::{BatchHeader, ControlRecord, Offset, TransactionResult};
@@ -16,7 +16,7 @@ const RECENT_BYTES: [u64; 4] = [64 << 10, 512 << 10, 8 << 20, 64 << 20];
 /// One step of rebuilding what is derived from the log.
 #[derive(Debug)]
 pub enum ReplayEvent<'a> {
-    /// Start from these producers, as of this offset, whatever was told before.
+    /// Reset the state to these producers, as of this offset.
     Snapshot(&'a [ProducerEntry], Offset),
     /// Then apply this batch of data.
     Batch(&'a BatchHeader),
@@ -36,7 +36,7 @@ impl<'a> ReplayEvent<'a> {
         }
     }
 
-    /// Does to `producers` what the log says.
+    /// Applies the event to `producers`.
     pub fn apply(&self, producers: &mut Producers) {
         match self {
             Self::Snapshot(entries, _) => producers.restore(entries),
@@ -49,9 +49,9 @@ impl<'a> ReplayEvent<'a> {
 }
 
 impl Log {
-    /// Gives `replay` the newest snapshot and the batches behind it once more: after a truncation.
+    /// Replays the newest snapshot and the batches after it again. Used after a truncation.
     pub fn replay(&self, replay: &mut dyn FnMut(ReplayEvent<'_>)) -> Result<(), Error> {
-        // Not the log start, which DeleteRecords moves to where it likes.
+        // Not the log start, which DeleteRecords can move to any offset.
         let mut from = self.segments[0].base_offset;
         if let Some((entries, offset)) = newest_snapshot(self, self.log_end) {
             replay(ReplayEvent::Snapshot(&entries, offset));
@@ -72,13 +72,13 @@ impl Log {
         Ok(())
     }
 
-    /// Headers of the newest batches, oldest first: `enough` of them if the last 64 MiB of the last two segments have so
-    /// many, and more where they are small. Where nothing was written since `since_ms`, the last 64 KiB must do: nobody
-    /// repeats a batch any more.
+    /// Headers of the newest batches, oldest first: `enough` of them if the last 64 MiB of the last two segments have
+    /// so many, and more where they are small. Where nothing was written since `since_ms`, only the last 64 KiB are
+    /// read, because no producer is still retrying.
     ///
-    /// A snapshot in Kafka's format holds one batch per producer, not the window of five that a client may
-    /// repeat. After a clean stop nothing else is replayed; an owner who wants the windows back, so that a
-    /// producer may repeat what the stop left unanswered, finds them here at the price of a read or two, as a rule.
+    /// A snapshot in Kafka's format holds one batch per producer, not the window of five that a client may repeat.
+    /// After a clean stop nothing else is replayed. This call restores the windows, usually with one or two reads, so
+    /// that a producer can retry batches that the stop left unanswered.
     pub fn recent_batches(&self, enough: usize, since_ms: i64) -> Result<Vec<BatchHeader>, Error> {
         let mut newest: Vec<BatchHeader> = Vec::new();
         for segment in self.segments.iter().rev().filter(|segment| segment.size > 0).take(2) {
@@ -89,7 +89,7 @@ impl Log {
                     found.push(header);
                     Ok(None::<()>)
                 })?;
-                // Not by the records' own times, which are the producers'.
+                // Use the file's time, because producers choose the record timestamps.
                 if segment.modified_ms < since_ms && newest.is_empty() {
                     return Ok(found);
                 }
@@ -109,8 +109,9 @@ impl Log {
 
 /// The newest snapshot at or below `end` that can be read, and is followed by all that came after it.
 ///
-/// One from before the first segment knows transactions as open whose markers went with retention: nobody would ever end
-/// them. One at the first segment's base relies on nothing in the log, however little of it is trusted.
+/// A snapshot from before the first segment may list open transactions whose markers retention has deleted; they would
+/// never end. A snapshot at the first segment's base depends on nothing in the log, so it is usable regardless of
+/// `end`.
 pub(crate) fn newest_snapshot(log: &Log, end: Offset) -> Option<(Vec<ProducerEntry>, Offset)> {
     let first = log.segments[0].base_offset;
     let usable = log.snapshots.iter().rev().filter(|offset| (first..=end.max(first)).contains(*offset));

@@ -1,4 +1,4 @@
-//! Giving up the start of a log: DeleteRecords, retention by time and size, and the removal of files.
+//! Deleting from the start of a log: DeleteRecords, retention by time and size, and the removal of files.
 
 use std::io;
 use std::path::Path;
@@ -40,12 +40,11 @@ impl Log {
         true
     }
 
-    /// Removes the oldest segments that time, size or the log start no longer ask for; returns their bases,
-    /// each with the reason.
+    /// Removes the oldest segments by time, size or the log start offset; returns their bases, each with the reason.
     ///
-    /// Only segments wholly below the high watermark go, and from the oldest on without a gap. If
-    /// all have expired, the active one is closed first, with a snapshot of the `producers`: nothing else is left to tell
-    /// of them after a crash. The log start offset moves up to what is left. Files are renamed here and unlinked by
+    /// Only segments wholly below the high watermark go, and from the oldest on without a gap. If all have expired, the
+    /// active one is closed first, with a snapshot of the `producers`: it is the only source of their state after a
+    /// crash. The log start offset moves up to what is left. Files are renamed here and unlinked by
     /// [`Log::purge_deleted`].
     pub fn retention(
         &mut self,
@@ -84,7 +83,7 @@ impl Log {
         if reasons.len() == self.segments.len() {
             self.roll(now_ms)?;
             if let Err(error) = self.take_snapshot(&producers(), self.log_end) {
-                // On a full disk this is what makes room.
+                // Continue anyway: on a full disk, retention is what frees space.
                 tracing::warn!(%error, "producer snapshot not written");
             }
         }
@@ -119,7 +118,7 @@ impl Log {
     fn remove_oldest(&mut self, count: usize, now_ms: i64) -> Result<Vec<Offset>, Error> {
         let mut removed = Vec::with_capacity(count);
         for _ in 0..count {
-            // The start moves first: nobody may be sent to a file that is going.
+            // Move the log start first, so that no reader is sent to a file being removed.
             let next = self.segments[1].base_offset;
             self.advance_log_start(next);
             self.segments[0].rename_deleted(self.place())?;
@@ -127,7 +126,7 @@ impl Log {
             self.removals += 1;
             self.deleted.push((segment.base_offset, now_ms));
             removed.push(segment.base_offset);
-            // What followed them is gone.
+            // These snapshots are useless without the batches that followed them.
             while self.snapshots.first().is_some_and(|oldest| *oldest < next) {
                 self.remove_snapshot(0)?;
             }

@@ -1,4 +1,4 @@
-//! Walking the batches of a `.log` file, with or without reading what lies behind their headers.
+//! Walking the batches of a `.log` file, with or without reading their records.
 
 use std::io;
 use std::path::PathBuf;
@@ -97,8 +97,8 @@ impl<'a> Scanner<'a> {
         Ok(Found::Batch { header, position })
     }
 
-    /// Where, at or behind the bad position, a whole batch begins that was not written by chance: one that
-    /// could follow and has a right checksum, or one at the bad position that is right but for its offset.
+    /// Finds a real batch at or after the bad position: one with a plausible offset and a valid checksum, or one at the
+    /// bad position that is valid except for its offset.
     ///
     /// Tells a torn tail, which nothing follows, from damage in the middle, which is never cut off. Looks at
     /// most [`SEARCH`] bytes ahead, more than any batch that a request can carry; if the search ends before the
@@ -153,7 +153,7 @@ impl<'a> Scanner<'a> {
         Ok(digest.finalize() as u32)
     }
 
-    /// `want` bytes at `at`, fewer only before the end; reads `chunk` ahead if they are not at hand.
+    /// `want` bytes at `at`, fewer only before the end; reads `chunk` ahead if they are not buffered.
     fn bytes(&mut self, at: u64, want: usize, chunk: usize) -> io::Result<&[u8]> {
         let want = want.min((self.end - at) as usize);
         let held =
@@ -180,8 +180,8 @@ pub(crate) struct Batches {
 }
 
 impl Batches {
-    /// Shows `visit` the headers and positions of batches from byte `start` to `end`, until it answers
-    /// something. Whatever is no batch is damage here.
+    /// Calls `visit` with the headers and positions of batches from byte `start` to `end`, until it returns a value.
+    /// Bytes that are not a batch are reported as damage.
     pub fn find<T>(
         &self,
         start: u64,
@@ -208,10 +208,10 @@ impl Batches {
     }
 }
 
-/// How far behind a bad position a valid batch is looked for.
+/// How far past a bad position a valid batch is looked for.
 pub(crate) const SEARCH: u64 = 128 << 20;
 
-/// The header at the start of `bytes`, if it could be that of a batch some way behind offset `expected`.
+/// The header at the start of `bytes`, if it could be that of a batch not far after offset `expected`.
 fn plausible(bytes: &[u8], expected: Offset) -> Option<BatchHeader> {
     // Ruled out by two bytes at almost every position: offsets are small numbers, and the magic is 2.
     if bytes[16] != 2 || bytes[0] != 0 {

@@ -56,7 +56,7 @@ impl From<&BatchHeader> for BatchExtent {
     fn from(header: &BatchHeader) -> Self {
         Self {
             last_offset: header.last_offset(),
-            // What compaction emptied keeps the time of records that are gone: no record is found by it.
+            // A batch that compaction emptied keeps its timestamp, which must not lead a search to it.
             max_timestamp: if header.record_count > 0 { header.max_timestamp } else { -1 },
             size: header.total_size() as u64,
         }
@@ -81,9 +81,10 @@ pub(crate) struct Segment {
     pub times: Entries<TimeEntry>,
     /// Aborted transactions whose markers are here; without any there is no file, as a rule.
     pub aborted: Entries<AbortedTransaction>,
-    /// Their file may have held more: a flush sees to it even if it is empty, or a power failure brings that back.
+    /// The `.txnindex` file may have been truncated. A flush must sync it even if it is empty, or a power failure could
+    /// bring the old entries back.
     pub aborted_were_cut: bool,
-    /// There was no room for its files: who needs one makes it.
+    /// The files could not be created for lack of space, and are created on first use.
     pub lacks_files: bool,
     since_index_entry: u64,
     log_key: FileKey,
@@ -206,7 +207,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Byte from which a walk finds the first batch that ends at or behind `offset`.
+    /// Byte from which a walk finds the first batch that ends at or after `offset`.
     pub fn floor_position(&self, place: Place<'_>, offset: Offset) -> Result<u64, Error> {
         if self.index.len() == 0 {
             return Ok(0);
@@ -283,7 +284,7 @@ impl Segment {
         written.map_err(Error::io("write", &place.path(self.base_offset, TXN_INDEX)))
     }
 
-    /// Follows the transactions through a batch that a walk came by, and notes those that end here aborted.
+    /// Updates the open transactions with a scanned batch, and indexes a transaction that the batch aborts.
     pub fn learn_transaction(
         &mut self,
         header: &BatchHeader,
@@ -300,7 +301,7 @@ impl Segment {
         }
     }
 
-    /// Drops aborted transactions whose markers are at or behind `end`.
+    /// Drops aborted transactions whose markers are at or after `end`.
     pub fn truncate_aborted(&mut self, place: Place<'_>, end: Offset) -> Result<(), Error> {
         if self.aborted.last().is_none_or(|last| last.last_offset < end) {
             return Ok(());
@@ -314,8 +315,8 @@ impl Segment {
         cut().map_err(Error::io("truncate", &place.path(self.base_offset, TXN_INDEX)))
     }
 
-    /// No batch will follow: the newest time becomes the last entry of the time index, and all is written.
-    /// Returns whether anything had to be.
+    /// No batch will follow: the newest time becomes the last entry of the time index, and all is written. Returns
+    /// whether anything was written.
     pub fn seal(&mut self, place: Place<'_>) -> Result<bool, Error> {
         self.push_time();
         let pending = self.index.is_pending() || self.times.is_pending();
@@ -338,7 +339,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Drops index entries of batches that end at or behind `end`.
+    /// Drops index entries of batches that end at or after `end`.
     pub fn truncate_entries(&mut self, place: Place<'_>, end: Offset) -> Result<(), Error> {
         let target = self.relative(end);
         let mut cut = || {
@@ -445,7 +446,7 @@ impl Segment {
         self.times.len() * TimeEntry::SIZE
     }
 
-    /// What no other segment has, for as long as this one lives.
+    /// A key that is unique to this segment.
     pub fn key(&self) -> FileKey {
         self.log_key
     }
@@ -458,7 +459,7 @@ impl Segment {
         }
     }
 
-    /// Whether `offset` can be told from the base in an index.
+    /// Whether `offset`, relative to the base offset, fits into an index entry.
     pub fn can_index(&self, offset: Offset) -> bool {
         (0..=i64::from(i32::MAX)).contains(&(offset.0 - self.base_offset.0))
     }

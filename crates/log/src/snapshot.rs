@@ -1,7 +1,7 @@
 //! `<offset>.snapshot`: the producers of a partition at an offset, in Kafka's format version 1.
 //!
-//! Version (int16), CRC-32C of the rest (uint32), count (int32), then 50 bytes per producer. A file that
-//! does not check out is no loss: an older one is taken and more of the log replayed.
+//! Version (int16), CRC-32C of the rest (uint32), count (int32), then 50 bytes per producer. A damaged file loses
+//! nothing: an older one is taken and more of the log replayed.
 
 use milena_partition::ProducerEntry;
 use milena_records::{Offset, ProducerEpoch, ProducerId};

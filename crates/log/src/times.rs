@@ -18,17 +18,17 @@ pub enum RecordTime {
     Largest,
 }
 
-/// The search in one segment, to be done without the log at hand: it reads records, and inflates them.
+/// The search in one segment. It reads and decompresses records, so it runs without holding the log.
 pub struct TimeSearch {
     batches: Batches,
-    /// Byte of the file where the first batch begins that may hold it.
+    /// File position of the first batch that may hold the record.
     start: u64,
     end: u64,
     /// Batches that end before this offset do not have it.
     from: Offset,
     log_start: Offset,
     wanted: Wanted,
-    /// Where the segment behind it begins, if it may be there.
+    /// Base offset of the next segment, if the record may be there.
     next: Option<Offset>,
 }
 
@@ -74,7 +74,7 @@ impl TimeSearch {
 }
 
 impl Log {
-    /// One step of a [`TimeSearch::run`]: in the first segment at `at` or behind that may have the record.
+    /// One step of a [`TimeSearch::run`]: in the first segment at `at` or later that may have the record.
     pub fn time_search(&self, wanted: RecordTime, at: Offset) -> Result<Option<TimeSearch>, Error> {
         self.check_online()?;
         let first = self.segment_of(self.log_start.max(at));
@@ -133,7 +133,7 @@ fn first_in_batch(
     let len = header.total_size() - BatchHeader::SIZE;
     let body = read_exact_at(&*batches.file, position + BatchHeader::SIZE as u64, len)
         .map_err(Error::io("read", &batches.path))?;
-    // Whatever a producer could bring in.
+    // The same limit as for produced batches.
     let limit = Rules::default().inflated_limit;
     let records = BatchRecords::of(header, Bytes::from(body), limit).map_err(damaged)?;
     for record in &records {

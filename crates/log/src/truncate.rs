@@ -1,4 +1,4 @@
-//! Giving up the end of a log: followers after a change of leader, and an append that failed half-way.
+//! Truncation: on followers after a leader change, and after an append that failed half-way.
 
 use milena_records::Offset;
 
@@ -10,13 +10,13 @@ use crate::scan::Batches;
 use crate::segment::{Place, Segment};
 
 impl Log {
-    /// Removes every batch that ends at or behind `offset`; returns the log end, below `offset` if that was
-    /// within a batch. Epochs that begin there go even if no record does (KAFKA-10706).
+    /// Removes every batch that ends at or after `offset`; returns the log end, below `offset` if that was within a
+    /// batch. Epochs that begin there go even if no record does (KAFKA-10706).
     ///
-    /// Durable on return. The owner lowers the recovery point's checkpoint to `offset` **before** the call
-    /// (otherwise a crash right after would look like lost durable data), and afterwards rebuilds its
-    /// producers by [`Log::replay`] and bounds its high watermark; also after an error, which leaves the log offline only
-    /// if it is not certain what it holds. What lacked a descriptor can be tried again.
+    /// Durable on return. The owner lowers the recovery point's checkpoint to `offset` **before** the call (otherwise a
+    /// crash right after would look like lost durable data), and afterwards rebuilds its producers by [`Log::replay`]
+    /// and bounds its high watermark, even after an error. An error takes the log offline only if its content is
+    /// uncertain. A call that ran out of descriptors can be retried.
     pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, Error> {
         self.check_online()?;
         if offset < self.segments[0].base_offset {
@@ -65,7 +65,7 @@ impl Log {
                 self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))
             }
             Err(error) => {
-                // Readers and cleaners rely on there being one.
+                // Readers and cleaners need at least one segment.
                 self.segments.push(Segment::without_files(self.place(), offset, now_ms));
                 Err(error)
             }
@@ -100,7 +100,7 @@ impl Log {
             self.segments.pop();
             self.ends_at(base)?;
         }
-        // Durable before the cut: a segment that came back would lie behind a hole.
+        // Sync the removals before truncating: a segment that came back after a crash would follow a hole.
         let synced = self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir));
         let ready = synced.and_then(|()| self.sync_segments_before(keep)).and_then(|()| {
             // Opened here, where nothing is half done yet.
@@ -116,7 +116,7 @@ impl Log {
         Ok(())
     }
 
-    /// The log ends at `end` now, and nothing beside it may know of more.
+    /// Sets the log end to `end` and drops all derived state beyond it.
     fn ends_at(&mut self, end: Offset) -> Result<(), Error> {
         self.log_end = end;
         self.log_start = self.log_start.min(end);
@@ -129,8 +129,8 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts the newest segment, whose `batches` these are, before the one that holds `offset` or comes behind it. Returns
-    /// where it ends.
+    /// Truncates the newest segment, whose file is `batches`, before the first batch that ends at or after `offset`.
+    /// Returns the new end.
     fn cut_active(&mut self, batches: Batches, offset: Offset) -> Result<Offset, Error> {
         let at = self.segments.len() - 1;
         let place = self.place();
@@ -158,8 +158,8 @@ impl Log {
         Ok(end)
     }
 
-    /// Syncs the segments before segment `at` that a flush has not reached yet, as `at` itself is about to be: batches that
-    /// survive a power failure must not lie behind others that do not.
+    /// Syncs the segments before segment `at` that a flush has not reached yet, as `at` itself is about to be: batches
+    /// that survive a power failure must not follow others that do not.
     pub(crate) fn sync_segments_before(&self, at: usize) -> Result<(), Error> {
         let place = self.place();
         let undurable = self.segment_of(self.recovery_point());
@@ -170,7 +170,7 @@ impl Log {
         Ok(())
     }
 
-    /// Positions and running flushes that knew the log before a truncation no longer count.
+    /// Invalidates cached read positions and running flushes after a truncation.
     fn forget_positions(&mut self, offset: Offset) {
         self.hints.lock().expect("no panic while the lock is held").clear();
         self.removals += 1;

@@ -4,10 +4,9 @@
 //! record is ([`offset_map`]); the second writes segments anew without what is superseded, group by group
 //! ([`rewrite`]), and each group takes the place of its segments at once ([`swap`]). Offsets never change.
 //!
-//! A [`Cleaning`] works on closed segments only, which nobody writes to, and so holds no lock: its owner calls
+//! A [`Cleaning`] works on closed segments only, which are not written to, and so holds no lock: its owner calls
 //! [`Log::begin_cleaning`] and [`Log::swap`] under the partition's lock and everything in between without. A
-//! truncation, or the removal of a segment, makes the swap answer that it came too late. Rules: KIP-58, KIP-98,
-//! KIP-354, KIP-534.
+//! truncation, or the removal of a segment, makes the swap return false. Rules: KIP-58, KIP-98, KIP-354, KIP-534.
 
 mod offset_map;
 mod rewrite;
@@ -62,7 +61,7 @@ pub struct CleaningOptions {
     pub now_ms: i64,
 }
 
-/// Told how many bytes were just read or written; may wait, and answers whether to go on.
+/// Called with the number of bytes just read or written. May block, and returns whether to continue.
 pub type Pace<'a> = dyn FnMut(u64) -> bool + 'a;
 
 /// What a cleaning has done so far.
@@ -92,7 +91,7 @@ pub enum CleaningError {
     /// A file cannot be read or written, or is damaged.
     #[error(transparent)]
     Fault(#[from] Error),
-    /// The owner's [`Pace`] answered no.
+    /// The owner's [`Pace`] returned false.
     #[error("the cleaning was given up")]
     GivenUp,
 }
@@ -109,11 +108,11 @@ struct View {
     modified_ms: i64,
     /// Entries in the file of its aborted transactions, and those that could not be written.
     aborted: (usize, Vec<AbortedTransaction>),
-    /// Names the segment for as long as it is that one.
+    /// Identifies the segment. A replacement has a different key.
     key: FileKey,
 }
 
-/// A cleaning on its way.
+/// A cleaning in progress.
 #[derive(Debug)]
 pub struct Cleaning {
     storage: Arc<Storage>,
@@ -122,23 +121,23 @@ pub struct Cleaning {
     options: CleaningOptions,
     generation: u64,
     range: Cleanable,
-    /// Of the log start up to the end of the range.
+    /// The segments from the log start to the end of the range.
     segments: Vec<View>,
     /// How many of them are done.
     done: usize,
-    /// The rest of the log: there the markers may be of transactions that begin in the range.
+    /// The rest of the log. It may hold markers of transactions that begin in the range.
     behind: Vec<View>,
     /// What the last batch of each producer is, by producer id.
     producers: HashMap<i64, LastOfProducer>,
     aborted: Vec<AbortedTransaction>,
     map: Option<OffsetMap>,
-    /// Where the newest batch ends that the first pass read, if only in part.
+    /// End of the newest batch that the first pass read, even partly.
     tail: Offset,
     transactions: Transactions,
     stats: CleaningStats,
 }
 
-/// The batch that tells a producer's state.
+/// The batch that carries a producer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastOfProducer {
     /// Its last data, which ends here.
@@ -147,21 +146,21 @@ pub(crate) enum LastOfProducer {
     Marker(ProducerEpoch),
 }
 
-/// A group of segments written anew as one, ready to take their place: [`Log::swap`].
+/// A group of segments rewritten as one, ready to take their place: [`Log::swap`].
 #[derive(Debug)]
 pub struct CleanedGroup {
     cleaned: CleanedSegment,
     replaced: Vec<View>,
     generation: u64,
-    /// Where the section ends in which the records are that supersede those dropped here.
+    /// End of the section whose records supersede those dropped here.
     relies_on: Offset,
     /// The last marker that was dropped.
     dropped_marker: Option<Offset>,
 }
 
 impl Log {
-    /// Begins to clean `range`, which [`Log::cleanable`] told. `producers` are those of the partition now: their last
-    /// batches stay, if only as empty ones.
+    /// Begins to clean `range`, which [`Log::cleanable`] returned. `producers` are those of the partition now: their
+    /// last batches stay, if only as empty ones.
     ///
     /// Cheap. Only one cleaning of a log may be under way. Before its first swap everything up to the end of the range
     /// must have been flushed.
@@ -262,7 +261,7 @@ impl Cleaning {
     }
 
     /// The second pass, one group at a time, oldest first: what is left of the next segments, written and durable under
-    /// names that do not count yet. `None` when all are done.
+    /// temporary names. `None` when all are done.
     ///
     /// # Panics
     /// If [`Cleaning::map_keys`] has not come first.
@@ -313,8 +312,8 @@ impl Cleaning {
         Ok(Some(CleanedGroup { cleaned, replaced, generation, relies_on, dropped_marker }))
     }
 
-    /// Makes the swaps durable. Not needed for safety, as a crash leaves each done or undone, but before it is noted how
-    /// far the log is clean.
+    /// Makes the swaps durable. Not needed for safety, as a crash leaves each done or undone, but required before the
+    /// cleaner's checkpoint is written.
     pub fn sync_names(&self) -> Result<(), Error> {
         self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))
     }
@@ -367,8 +366,8 @@ fn open_records(
     }
 }
 
-/// How many of the next segments become one: as many as would fit into one as they are (they hardly ever grow), their
-/// indexes included, and whose offsets an index can tell from the first base.
+/// How many of the next segments to merge: as many as fit into one at their current size (cleaning hardly ever grows
+/// them), including their indexes, and whose offsets can be indexed relative to the first base offset.
 fn group_size(next: &[View], config: &LogConfig) -> usize {
     let Some(first) = next.first() else { return 0 };
     let (mut size, mut index, mut times) = (0, 0, 0);

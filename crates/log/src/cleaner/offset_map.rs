@@ -1,9 +1,9 @@
 //! Where the newest record of each key is: the table of the first pass, bounded by bytes.
 //!
 //! Keys themselves are not kept, only 16 bytes of hash and the offset, 24 bytes per key, as in Kafka's
-//! `SkimpyOffsetMap`. Two keys of one hash would lose the older one's record, so the hash is SipHash under keys drawn
-//! for this table: a client cannot search for two such keys beforehand, as it could with MD5, and by chance a billion
-//! keys meet once in 10^20 tables.
+//! `SkimpyOffsetMap`. Two keys with the same hash would lose the older one's record, so the hash is SipHash under keys
+//! drawn for this table: a client cannot search for two such keys beforehand, as it could with MD5, and by chance a
+//! billion keys collide once in 10^20 tables.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -63,7 +63,7 @@ impl OffsetMap {
         self.latest = self.latest.max(offset);
     }
 
-    /// Last offset that was read; records behind it say nothing yet.
+    /// Last offset that was read. Later records are not in the table.
     pub fn latest(&self) -> Offset {
         self.latest
     }
@@ -85,7 +85,7 @@ impl OffsetMap {
         let mut at = ((u128::from(digest[0]) * slots as u128) >> 64) as usize;
         loop {
             let slot = &self.slots[at];
-            // Ends: at least one slot is free.
+            // The loop ends, because at least one slot is free.
             if slot[2] == 0 || slot[..2] == digest {
                 return (at, digest);
             }

@@ -30,8 +30,7 @@ impl CleanedFile {
     }
 }
 
-/// Bytes after which what is written is synced: a gigabyte at once would hold up everybody else's syncs, and look like
-/// a disk that hangs.
+/// Bytes written between syncs. Syncing a gigabyte at once would delay all other syncs and look like a hung disk.
 const SYNC_BYTES: usize = 16 << 20;
 
 /// A segment being written.
@@ -49,12 +48,12 @@ pub(crate) struct CleanedSegment {
     buffer: Vec<u8>,
     buffer_bytes: usize,
     unsynced: usize,
-    /// Its files have got other names, and are no longer to be removed.
+    /// The files have been renamed and must not be removed on drop.
     pub taken: bool,
 }
 
 impl CleanedSegment {
-    /// An empty segment at `base` whose files do not count yet.
+    /// An empty segment at `base` with temporary file names.
     pub fn create(
         storage: &Arc<Storage>,
         dir: &Path,
@@ -82,7 +81,7 @@ impl CleanedSegment {
         self.segment.size
     }
 
-    /// Adds what becomes of a batch.
+    /// Writes, replaces or drops a batch, as `outcome` says.
     pub fn put(
         &mut self,
         header: BatchHeader,
@@ -104,7 +103,7 @@ impl CleanedSegment {
             self.write_buffer()?;
         }
         if self.segment.size + header.total_size() as u64 > i32::MAX as u64 {
-            // Codecs may need more for less, in theory.
+            // In theory, fewer records can compress to more bytes.
             let path = self.log.path.clone();
             let source = io::ErrorKind::FileTooLarge.into();
             return Err(Error::Io { action: "write", path, offset: Some(header.base_offset), source });
@@ -117,8 +116,8 @@ impl CleanedSegment {
         Ok(())
     }
 
-    /// Writes and syncs everything. The files bear the time of the newest segment that they replace, by which
-    /// retention goes where batches carry none.
+    /// Writes and syncs everything. The files get the modification time of the newest segment that they replace, which
+    /// retention uses if batches have no timestamp.
     pub fn finish(&mut self, modified_ms: i64) -> Result<(), Error> {
         self.write_buffer()?;
         self.buffer = Vec::new();
@@ -139,8 +138,8 @@ impl CleanedSegment {
         self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))
     }
 
-    /// Suffixes of its files, `.log` first: once that one bears the name `.swap`, and no `.cleaned` is left, the swap
-    /// counts.
+    /// Suffixes of its files, `.log` first: once that one is named `.swap`, and no `.cleaned` is left, the swap is
+    /// committed.
     pub fn suffixes(&self) -> Vec<&'static str> {
         self.files().map(|it| it.suffix).collect()
     }
@@ -173,14 +172,15 @@ impl Drop for CleanedSegment {
     fn drop(&mut self) {
         if !self.taken {
             for path in self.files().map(|it| &it.path) {
-                // What stays is removed before the next cleaning, or when the log is opened.
+                // Leftovers are removed before the next cleaning, or when the log is opened.
                 let _ = self.storage.fs.remove_file(path);
             }
         }
     }
 }
 
-/// Removes what a cleaning that failed could not remove: a later swap that a crash interrupts is undone if any is left.
+/// Removes the leftovers of a failed cleaning. If any remained, recovery would undo a later swap that a crash
+/// interrupted.
 pub(crate) fn remove_leftovers(storage: &Storage, dir: &Path) -> Result<(), Error> {
     for entry in storage.fs.list(dir).map_err(Error::io("list", dir))? {
         if entry.name.ends_with(CLEANED) {

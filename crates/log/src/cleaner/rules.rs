@@ -1,4 +1,4 @@
-//! What becomes of a batch in the second pass.
+//! Decides which batches and records the second pass keeps.
 
 use std::collections::HashMap;
 
@@ -9,21 +9,21 @@ use crate::cleaner::offset_map::OffsetMap;
 use crate::cleaner::transactions::Transactions;
 use crate::cleaner::{CleaningStats, INFLATE_LIMIT, LastOfProducer};
 
-/// What becomes of a batch.
+/// The decision on one batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It stays, byte for byte.
+    /// Keep it byte for byte.
     Keep,
-    /// This takes its place.
+    /// Replace it with this batch.
     Replace(StoredBatch),
-    /// It goes.
+    /// Drop it.
     Drop,
 }
 
-/// What is known while batches pass, oldest first.
+/// State of the second pass, which sees batches oldest first.
 pub(crate) struct Rules<'a> {
     pub map: &'a OffsetMap,
-    /// Where the newest batch ends that the first pass read; that one marks the end of the log for followers.
+    /// End of the newest batch that the first pass read. That batch marks the end of the log for followers.
     pub end: Offset,
     pub producers: &'a HashMap<i64, LastOfProducer>,
     pub transactions: &'a mut Transactions,
@@ -76,7 +76,7 @@ impl Rules<'_> {
         })
     }
 
-    /// Whether a record is its key's newest, and not a tombstone whose time is over.
+    /// Whether a record is its key's newest, and not an expired tombstone.
     fn keeps(&self, record: &Outline<'_>, deletes_due: bool, keyless: &mut u64) -> bool {
         if record.offset > self.map.latest() {
             return true;
@@ -94,7 +94,7 @@ impl Rules<'_> {
         let horizon = header.delete_horizon();
         let is_due =
             is_discardable && horizon.is_some_and(|horizon| horizon <= self.now_ms) || cfg_t9(is_discardable);
-        // Whole, not emptied: it is all that tells its producer's epoch.
+        // A marker that must stay is kept whole: it is the only record of its producer's epoch.
         if is_due && !self.must_stay(header) {
             return Outcome::Drop;
         }
@@ -110,7 +110,7 @@ impl Rules<'_> {
         rewritten.map_or(Outcome::Keep, Outcome::Replace)
     }
 
-    /// When tombstones or a marker may go that this cleaning is the first to see.
+    /// The delete horizon for tombstones or a marker that no earlier cleaning has seen.
     fn new_horizon(&self, header: &BatchHeader, is_wanted: bool) -> Option<i64> {
         (is_wanted && header.delete_horizon().is_none())
             .then(|| self.now_ms.saturating_add(self.delete_retention_ms))
@@ -136,7 +136,7 @@ impl Rules<'_> {
     }
 }
 
-/// Catalogue row T9: markers go as soon as the cleaner sees them.
+/// Injected bug: markers are dropped as soon as the cleaner sees them.
 fn cfg_t9(is_discardable: bool) -> bool {
     is_discardable && milena_bugs::is_on(milena_bugs::Bug::T9)
 }

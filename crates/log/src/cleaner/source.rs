@@ -1,5 +1,5 @@
-//! Reading a segment batch by batch in large pieces, every checksum verified: what is copied gets no new chance to
-//! be noticed.
+//! Reads a segment batch by batch, in large chunks. Every checksum is verified, because damage could go unnoticed after
+//! a batch is rewritten.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,14 +22,14 @@ pub(crate) struct BatchSource {
     chunk: Bytes,
     chunk_bytes: usize,
     expected: Offset,
-    /// Where the batch at hand begins.
+    /// Where the current batch begins.
     batch_at: u64,
 }
 
 impl BatchSource {
     /// The segment at `base`, of which `size` bytes are batches, read `chunk_bytes` at a time.
     ///
-    /// Opened beside the cache of open files, which a cleaning would flush.
+    /// Bypasses the cache of open files, so that a cleaning does not evict other files.
     pub fn open(
         storage: &Storage,
         dir: &Path,
@@ -80,12 +80,12 @@ impl BatchSource {
         Ok(Some((header, batch)))
     }
 
-    /// Damage at the batch at hand.
+    /// An error for damage in the current batch.
     pub fn damaged(&self, damage: Damage) -> Error {
         Error::Damaged { path: self.path.clone(), position: self.batch_at, damage }
     }
 
-    /// Has at least `want` bytes at hand, fewer only at the end.
+    /// Buffers at least `want` bytes, fewer only at the end.
     fn fill(&mut self, want: usize, pace: &mut Pace<'_>) -> Result<(), CleaningError> {
         if self.chunk.len() >= want {
             return Ok(());

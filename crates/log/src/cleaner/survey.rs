@@ -1,4 +1,4 @@
-//! What of a log is clean, what is dirty, and how far a cleaning may go.
+//! Which parts of a log are clean and dirty, and how far a cleaning may go.
 
 use milena_records::Offset;
 
@@ -61,7 +61,7 @@ impl Log {
         self.cleaned_to
     }
 
-    /// Takes over what an earlier run had cleaned, from the checkpoint. More than the log holds counts as its end.
+    /// Restores the cleaner's offset from the checkpoint, capped at the log end.
     pub fn restore_cleaned_to(&mut self, offset: Offset) {
         self.cleaned_to = offset.clamp(Offset::ZERO, self.log_end);
     }

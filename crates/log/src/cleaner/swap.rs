@@ -3,7 +3,7 @@
 //!
 //! The steps are Kafka's, and so are the names: `.cleaned` files are renamed to `.swap`, the old segments to
 //! `.deleted`, `.swap` files to their own names. As long as one file is `.cleaned` the old segments are untouched and
-//! count; from then on the new one does, and opening finishes what is left. Names change in order, as on every
+//! valid; after that the new one is valid, and opening finishes the swap. Names change in order, as on every
 //! journalling file system; the new files' content is durable before the first step.
 
 use std::collections::BTreeSet;
@@ -20,9 +20,9 @@ use crate::scan::{Found, Scanner};
 use crate::storage::Storage;
 
 impl Log {
-    /// Puts a cleaned group in its place. False if the log was truncated or has lost one of the segments since the
-    /// cleaning began, or if the records that supersede others are not flushed, so that a power failure could take the
-    /// newer after the cleaning took the older: then nothing is changed, and the cleaning is over.
+    /// Replaces a group's segments with the cleaned one. Returns false, changes nothing and ends the cleaning in two
+    /// cases. Either the log was truncated or lost one of the segments since the cleaning began. Or the superseding
+    /// records are not flushed, so a power failure could lose a new record after the cleaning dropped the old one.
     ///
     /// Readers that hold a replaced segment go on reading it; its files are unlinked by [`Log::purge_deleted`]. The
     /// owner makes the names durable with the next flush.
@@ -49,8 +49,7 @@ impl Log {
         result.map(|()| true)
     }
 
-    /// Whether the segments that a cleaning began with are those of the log still: if not, what it finds wrong with
-    /// their files is no fault.
+    /// Whether the log still has the segments that a cleaning began with. If not, errors on their files are not faults.
     pub fn is_current(&self, cleaning: &super::Cleaning) -> bool {
         let is_there = |view: &super::View| self.segments.iter().any(|segment| segment.key() == view.key);
         self.online_state().is_ok_and(|state| state.generation == cleaning.generation)
@@ -64,9 +63,10 @@ impl Log {
         }
     }
 
-    /// A replay from a snapshot that knows a transaction as open would wait for its marker for ever, were that dropped.
-    /// Without the snapshot it begins before, where nothing of the transaction is left. Names change in order, so no
-    /// crash brings the snapshot back beside the cleaned segment.
+    /// Removes snapshots from before a dropped marker. A replay from such a snapshot could see the transaction as open
+    /// and wait for its marker forever. Without the snapshot, the replay starts earlier and finds nothing of the
+    /// transaction. Directory changes persist in order, so a crash cannot leave both the snapshot and the cleaned
+    /// segment.
     fn forget_snapshots(&mut self, dropped_marker: Option<Offset>) -> Result<(), Error> {
         let Some(marker) = dropped_marker else { return Ok(()) };
         while let Some(at) = self.snapshots.iter().position(|snapshot| *snapshot <= marker) {
@@ -87,8 +87,8 @@ impl Log {
             rename(&format!("{suffix}{CLEANED}"), &format!("{suffix}.{SWAP}"))?;
         }
         self.hints.lock().expect("no panic while the lock is held").clear();
-        // The oldest first: what a crash leaves is newer than all that is gone. A tombstone that goes before the value
-        // that it deletes would bring that back.
+        // Oldest first, so that a crash leaves only the newer segments. Removing a tombstone before the value that it
+        // deletes would bring the value back.
         for segment in &self.segments[at..at + count] {
             segment.rename_deleted(self.place())?;
             self.deleted.push((segment.base_offset, now_ms));
@@ -106,7 +106,7 @@ impl Log {
     }
 }
 
-/// Finishes or undoes the swaps that a crash interrupted, ours or Kafka's; the directory is as after either.
+/// Completes or undoes the swaps that a crash interrupted, whether Milena or Kafka began them.
 pub(crate) fn finish_swaps(storage: &Storage, dir: &Path) -> Result<(), Error> {
     let (mut cleaned, mut swapped, mut bases) = (None, BTreeSet::new(), Vec::new());
     for entry in storage.fs.list(dir).map_err(Error::io("list", dir))? {
@@ -125,7 +125,7 @@ pub(crate) fn finish_swaps(storage: &Storage, dir: &Path) -> Result<(), Error> {
     if swapped.is_empty() {
         return Ok(());
     }
-    // A swap does not count before all of its files are `.swap`.
+    // A swap is committed only when all of its files are `.swap`.
     let undone = |base: Offset| cleaned.is_some_and(|least| base >= least);
     for (base, suffix) in &swapped {
         let path = names::file(dir, *base, &format!("{suffix}.{SWAP}"));
@@ -141,7 +141,7 @@ pub(crate) fn finish_swaps(storage: &Storage, dir: &Path) -> Result<(), Error> {
         }
     }
     let mut counting: Vec<_> = swapped.iter().filter(|(base, _)| !undone(*base)).collect();
-    // Batches first: as long as they are `.swap`, all files of that name are taken for the old ones.
+    // Rename the `.log` file first: while it is `.swap`, recovery treats all files with that base as the old ones.
     counting.sort_by_key(|(base, suffix)| (*base, suffix != LOG));
     for (base, suffix) in counting {
         let from = names::file(dir, *base, &format!("{suffix}.{SWAP}"));
@@ -150,7 +150,7 @@ pub(crate) fn finish_swaps(storage: &Storage, dir: &Path) -> Result<(), Error> {
     storage.fs.sync_dir(dir).map_err(Error::io("sync", dir))
 }
 
-/// Offset behind the last batch of a segment's file.
+/// Offset after the last batch of a segment's file.
 fn end_of(storage: &Storage, path: &Path, base: Offset) -> Result<Offset, Error> {
     let file = storage.fs.open(path, Open::Existing).map_err(Error::io("open", path))?;
     let size = file.len().map_err(Error::io("look at", path))?;

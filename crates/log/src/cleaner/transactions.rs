@@ -1,8 +1,7 @@
-//! Transactions as the cleaner passes them: whose records are aborted, and which marker has nothing left to tell.
+//! Tracks transactions for the cleaner: which records are aborted, and which markers are no longer needed.
 //!
-//! A marker may go only when no batch of its transaction is left: a reader who still finds aborted records without
-//! their marker would take them for committed, and who rebuilds producers would wait for the marker for ever
-//! (catalogue row T9; KAFKA-8351, KAFKA-14055).
+//! A marker may be dropped only when no batch of its transaction is left. Otherwise a consumer would treat aborted
+//! records as committed, and a replay of producer state would wait for the marker forever (KAFKA-8351, KAFKA-14055).
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,7 +11,7 @@ use milena_records::{BatchHeader, ControlRecord, Offset, TransactionResult};
 
 use crate::aborted::AbortedTransaction;
 
-/// The transactions around the batch at hand, in the order of offsets.
+/// The transactions around the current batch, in the order of offsets.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     /// Aborted ones that have not begun yet, the next one last.
@@ -26,18 +25,18 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// Before the first batch, which lies at `from` or behind; `aborted` in any order.
+    /// The state before the first batch, which is at or after `from`. `aborted` may be in any order.
     ///
-    /// Those whose markers lie before `from` are over. Their markers do not pass, so they would never end, and all that
-    /// their producers commit later would count as aborted.
+    /// Transactions with markers before `from` are ignored. The cleaner would never see them end, and would treat
+    /// everything that their producers commit later as aborted.
     pub fn new(aborted: &[AbortedTransaction], from: Offset) -> Self {
         let mut ahead: Vec<_> = aborted.iter().filter(|it| it.last_offset >= from).copied().collect();
         ahead.sort_unstable_by_key(|it| std::cmp::Reverse(it.first_offset));
         Self { ahead, ..Self::default() }
     }
 
-    /// Passes a batch. Whether it can be discarded: data of an aborted transaction, or a marker of whose transaction
-    /// no batch is left.
+    /// Processes a batch and returns whether it can be discarded: aborted data, or a marker whose transaction has no
+    /// batch left.
     pub fn discards(&mut self, header: &BatchHeader, body: &Bytes) -> bool {
         while let Some(next) = self.ahead.last().filter(|next| next.first_offset <= header.last_offset()) {
             self.aborted.insert(next.producer_id.0, (*next, false));
@@ -62,8 +61,8 @@ impl Transactions {
         }
     }
 
-    /// The aborted transaction that the marker just passed has ended, if a batch of it was seen: for the index of the
-    /// segment that the marker stays in.
+    /// The aborted transaction that the last marker ended, if a batch of it was seen. It belongs in the index of the
+    /// marker's segment.
     pub fn take_ended(&mut self) -> Option<AbortedTransaction> {
         self.ended.take()
     }
@@ -78,7 +77,7 @@ impl Transactions {
                 self.committed.remove(&producer)
             }
             Some(ControlRecord::Other(_)) => true,
-            // Emptied before.
+            // An earlier cleaning emptied this marker.
             None => false,
         };
         !seen || is_on(Bug::T9)

@@ -23,7 +23,7 @@ pub struct MemoryFs {
 pub enum Fault {
     /// The operation fails once with this kind and does nothing.
     Error(io::ErrorKind),
-    /// Like `Error`, with this number of the system's: some have no kind.
+    /// Like `Error`, with an OS error number, because some have no `io::ErrorKind`.
     System(i32),
     /// A write stores this many bytes of its first piece, then it and every later operation fail, until
     /// [`MemoryFs::restart`] or [`MemoryFs::lose_power`]: the process died in the middle of it.
@@ -96,8 +96,8 @@ impl MemoryFs {
         state.fault = Some((state.changes + nth, fault));
     }
 
-    /// Lets the next sync of a file return only when the other end of the channel is gone. What it answers is certain by
-    /// then: another sync of that file is not told of the same failure, as on Linux.
+    /// Blocks the next sync of a file until the channel's sender is dropped. Its result is fixed before it blocks, so
+    /// another sync of that file does not see the same failure, as on Linux.
     pub fn hold_sync(&self, until: Receiver<()>) {
         self.lock().held = Some(until);
     }
@@ -117,15 +117,15 @@ impl MemoryFs {
 
     /// The machine lost power and came back: only what was synced is there.
     ///
-    /// Of the bytes written behind the synced part of a file, `keep` says how many survived, given the
-    /// path, the synced length and the written length. Names survive if their directory was synced.
+    /// Of the bytes written after the synced part of a file, `keep` says how many survived, given the path, the synced
+    /// length and the written length. Names survive if their directory was synced.
     pub fn lose_power(&self, keep: impl FnMut(&Path, usize, usize) -> usize) {
         self.lock().boot += 1;
         self.abort(keep);
     }
 
-    /// The file system gave up after an error of its device and was mounted again, while the machine went on: what is
-    /// there is as after [`MemoryFs::lose_power`].
+    /// Simulates a file system that aborts after a device error and is remounted without a reboot. The content is as
+    /// after [`MemoryFs::lose_power`].
     pub fn abort(&self, mut keep: impl FnMut(&Path, usize, usize) -> usize) {
         self.restart();
         let mut state = self.lock();

@@ -35,14 +35,15 @@ pub trait FileSystem: Debug + Send + Sync {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Opens the file system that holds `dir`, to sync it as a whole.
     fn open_volume(&self, dir: &Path) -> io::Result<Box<dyn Volume>>;
-    /// Takes an exclusive lock on a file, created if absent; held until the guard is dropped or the
-    /// process ends. `WouldBlock` if somebody else holds it.
+    /// Takes an exclusive lock on a file, created if absent; held until the guard is dropped or the process ends.
+    /// `WouldBlock` if it is already held.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
     /// Identifies this run of the operating system: differs after every boot, so that a restart can tell
     /// a dead process (page cache intact) from a dead machine.
     fn boot_id(&self) -> io::Result<String>;
     /// Identifies the file system that holds `dir` for as long as it stays mounted, through whatever path or namespace:
-    /// differs after it was unmounted and mounted again, which ends its page cache. `None` where nothing tells.
+    /// differs after it was unmounted and mounted again, which ends its page cache. `None` if the system provides no
+    /// such id.
     fn mount_id(&self, dir: &Path) -> Option<String>;
 }
 
@@ -52,7 +53,7 @@ pub trait Volume: Send + Sync {
     /// than syncing a thousand files, yet may also wait for what others have written.
     ///
     /// # Errors
-    /// Also if writes were lost since the volume was opened, or since the last call. That is told once.
+    /// Also if writes were lost since the volume was opened, or since the last call. Each loss is reported once.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -60,12 +61,12 @@ pub trait Volume: Send + Sync {
 pub trait File: Debug + Send + Sync {
     /// Appends to `into` what lies at `position`, at most its spare capacity; 0 at the end of the file.
     fn read_at(&self, into: &mut Vec<u8>, position: u64) -> io::Result<usize>;
-    /// Writes the pieces one behind the other at `position`; may write less than all.
+    /// Writes the pieces consecutively at `position`; may write less than all.
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
     /// Cuts the file to `len` bytes, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Reserves room on the disk for the first `len` bytes. The length stays what it is; [`File::set_len`] gives back what
-    /// is reserved behind it. Does nothing where the file system cannot.
+    /// Reserves room on the disk for the first `len` bytes. The length stays what it is; [`File::set_len`] gives back
+    /// what is reserved beyond it. Does nothing where the file system cannot.
     fn reserve(&self, len: u64) -> io::Result<()>;
     /// Makes content and length durable.
     fn sync(&self) -> io::Result<()>;

@@ -92,7 +92,7 @@ impl FileSystem for RealFs {
 /// Locks the file by `flock`, which earlier releases look at, and by a record lock, which a Java process takes: on Linux
 /// neither sees the other.
 ///
-/// Record locks are the process's: it must not open the file a second time, as closing that would end this one.
+/// Record locks belong to the process. It must not open the file again: closing that descriptor would release the lock.
 fn lock_as_java_too(file: &std::fs::File) -> io::Result<()> {
     use FlockOperation::{NonBlockingLockExclusive, Unlock};
     let has_record_lock = match fcntl_lock(file, NonBlockingLockExclusive) {
@@ -102,7 +102,8 @@ fn lock_as_java_too(file: &std::fs::File) -> io::Result<()> {
         Err(_) => false,
     };
     match flock(file, NonBlockingLockExclusive) {
-        // NFS makes a record lock of it, with another owner: there the lock just taken is in its way, and it is enough.
+        // NFS implements `flock` as a record lock with another owner. It conflicts with the lock just taken, and
+        // suffices alone.
         Err(Errno::WOULDBLOCK) if has_record_lock => {
             fcntl_lock(file, Unlock)?;
             Ok(flock(file, NonBlockingLockExclusive)?)
@@ -113,7 +114,7 @@ fn lock_as_java_too(file: &std::fs::File) -> io::Result<()> {
 
 struct RealVolume {
     dir: PathBuf,
-    /// One descriptor for good: the kernel tells each of the errors since it was opened, and each error once.
+    /// Kept open, because the kernel reports to a descriptor only the errors since it was opened, each once.
     file: std::fs::File,
 }
 
@@ -138,7 +139,7 @@ fn sync_tree(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let synced = match entry.file_type()? {
-            // To close it a second time would end the record lock on it.
+            // Opening and closing the lock file would release its record lock.
             _ if entry.file_name() == LOCK => Ok(()),
             kind if kind.is_dir() => sync_tree(&entry.path()),
             kind if kind.is_file() => std::fs::File::open(entry.path()).and_then(|file| file.sync_all()),
@@ -171,7 +172,7 @@ impl File for std::fs::File {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // Enough for a grown or shortened file: the length is data's metadata and goes along.
+        // Enough for a grown or shortened file: `fdatasync` also syncs the length.
         self.sync_data()
     }
 

@@ -1,5 +1,4 @@
-//! A file system whose changes are counted while they are under way, so that a disk that hangs is noticed by others
-//! than those who hang with it.
+//! A file system that tracks changes in progress, so that a thread that is not blocked can detect a hung disk.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -46,7 +45,7 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
         self.health.during(Kind::Change, || self.inner.rename(from, to))
     }
 
-    /// Not counted: to unlink gigabytes takes a while on a sound disk.
+    /// Not counted: unlinking gigabytes is slow even on a healthy disk.
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.inner.remove_file(path)
     }

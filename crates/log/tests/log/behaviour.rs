@@ -421,7 +421,7 @@ fn the_two_newest_snapshots_are_kept_and_a_damaged_one_means_a_longer_replay() {
 
 #[test]
 fn the_newest_batches_can_be_seen_again_after_a_clean_stop() {
-    // Small ones by the window, large ones by their number, also behind a fresh roll.
+    // Small batches are limited by the byte window, large ones by their count, even right after a roll.
     for (length, count, least, most) in [(100, 1_000, 300, 500), (400_000, 60, 16, 25)] {
         let rig = Rig::new(LogConfig::default());
         let mut log = rig.create().unwrap();

@@ -14,7 +14,7 @@ use milena_records::{
 
 use crate::support::{DIR, Rig, content};
 
-/// Who writes a batch, and how.
+/// The kind of producer that writes a batch.
 pub trait Writer {
     fn begin(&self) -> BatchBuilder;
 }
@@ -147,7 +147,7 @@ pub fn clean(log: &mut Log, how: &Cleaning) -> Result<CleaningStats, CleaningErr
     Ok(cleaning.stats())
 }
 
-/// Cleans although nothing came since: with a record of its own key behind everything.
+/// Cleans the whole log again, although nothing was appended since the last cleaning.
 pub fn clean_again(log: &mut Log, how: &Cleaning) {
     log.restore_cleaned_to(Offset(0));
     clean(log, how).unwrap();
@@ -264,8 +264,8 @@ pub fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
 }
 
-/// Producers as whoever opens the log without a snapshot rebuilds them. Their times, which compaction may set back
-/// to the newest record that stays, and the epochs of coordinators, which go with markers, are left out.
+/// The producer state that a replay without a snapshot rebuilds. Their times, which compaction may set back to the
+/// newest record that stays, and the epochs of coordinators, which go with markers, are left out.
 pub fn producers(log: &Log) -> Vec<ProducerEntry> {
     let mut producers = Producers::default();
     log.replay(&mut |event: ReplayEvent<'_>| event.apply(&mut producers)).unwrap();
@@ -350,8 +350,8 @@ pub fn open_transactions(batches: &[StoredBatch]) -> BTreeMap<i64, i64> {
     open
 }
 
-/// A consumer that is told of aborted transactions skips what one who reads on to the markers skips, up to the first
-/// open transaction.
+/// Up to the first open transaction, the list of aborted transactions makes a consumer skip the same records as the
+/// markers do.
 pub fn check_aborted(log: &Log) {
     let all = opened(log);
     let mut open = BTreeMap::new();

@@ -16,7 +16,7 @@ use crate::support::{DIR, Rig, options, small};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// By nobody in particular, in a codec.
+    /// Without a producer id, with the given codec.
     Append(Vec<(u8, bool)>, usize),
     ByIdempotent(i64, Vec<(u8, bool)>),
     ByTransactional(i64, Vec<(u8, bool)>),
@@ -24,7 +24,8 @@ enum Step {
     Commit,
     Roll,
     Snapshot,
-    /// With room for this many keys, this much later; may die at a change to the files, with or without the power.
+    /// Cleans with room for this many keys, this much later. May crash at a file change, with or without a power
+    /// failure.
     Clean {
         keys: usize,
         later_ms: i64,
@@ -63,8 +64,8 @@ struct Model {
     history: Vec<StoredBatch>,
     high_watermark: i64,
     sequences: BTreeMap<i64, i32>,
-    /// Producers whose last batch was truncated and who have not written since. Of them a cleaning before may have
-    /// left nothing, as the batch that it would have kept was not the last then (as in Kafka).
+    /// Producers whose last batch was truncated and that have not written since. An earlier cleaning may have removed
+    /// all their other batches, because it keeps only the last one (as in Kafka).
     cut_off: BTreeSet<i64>,
     now_ms: i64,
 }
@@ -206,7 +207,7 @@ impl World {
         }
         let cleaned = clean(self.log(), &how);
         if !self.rig.fs.is_dead() {
-            // The chosen change may lie behind the cleaning.
+            // The chosen change may come after the cleaning.
             self.rig.fs.restart();
             cleaned.unwrap();
             return;
@@ -277,7 +278,7 @@ proptest! {
     }
 }
 
-/// A snapshot from before the marker would tell for ever of a transaction that nothing ends any more.
+/// A snapshot from before the marker would keep its transaction open forever.
 #[test]
 fn a_dropped_marker_takes_the_snapshots_before_it_along() {
     let tombstone = || vec![(0, false)];
@@ -303,8 +304,8 @@ fn a_dropped_marker_takes_the_snapshots_before_it_along() {
     ]);
 }
 
-/// What a producer commits in the dirty section supersedes what lies before, though an aborted transaction of the same
-/// producer ended in the clean one. Otherwise a tombstone would go when its time is over, and what it deleted would stay.
+/// Records committed in the dirty section supersede earlier ones, even though an aborted transaction of the same
+/// producer ended in the clean one. Otherwise a tombstone would expire, and what it deleted would stay.
 #[test]
 fn a_transaction_aborted_before_the_dirty_section_says_nothing_of_those_within() {
     let clean = |later_ms| Step::Clean { keys: 20, later_ms, dies: None };
@@ -328,8 +329,8 @@ fn a_transaction_aborted_before_the_dirty_section_says_nothing_of_those_within()
     ]);
 }
 
-/// The part of a batch that the table has room for supersedes what lies before, also when the dirty section begins with
-/// that batch. Otherwise its tombstones would go when their time is over, and what they deleted would stay.
+/// The part of a batch that the table has room for supersedes earlier records, also when the dirty section begins with
+/// that batch. Otherwise its tombstones would expire, and what they deleted would stay.
 #[test]
 fn a_first_dirty_batch_of_more_keys_than_the_table_holds_supersedes_in_parts() {
     let clean = |later_ms| Step::Clean { keys: 1, later_ms, dies: None };
@@ -350,7 +351,7 @@ fn a_first_dirty_batch_of_more_keys_than_the_table_holds_supersedes_in_parts() {
     ]);
 }
 
-/// A history of transactions alone, for the test of the test.
+/// Checks that the model detects an injected bug, using a history of transactions only.
 #[cfg(feature = "bugs")]
 #[test]
 fn a_marker_that_is_dropped_too_early_is_missed() {

@@ -15,7 +15,7 @@ use milena_records::{Compression, LeaderEpoch, Offset, StoredBatch};
 
 use crate::support::*;
 
-/// What the owner of a log knows it was promised.
+/// The guarantees that the log has given its owner.
 #[derive(Default)]
 struct Promised {
     created: bool,
@@ -188,7 +188,7 @@ fn a_full_disk_refuses_an_append_and_later_ones_succeed() {
                 let sizes: &[usize] = if round % 4 == 0 { &[200, 300, 10, 400, 700, 20] } else { &[30] };
                 if let Err(error) = promised.append(&mut log, sizes) {
                     if matches!(error, Error::Offline { .. }) || !error.is_full() {
-                        // Only a sync may end it: of the directory, before the first record.
+                        // Only a failed sync may take the log offline: that of the directory, before the first record.
                         assert!(promised.written.is_empty(), "change {nth}: {error}");
                         break;
                     }
@@ -236,7 +236,7 @@ fn a_flush_does_not_vouch_for_what_another_one_failed_to_sync_meanwhile() {
         let _ = ended.send(());
         result
     });
-    // Time enough for one that does not wait for the first.
+    // Long enough for the second flush to finish if it wrongly does not wait for the first.
     let _ = end.recv_timeout(Duration::from_millis(100));
     drop(over);
     assert!(matches!(first.join().unwrap(), Err(Error::Io { .. })));
@@ -357,7 +357,7 @@ fn a_hole_in_what_was_not_flushed_ends_the_log_there_and_what_follows_is_kept() 
     };
     let second = Path::new(DIR).join("00000000000000000006.log");
     for in_one_segment in [false, true] {
-        // Behind the hole: a segment whose predecessor lacks its end, or batches behind one that did not arrive.
+        // After the hole comes either another segment or more batches in the same segment.
         let rig = second_segment_outlives_the_first(if in_one_segment { 3 } else { 1 }, 3);
         let size = batch(0, 2, 30, 0).total_size();
         let (end, name) = match in_one_segment {
@@ -427,12 +427,12 @@ fn epochs_that_the_power_took_are_those_of_which_no_batch_is_left() {
         let (want, end): (&[_], _) = if flushed { (&[(1, 0), (4, 1)], 2) } else { (&[(1, 0)], 1) };
         assert_eq!((&*epochs(&log), log.log_end()), (want, Offset(end)));
         log.assign_epoch(LeaderEpoch(8));
-        // A leader of epoch 8 that is asked where 7 ended says where its own log shows that 4, or 1, did.
+        // Asked where epoch 7 ended, a leader of epoch 8 answers with the end of epoch 4, or 1, in its own log.
         assert_eq!(log.end_offset_for_epoch(LeaderEpoch(7)).map(|it| it.end_offset), Some(Offset(end)));
     }
 }
 
-/// The file of epochs waits for the entries of the index: whatever it does not have is in batches that are walked.
+/// The epoch file is written with the index entries. Recovery finds newer epochs in the batches that it scans.
 #[test]
 fn epochs_are_known_after_the_process_died_whenever_that_was() {
     let epochs_of = |log: &Log| log.epochs().entries().to_vec();
@@ -444,7 +444,7 @@ fn epochs_are_known_after_the_process_died_whenever_that_was() {
         for at in 0..batches {
             let epoch = 1 + at / 7;
             match at % 35 {
-                // Behind so many batches that entries of the index have been written.
+                // After so many batches that entries of the index have been written.
                 _ if !is_eventful && at == 100 => log.take_snapshot(&[], log.log_end()).unwrap(),
                 _ if !is_eventful => {}
                 // Led, and wrote nothing before the next one began.
@@ -466,7 +466,7 @@ fn epochs_are_known_after_the_process_died_whenever_that_was() {
         let lines = rig.fs.stat(&path).map_or(0, |it| it.len);
         drop(log);
         rig.fs.restart();
-        // The end would be verified, and its epochs be known by that.
+        // Verify no tail, because that would recover its epochs too.
         let how = options(LastShutdown::ProcessCrash, recovery_point);
         let (log, _) = rig.open(&OpenOptions { verify_tail_bytes: 0, ..how }).unwrap();
         assert_eq!(epochs_of(&log), known, "{batches} batches, {is_eventful}");
@@ -475,8 +475,7 @@ fn epochs_are_known_after_the_process_died_whenever_that_was() {
     assert!(waited > 30, "{waited}");
 }
 
-/// Records that a flush vouches for are not read again where a snapshot of producers survives as well: only the file
-/// tells their epochs.
+/// Flushed records are not scanned again if a producer snapshot survives too, so only the file has their epochs.
 #[cfg(feature = "bugs")]
 #[test]
 fn epochs_that_are_not_synced_with_their_records_are_missed() {

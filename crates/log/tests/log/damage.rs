@@ -224,7 +224,7 @@ fn lost_epochs_are_gathered_from_the_batches() {
     }
 }
 
-/// What a copy of a compacted log says of epochs: one that it notes too late hides where another replica's log parts.
+/// If a replica of a compacted log records an epoch's start too late, it misses where another replica's log diverges.
 #[test]
 fn an_epoch_begins_where_the_batch_before_it_ends_whatever_compaction_took() {
     for first in [0, 7] {

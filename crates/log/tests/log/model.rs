@@ -164,7 +164,7 @@ fn run(steps: Vec<Step>) {
                     // Nothing has made the directory durable yet.
                     log = reopen(&rig, &model, LastShutdown::ProcessCrash);
                 } else {
-                    // Written back in order: a hole before valid batches is the business of `damage`.
+                    // Written back in order: a hole before valid batches is tested in `damage`.
                     let newest = newest_segment(&rig);
                     rig.fs.lose_power(|path, synced, written| {
                         if *path == newest { synced + (written - synced) * kept / 4 } else { written }
@@ -172,7 +172,7 @@ fn run(steps: Vec<Step>) {
                     log = reopen(&rig, &model, LastShutdown::Unclean);
                     assert!(log.log_end().0 >= model.recovery_point, "{what}");
                     model.truncate(log.log_end().0);
-                    // A log that lost all behind its start begins anew there.
+                    // A log that lost everything after its start offset restarts there.
                     (model.start, model.end) = (log.log_start().0, log.log_end().0);
                 }
             }
@@ -193,7 +193,7 @@ proptest! {
     }
 }
 
-/// What a flush made durable while the segment was still written to are its batches, and not its indexes.
+/// Flushing the active segment makes its batches durable, but not its indexes.
 #[test]
 fn indexes_of_a_segment_that_was_closed_after_its_flush_are_not_trusted() {
     let of = |size| Step::Append(vec![(1, size, 0); 4]);

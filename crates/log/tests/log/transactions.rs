@@ -1,5 +1,5 @@
-//! Transactions interleaved in a log: whatever happens to it, aborted ones are found exactly, and open ones are those of
-//! a replay from the first batch on (catalogue row T11).
+//! Transactions interleaved in a log: whatever happens to it, aborted ones are found exactly, and open ones are those
+//! of a replay from the first batch on.
 
 use std::path::Path;
 
@@ -103,7 +103,7 @@ impl Owner {
         self.log.as_mut().expect("open")
     }
 
-    /// As a follower does: several batches at once, the snapshot behind them.
+    /// As a follower does: several batches at once, the snapshot after them.
     fn append(&mut self, pieces: &[Written]) {
         let mut end = self.log().log_end().0;
         let mut batches = Vec::new();
@@ -235,7 +235,7 @@ proptest! {
 fn an_aborted_transaction_is_told_once_though_the_log_grows_meanwhile() {
     let mut owner = Owner::new();
     let aborted = [Written::Data { producer: 1, count: 2 }, Written::Marker { producer: 1, abort: true }];
-    // As this one is open, more transactions from before the end may end behind it.
+    // This open transaction makes the search continue past the end.
     owner.append(&[Written::Data { producer: 2, count: 1 }]);
     owner.append(&aborted);
     let end = owner.log().log_end();

@@ -35,7 +35,7 @@ fn a_log_that_finds_no_room_to_begin_anew_is_empty_and_goes_on_when_there_is() {
             rig.fs.fail_at(nth, fault);
             let begun = log.truncate_fully_and_start_at(Offset(20), 0);
             rig.fs.restart();
-            // Neither may take a log that has failed for one without segments.
+            // Both calls need at least one segment, even if the log has failed.
             log.cleanable(Offset(20), 0, 0);
             let _ = log.read(log.log_start(), 100, log.log_end(), true);
             if log.has_failed() {
