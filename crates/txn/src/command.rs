@@ -25,14 +25,14 @@ pub enum Command {
     TimeOut(TimeOut),
     /// Markers are below the high watermarks of their partitions.
     MarkersWritten(MarkersWritten),
-    /// Topics are gone; nothing is left to mark in them.
+    /// Topics were deleted, so their partitions need no markers.
     DeleteTopics {
         /// Clock of the proposer.
         now_ms: i64,
         /// Ids of the topics.
         topic_ids: Vec<TopicId>,
     },
-    /// Transactional ids that nobody used for long are forgotten.
+    /// Removes transactional ids that have been idle for too long.
     Expire(Vec<Idle>),
 }
 
@@ -45,20 +45,20 @@ pub struct InitProducerId {
     pub now_ms: i64,
     /// `transaction.timeout.ms` of the client.
     pub timeout_ms: i32,
-    /// v3 and up: what the client believes to be (KIP-360); `None` for -1.
+    /// v3 and up: the client's current producer id and epoch (KIP-360); `None` for -1.
     pub expected: Option<ProducerIdAndEpoch>,
-    /// Never given to anybody; used if the transactional id is new or its epochs are used up.
+    /// An unused producer id, taken if the transactional id is new or its epochs are used up.
     pub fresh_producer_id: i64,
 }
 
-/// Partitions that become part of the transaction; the first begins it. Only of topics that exist.
+/// Adds partitions to the transaction, and begins it if none is open. Their topics must exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddPartitions {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
-    /// Who asks.
+    /// Producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
     /// What to add.
     pub partitions: Partitions,
@@ -67,42 +67,42 @@ pub struct AddPartitions {
 /// A group whose offsets become part of the transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddOffsets {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
-    /// Who asks.
+    /// Producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
     /// Group id.
     pub group: String,
 }
 
-/// Offsets of a group inside the transaction. One entry for both machines: the groups apply
-/// `group_command`, at the same index, only if this half answers yes.
+/// Offsets of a group inside the transaction. One entry for both state machines: the groups apply `group_command`, at
+/// the same index, only if the transaction accepts the offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitOffsets {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
-    /// Who asks; the same as inside `group_command`.
+    /// Producer id and epoch in the request; the same as inside `group_command`.
     pub producer: ProducerIdAndEpoch,
     /// Group id; the same as inside `group_command`.
     pub group: String,
     /// v5 and up: the group is added by this request (KIP-890). Before, AddOffsetsToTxn must have come first.
     pub adds_group: bool,
-    /// The group's half, encoded.
+    /// The encoded command for the groups' state machine.
     pub group_command: Bytes,
 }
 
 /// EndTxn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndTransaction {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
-    /// Who asks.
+    /// Producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
     /// Commit, or abort.
     pub commit: bool,
@@ -115,7 +115,7 @@ pub struct EndTransaction {
 /// Ignored unless the transaction it names is still open and past its deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimeOut {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -125,10 +125,10 @@ pub struct TimeOut {
     pub fresh_producer_id: i64,
 }
 
-/// Ignored unless it names the present transaction, decided, and its markers' epoch.
+/// Ignored unless it matches the current, decided transaction and the epoch of its markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MarkersWritten {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -136,14 +136,14 @@ pub struct MarkersWritten {
     pub producer: ProducerIdAndEpoch,
     /// Which transaction.
     pub sequence: u64,
-    /// Where they are.
+    /// The partitions that now have the marker.
     pub partitions: Partitions,
 }
 
-/// A transactional id that seemed idle; touched since, it stays.
+/// A transactional id that the proposer found idle. It is kept if it has been updated since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Idle {
-    /// Which.
+    /// The transactional id.
     pub transactional_id: String,
     /// [`Transaction::update_time_ms`](crate::Transaction::update_time_ms) as the proposer saw it.
     pub update_time_ms: i64,

@@ -1,20 +1,20 @@
 //! The transaction coordinator as replicated state. No I/O, no clock, no random source.
 //!
-//! [`Transactions`] is the same on every voter of the `coordination` Raft group; only [`Transactions::apply`]
-//! changes it, and every decision is made there: requests become [`Command`]s that carry the time and fresh
-//! producer ids, and the reply is what applying them came to. There is no second half and nothing to load: a
-//! new Raft leader goes on from what was applied.
+//! [`Transactions`] is the same on every voter of the `coordination` Raft group; only [`Transactions::apply`] changes
+//! it, and every decision is made there: requests become [`Command`]s that carry the time and fresh producer ids, and
+//! the reply is the result of applying them. There is no leader-only state to load: a new Raft leader continues from
+//! the applied state.
 //!
 //! # The end of a transaction
 //!
-//! The entry that moves a transaction to PrepareCommit or PrepareAbort is the decision. From then on only
-//! markers are missing: [`Transactions::markers_due`] names them on any voter, whoever leads sends them, and
-//! [`Command::MarkersWritten`] takes them off the list. Without partitions to mark, the deciding entry completes
-//! the transaction as well. Offsets of groups need no marker: groups live in the same log, and
-//! [`Applied::settled`] tells the machine that holds both to make them visible, or drop them, in the same entry.
+//! The entry that moves a transaction to PrepareCommit or PrepareAbort is the decision. From then on only markers are
+//! missing: [`Transactions::markers_due`] names them on any voter, the Raft leader sends them, and
+//! [`Command::MarkersWritten`] takes them off the list. Without partitions to mark, the deciding entry completes the
+//! transaction as well. Offsets of groups need no marker: groups live in the same log, and [`Applied::settled`] tells
+//! the combined state machine to make them visible, or drop them, in the same entry.
 //!
-//! TxnOffsetCommit is one entry for both machines as well: the machine that holds both applies
-//! [`CommitOffsets`] here, and if the answer is yes the groups' command inside it, at the same index.
+//! TxnOffsetCommit is also a single entry. The combined state machine applies [`CommitOffsets`] here and, if that
+//! succeeds, applies the embedded group command at the same index.
 //!
 //! # Which epoch a marker carries
 //!
@@ -33,13 +33,13 @@
 //!
 //! # Invariants
 //!
-//! - A decision never changes, and is in the log before anybody hears of it.
+//! - A decision never changes, and is in the log before it is reported.
 //! - `(producer id, epoch)` of a transactional id never goes back; a producer id is never used again.
 //! - A transaction is named by its *sequence*, the log index that began it. Time-outs and written markers name
 //!   it, so that a late one cannot hit the next transaction.
-//! - Requests name `(producer id, epoch)`. One of a finished transaction is refused or answered as the repeat it
-//!   is. Clients before KIP-890 use one epoch for many transactions, so a late EndTxn of theirs can end the next
-//!   one (KAFKA-17754); that is in their protocol.
+//! - Requests name `(producer id, epoch)`. A request for a finished transaction is refused or recognized as a retry.
+//!   Clients before KIP-890 use one epoch for many transactions, so a late EndTxn of theirs can end the next one
+//!   (KAFKA-17754); that is inherent in their protocol.
 #![warn(missing_docs)]
 
 mod command;

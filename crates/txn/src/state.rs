@@ -2,11 +2,11 @@
 
 use crate::stored;
 
-/// A topic for ever, also when another of the same name follows (KIP-516).
+/// Permanent identity of a topic. A later topic with the same name has another id (KIP-516).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct TopicId(pub [u8; 16]);
 
-/// What a transactional id is doing.
+/// The state of a transactional id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
     /// No transaction since its producer was initialized.
@@ -21,7 +21,7 @@ pub enum State {
     CompleteCommit,
     /// Aborted, every marker written.
     CompleteAbort,
-    /// Expired. Never stored: what has expired is gone.
+    /// Expired. Never stored: expired ids are removed.
     Dead,
     /// The epoch is being fenced. Never stored: fencing and the decision to abort are one entry.
     PrepareEpochFence,
@@ -64,7 +64,7 @@ impl State {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
-    /// What was decided, where something was.
+    /// `true` for commit, `false` for abort, `None` if undecided.
     pub fn decision(self) -> Option<bool> {
         match self {
             Self::PrepareCommit | Self::CompleteCommit => Some(true),

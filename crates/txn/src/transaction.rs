@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::state::{State, TopicId, TransactionVersion};
 use crate::stored;
 
-/// A producer at one moment of its life.
+/// A producer id with one of its epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerIdAndEpoch {
     /// Never negative.
@@ -105,7 +105,7 @@ impl Partitions {
         topics.collect()
     }
 
-    /// Topics whose id is not one are left out: nobody wrote such.
+    /// Skips topics with a malformed id. No release writes those.
     pub(crate) fn from_stored(topics: Vec<stored::Topic>) -> Self {
         let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
         Self(
@@ -152,7 +152,7 @@ impl Transaction {
         self.producer
     }
 
-    /// What it is doing.
+    /// The current state.
     pub fn state(&self) -> State {
         self.state
     }
@@ -187,7 +187,7 @@ impl Transaction {
         self.groups.iter().map(String::as_str)
     }
 
-    /// What the producer is, or will be once the markers are written.
+    /// The producer's id and epoch once the markers are written.
     pub(crate) fn successor(&self) -> ProducerIdAndEpoch {
         match self.next_producer_id {
             Some(producer_id) => ProducerIdAndEpoch { producer_id, epoch: 0 },
@@ -195,14 +195,14 @@ impl Transaction {
         }
     }
 
-    /// When it is to be aborted; `None` if no transaction is open or two-phase commit keeps it open
-    /// (KIP-939: the largest time-out is none).
+    /// When it is to be aborted; `None` if no transaction is open or two-phase commit keeps it open (KIP-939: the
+    /// largest time-out means no time-out).
     pub(crate) fn deadline_ms(&self) -> Option<i64> {
         let open = self.state == State::Ongoing && self.timeout_ms != i32::MAX;
         open.then(|| self.start_time_ms.unwrap_or_default().saturating_add(self.timeout_ms.into()))
     }
 
-    /// Whether a client may speak for this transaction now: 49, 90, or 51 while markers are missing.
+    /// Whether a client may act on this transaction now. Fails with error 49, 90, or 51 while markers are missing.
     pub(crate) fn check(&self, claim: ProducerIdAndEpoch) -> Result<(), Refusal> {
         if self.state.is_prepared() && (claim == self.successor() || claim == self.producer) {
             return Err(Refusal::ConcurrentTransactions);

@@ -1,5 +1,5 @@
-//! Tests of the whole crate: scripts that read like a conversation, and the stored form. What messages that come late,
-//! twice or not at all may do is tried in `milena-sim`, with clients and partitions around it.
+//! Tests of the whole crate: request scripts and the stored form. `milena-sim` tests late, duplicated and lost
+//! messages, with clients and partitions.
 
 mod script;
 mod scripts;

@@ -1,8 +1,8 @@
-//! Scripts: a line is a command, `=>` and what it comes to.
+//! Scripts: a line is a command, `=>` and the expected result.
 //!
 //! | line | |
 //! |---|---|
-//! | `init ID [PID/EPOCH]` | InitProducerId, saying who it is from v3 on |
+//! | `init ID [PID/EPOCH]` | InitProducerId, with the current id and epoch from v3 on |
 //! | `add ID PID/EPOCH TOPIC-PARTITION..` | AddPartitionsToTxn |
 //! | `verify ID PID/EPOCH TOPIC-PARTITION` | a partition's leader asks before the first append |
 //! | `group ID PID/EPOCH GROUP` | AddOffsetsToTxn |
@@ -14,7 +14,7 @@
 //! | `due` | what is past its time-out |
 //! | `timeout ID [SEQUENCE]` | the sweep's command |
 //! | `forget TOPIC` | the topic is deleted |
-//! | `expire MS` | what was idle for so long goes |
+//! | `expire MS` | removes ids that were idle for so long |
 //! | `show ID` | state, producer, what it consists of |
 //! | `markers` | what is missing |
 //!

@@ -1,4 +1,4 @@
-//! The stored form: what is on disk today must be read tomorrow.
+//! The stored form: later releases must read what this one writes.
 
 use bytes::Bytes;
 use milena_levels::NotWhole;
@@ -70,7 +70,7 @@ fn commands_of_a_newer_broker_are_told_apart_from_garbage() {
     assert_eq!(Command::decode([0x7a, 0x00].as_slice()), unknown);
     assert_eq!(Command::decode([].as_slice()), Err(DecodeError::UnknownKind));
     assert!(matches!(Command::decode([0xff].as_slice()), Err(DecodeError::Malformed(_))));
-    // EndTxn of nobody, and of an epoch that is none.
+    // EndTxn without a producer, and with an epoch out of range.
     assert_eq!(Command::decode([0x2a, 0x00].as_slice()), Err(DecodeError::Producer));
     let epoch = [0x2a, 0x06, 0x1a, 0x04, 0x10, 0x80, 0x80, 0x02];
     assert_eq!(Command::decode(epoch.as_slice()), Err(DecodeError::Producer));

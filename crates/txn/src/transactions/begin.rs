@@ -1,4 +1,4 @@
-//! What becomes part of a transaction; the first thing begins it.
+//! Adding partitions and groups to a transaction. The first addition begins it.
 
 use milena_bugs::{Bug, is_on};
 use milena_state::Changes;
@@ -55,8 +55,8 @@ impl Transactions {
         self.check_ongoing(transactional_id, *producer, |it| it.groups.contains(group))
     }
 
-    /// Whether the partition is part of this producer's open transaction: what the leader of a partition asks
-    /// before the first append for clients that add partitions themselves (KIP-890, T2). Otherwise 49, 90, 51 or
+    /// Whether the partition is part of this producer's open transaction. The partition leader checks this before the
+    /// first append for clients that add partitions themselves (KIP-890). Otherwise 49, 90, 51 or
     /// TRANSACTION_ABORTABLE.
     pub fn check_partition(
         &self,
@@ -133,7 +133,8 @@ impl Transaction {
         self.start_time_ms = Some(now_ms);
         self.partitions = Partitions::default();
         self.groups.clear();
-        // Its client has heard every answer so far, else it would not begin: what comes again now is late.
+        // A client begins a transaction only after it has received all earlier responses, so any retry from now on is
+        // stale.
         self.ended = None;
         self.last = None;
     }

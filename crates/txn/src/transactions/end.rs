@@ -15,9 +15,9 @@ pub(super) struct Ending {
     pub version: TransactionVersion,
     /// Used if the bump uses up the epochs.
     pub fresh_producer_id: Option<i64>,
-    /// Whose EndTxn is from now on a repeat of this one.
+    /// An EndTxn with this id and epoch is treated as a retry from now on.
     pub ended: Option<ProducerIdAndEpoch>,
-    /// Whose InitProducerId from now on is answered with the bumped epoch, not with another.
+    /// An InitProducerId with this id and epoch gets the bumped epoch from now on, without a further bump.
     pub last: Option<ProducerIdAndEpoch>,
 }
 
@@ -64,7 +64,7 @@ impl Transactions {
             commit: false,
             version: TransactionVersion::V2,
             fresh_producer_id: Some(command.fresh_producer_id),
-            // The client may still find out by an abort of its own and then go on, as at Kafka.
+            // As in Kafka, the client can still recover by aborting the transaction itself.
             ended: Some(known.producer),
             last: Some(known.producer),
         };
@@ -72,7 +72,7 @@ impl Transactions {
         Applied { answer: Answer::TimedOut(true), settled }
     }
 
-    /// The decision. The transactional id is known and none of its transactions lacks markers.
+    /// Decides the transaction. The transactional id must be known and have no missing markers.
     pub(super) fn decide(
         &mut self,
         index: u64,
@@ -119,7 +119,7 @@ impl Transactions {
 }
 
 impl Transaction {
-    /// What EndTxn comes to: an end of this version, or `None` for a repeat of the last one.
+    /// The effect of EndTxn: the version with which the transaction ends, or `None` for a retry of the last EndTxn.
     fn end(&self, command: &EndTransaction) -> Result<Option<TransactionVersion>, Refusal> {
         let version = if command.bumps { TransactionVersion::V2 } else { TransactionVersion::V0 };
         if let Some(decision) = self.state.decision()

@@ -1,4 +1,4 @@
-//! Transactional ids that nobody uses any more.
+//! Expiry of unused transactional ids.
 
 use milena_state::Changes;
 
@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::transaction::Transaction;
 
 impl Transactions {
-    /// Transactional ids after `after` that may be forgotten at `now_ms`: nothing is open, and nobody touched them
+    /// Transactional ids after `after` that may be forgotten at `now_ms`: nothing is open, and they were not updated
     /// for `retention_ms` (`transactional.id.expiration.ms`). At most `limit`.
     pub fn idle(&self, after: Option<&str>, now_ms: i64, retention_ms: i64, limit: usize) -> Vec<Idle> {
         use std::ops::Bound;
@@ -29,7 +29,7 @@ impl Transactions {
             if self.entries.get(&it.transactional_id).filter(unchanged).is_none() {
                 continue;
             }
-            // At rest: in neither index.
+            // An idle id is in neither `prepared` nor `deadlines`.
             self.entries.remove(&it.transactional_id);
             changes.remove(records::key(&it.transactional_id));
             removed += 1;

@@ -20,7 +20,7 @@ impl Transactions {
     ) -> Applied {
         let transactional_id = &command.transactional_id;
         let Some(known) = self.entries.get(transactional_id) else {
-            // Also for a client that says who it is: its transactional id has expired meanwhile.
+            // This includes a client that sends its producer id after its transactional id has expired.
             let fresh = ProducerIdAndEpoch { producer_id: command.fresh_producer_id, epoch: 0 };
             self.put(transactional_id, Transaction::empty(fresh, None, command), changes);
             return Answer::Initialized(Ok(fresh)).into();
@@ -37,9 +37,9 @@ impl Transactions {
                     commit: false,
                     version: TransactionVersion::V2,
                     fresh_producer_id: Some(command.fresh_producer_id),
-                    // Whoever is fenced must not take this abort for its own and go on.
+                    // The fenced producer must not mistake this abort for its own and continue.
                     ended: None,
-                    // A client that named itself may ask again under the same name.
+                    // A client that sent its producer id and epoch may retry with the same ones.
                     last: command.expected,
                 };
                 let settled = self.decide(index, transactional_id, command.now_ms, ending, changes);
@@ -51,9 +51,9 @@ impl Transactions {
 
 /// What InitProducerId does to a known transactional id.
 enum Step {
-    /// The answer went astray; here it is again.
+    /// The response was lost, so send it again.
     Repeat,
-    /// The client goes on as this.
+    /// The client continues with this id and epoch.
     Go { producer: ProducerIdAndEpoch, last: Option<ProducerIdAndEpoch> },
     /// The open transaction is aborted first; the client asks again.
     Fence,

@@ -13,7 +13,7 @@ use crate::transaction::{Partitions, ProducerIdAndEpoch, Transaction};
 /// Together with the Raft term of `coordination`, the coordinator epoch, this is what WriteTxnMarkers says.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MarkersDue<'a> {
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: &'a str,
     /// Id and epoch that the markers carry.
     pub producer: ProducerIdAndEpoch,
@@ -27,10 +27,10 @@ pub struct MarkersDue<'a> {
     pub partitions: &'a Partitions,
 }
 
-/// What written markers came to.
+/// The result of reporting written markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MarkersOutcome {
-    /// Of another transaction than the present one, or it is complete already: nothing changed.
+    /// The markers belong to another transaction, or it is already complete. Nothing changed.
     Stale,
     /// So many partitions still lack theirs.
     Missing(usize),
@@ -40,7 +40,7 @@ pub enum MarkersOutcome {
 
 impl Transactions {
     /// Every decided transaction that lacks markers, by transactional id. A new leader sends all of them again; a
-    /// marker that is there already is not written twice (T10).
+    /// marker that is there already is not written twice.
     pub fn markers_due(&self) -> impl Iterator<Item = MarkersDue<'_>> {
         self.prepared.iter().filter_map(|id| self.markers_due_of(id))
     }
@@ -87,7 +87,8 @@ impl Transactions {
         outcome
     }
 
-    /// Takes the partitions of deleted topics out of all transactions; how many that completed.
+    /// Takes the partitions of deleted topics out of all transactions. Returns the number of transactions that this
+    /// completed.
     pub(super) fn delete_topics(
         &mut self,
         now_ms: i64,

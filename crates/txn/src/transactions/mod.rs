@@ -22,7 +22,7 @@ use crate::transaction::{ProducerIdAndEpoch, Transaction};
 
 /// State of all transactional ids, a function of the log alone.
 ///
-/// Reads do not lock and do not change anything. A read that a client must be able to rely on belongs behind a
+/// Reads do not lock and do not change anything. A read that a client must be able to rely on must follow a
 /// confirmation of leadership (ReadIndex): this value may be that of a leader that was replaced.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Transactions {
@@ -33,7 +33,7 @@ pub struct Transactions {
     deadlines: BTreeSet<(i64, String)>,
 }
 
-/// What applying a command came to.
+/// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     /// The reply.
@@ -46,7 +46,7 @@ pub struct Applied {
 /// Offsets of groups whose transaction was decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settled {
-    /// The producer as it committed the offsets, not as the end made it.
+    /// The id and epoch with which the producer committed the offsets, before any epoch bump.
     pub producer: ProducerIdAndEpoch,
     /// Groups that were part of the transaction.
     pub groups: Vec<String>,
@@ -57,13 +57,13 @@ pub struct Settled {
 /// The reply to a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// InitProducerId: what the client is from now on.
+    /// InitProducerId: the client's new producer id and epoch.
     Initialized(Result<ProducerIdAndEpoch, Refusal>),
     /// AddPartitionsToTxn, AddOffsetsToTxn, or a Produce that added its partition: the same for all partitions.
     Added(Result<(), Refusal>),
-    /// TxnOffsetCommit: if yes, the groups' half of the command is to be applied at the same index.
+    /// TxnOffsetCommit: on success, the embedded group command must be applied at the same index.
     OffsetsAdmitted(Result<(), Refusal>),
-    /// EndTxn: decided. What the client is from now on; EndTxn v5 and up tells it.
+    /// EndTxn: the transaction is decided. Holds the client's next id and epoch, which EndTxn v5 and up returns.
     Ended(Result<ProducerIdAndEpoch, Refusal>),
     /// Whether a transaction was aborted for its age.
     TimedOut(bool),
@@ -115,7 +115,7 @@ impl Transactions {
         self.set(transactional_id, transaction);
     }
 
-    /// As [`Self::put`], here alone.
+    /// As [`Self::put`], but only in memory.
     fn set(&mut self, transactional_id: &str, transaction: Transaction) {
         if transaction.state.is_prepared() {
             self.prepared.insert(transactional_id.to_owned());

@@ -31,7 +31,7 @@ pub enum RestoreError {
     Invalid(Vec<u8>),
 }
 
-/// What a transactional id is from now on.
+/// The new state of a transactional id.
 #[derive(Debug)]
 pub struct Record {
     transactional_id: String,
