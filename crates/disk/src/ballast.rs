@@ -1,5 +1,5 @@
-//! A file that is there to be deleted: its room is what a full disk still has for the metadata log, checkpoints and
-//! the deletion of records.
+//! The ballast file. Deleting it when the disk is full frees space for the metadata log, checkpoints and the deletion
+//! of records.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +10,7 @@ use rustix::fs::FallocateFlags;
 /// Its name in the data directory.
 const NAME: &str = "milena.ballast";
 
-/// The file, there or not.
+/// The ballast file, which may not exist.
 #[derive(Debug)]
 pub(crate) struct Ballast {
     path: PathBuf,
@@ -19,24 +19,24 @@ pub(crate) struct Ballast {
 }
 
 impl Ballast {
-    /// That of a directory. What the last run left is held.
+    /// The ballast of a directory. Adopts a file left by the last run.
     pub(crate) fn in_directory(directory: &Path) -> Self {
         let path = directory.join(NAME);
         let bytes = path.metadata().map_or(0, |file| file.len());
         Self { path, bytes }
     }
 
-    /// The room that it holds; zero while it is not there.
+    /// Its size; zero if the file does not exist.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes `bytes` of room.
+    /// Allocates `bytes` of disk space.
     pub(crate) fn take(&mut self, bytes: u64) -> io::Result<()> {
         let file = File::create(&self.path)?;
         let taken = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
         if let Err(error) = taken {
-            // Whatever part of it was taken is needed more than the rest is missed.
+            // Free a partial allocation, because other writes need the space.
             std::fs::remove_file(&self.path)?;
             return Err(error.into());
         }
@@ -44,7 +44,7 @@ impl Ballast {
         Ok(())
     }
 
-    /// Gives its room back. Returns whether it had any.
+    /// Deletes the file. Returns whether that freed any space.
     pub(crate) fn throw(&mut self) -> io::Result<bool> {
         if std::mem::take(&mut self.bytes) > 0 {
             std::fs::remove_file(&self.path)?;

@@ -17,7 +17,7 @@ impl Device {
         found.completed_writes().map(|_| found)
     }
 
-    /// Writes, discards and flushes that it has completed, whoever asked for them.
+    /// Writes, discards and flushes that it has completed, for any process.
     pub fn completed_writes(&self) -> Option<u64> {
         let text = std::fs::read_to_string(&self.statistics).ok()?;
         completed_writes(&text)

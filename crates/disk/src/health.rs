@@ -1,7 +1,7 @@
-//! Operations that have begun and not ended, and what those that failed tell of the disk.
+//! Tracks disk operations in progress, and derives the disk's state from failed ones.
 //!
-//! On the way of every append, so it costs a few atomic instructions and neither a clock nor a lock: the time that
-//! an operation takes is measured by whoever looks, not by the one who may never come back.
+//! Every append passes through here, so tracking uses a few atomic instructions and no clock or lock. The watcher
+//! thread measures durations, because the thread that does an operation may hang forever.
 
 use std::io;
 use std::path::Path;
@@ -12,11 +12,11 @@ use std::time::Duration;
 use crate::ballast::Ballast;
 use crate::space::Level;
 
-/// Operations that are told apart at one time. More are not counted, which changes nothing: a disk that hangs leaves
-/// all of these unfinished.
+/// Maximum number of operations tracked at once. Ignoring further ones is harmless: on a hung disk the tracked ones
+/// stay unfinished too.
 const SLOTS: usize = 64;
 
-/// Between two attempts of what waits for room.
+/// Pause between attempts of an operation that waits for disk space.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// Whether there was no room, on the disk or in a quota: nothing is broken.
@@ -46,11 +46,11 @@ pub(crate) const KINDS: usize = 2;
 /// What is under way on one disk, and how much was finished.
 #[derive(Debug)]
 pub struct Health {
-    /// `[kind][slot]`: zero, or the operation's number, which no other has.
+    /// `[kind][slot]`: zero, or the operation's unique number.
     slots: [[AtomicU64; SLOTS]; KINDS],
     begun: AtomicU64,
     finished: [AtomicU64; KINDS],
-    /// An operation has failed for want of room since the last look.
+    /// An operation has failed for lack of space since the last check.
     out_of_room: AtomicBool,
     level: AtomicU8,
     /// Bytes below which producers are refused.
@@ -97,7 +97,7 @@ pub struct Operation<'a> {
 }
 
 thread_local! {
-    /// Where the thread begins its search for a slot: each elsewhere, so that it mostly finds the first one free.
+    /// The slot that this thread tries first. It differs between threads, so it is usually free.
     static FIRST_SLOT: usize = NEXT_THREAD.fetch_add(1, Ordering::Relaxed);
 }
 static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
@@ -123,9 +123,8 @@ impl Health {
         act().inspect_err(|error| self.failed(error))
     }
 
-    /// Like [`Health::during`], for what must not fail because the disk is full, and can be repeated: waits for room,
-    /// first that of the ballast. Nobody waits longer than until [`Health::close`]. As nothing ends meanwhile, the
-    /// disk counts as stuck to those who watch.
+    /// Like [`Health::during`], for a repeatable operation that must not fail on a full disk. Frees the ballast, then
+    /// waits for space until [`Health::close`]. While it waits, the watcher sees the disk as stalled.
     ///
     /// # Errors
     /// Those of `act`.
@@ -134,8 +133,8 @@ impl Health {
         self.repeat(act, || None)
     }
 
-    /// Like [`Health::until_room`], for what is made of several operations that are counted one by one: only the
-    /// waiting counts here.
+    /// Like [`Health::until_room`], for work made of several operations that are counted one by one: only the waiting
+    /// counts here.
     ///
     /// # Errors
     /// Those of `act`.
@@ -164,8 +163,7 @@ impl Health {
         }
     }
 
-    /// Takes note of an operation's failure: one for want of room throws the ballast, one of the device condemns the
-    /// directory.
+    /// Handles a failed operation. A full disk deletes the ballast; a device error marks the directory as failed.
     pub fn failed(&self, error: &io::Error) {
         if is_full(error) {
             self.out_of_room.store(true, Ordering::Release);
@@ -176,21 +174,21 @@ impl Health {
         }
     }
 
-    /// Condemns the directory. Not only for errors of the device: after whatever error of a sync the kernel has dropped
-    /// writes that it had taken, and tells so once.
+    /// Marks the directory as failed. Also used for any sync error: the kernel has then dropped writes that it had
+    /// accepted, and reports that only once.
     pub fn condemn(&self, error: &io::Error) {
         if self.failure.set(error.to_string()).is_ok() {
             tracing::error!(%error, "the data directory has failed");
         }
     }
 
-    /// Why the directory is to be used no more, if it has failed: after an error of the device nobody knows what of
-    /// the last writes is there.
+    /// Why the directory failed, if it did. It must not be used again, because a device error may have lost the last
+    /// writes.
     pub fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// What the room left allows.
+    /// The current free-space level.
     pub fn level(&self) -> Level {
         match self.level.load(Ordering::Acquire) {
             0 => Level::Ample,
@@ -205,23 +203,23 @@ impl Health {
         self.reserve.load(Ordering::Relaxed)
     }
 
-    /// The room that the ballast holds; zero while there is none.
+    /// Size of the ballast; zero while there is none.
     pub fn ballast_bytes(&self) -> u64 {
         self.ballast.lock().unwrap().as_ref().map_or(0, Ballast::bytes)
     }
 
-    /// What the watch saw at its last look; `None` if nobody watches.
+    /// The watcher's latest measurement; `None` if no watcher runs.
     pub fn seen(&self) -> Option<Seen> {
         *self.seen.lock().unwrap()
     }
 
-    /// From now on the ballast in `directory`, if the last run left one, is thrown when there is no room: also the
-    /// start of a broker may need it.
+    /// Adopts the ballast that the last run left in `directory`, if any, so that a full disk can free it even during
+    /// start-up.
     pub fn hold_ballast_in(&self, directory: &Path) {
         *self.ballast.lock().unwrap() = Some(Ballast::in_directory(directory));
     }
 
-    /// Whoever waits for room waits no more: the process is stopping.
+    /// Ends all waits for disk space, because the process is stopping.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }

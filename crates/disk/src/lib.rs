@@ -1,4 +1,4 @@
-//! The disk under a data directory, as all who write there share it: whether it moves, has room, and works.
+//! The state of the disk under a data directory, shared by all writers: stalls, free space and failures.
 //!
 //! Partition logs and the Raft log write through different traits, to the same device. Both tell a [`Health`] when
 //! they begin and end an operation; a [`watch`] on a thread that never touches the disk concludes from that whether

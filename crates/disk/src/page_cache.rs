@@ -1,7 +1,7 @@
 //! Whether the page cache under a directory is still the one that took earlier writes.
 //!
-//! A write that was never synced survives the death of its process, and neither that of the machine nor an unmounting: a
-//! file system that aborts after an error of its device drops what was not synced, and is then mounted again.
+//! An unsynced write survives a process crash, but not a machine crash or a remount: a file system that aborts after a
+//! device error drops unsynced data and is then mounted again.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -15,12 +15,12 @@ pub fn boot_id() -> io::Result<String> {
 }
 
 /// Identifies the file system that holds `dir` for as long as it stays mounted, through whatever path or namespace;
-/// `None` where nothing tells.
+/// `None` if the system provides no such id.
 ///
-/// Linux shows a directory in `/sys/fs` for each ext4, XFS or F2FS that is mounted, by the name of its device. It
-/// lives as long as the superblock, and its inode number is given to no other for a long time. The mount ids of
-/// `/proc/self/mountinfo` would not do: a container has new ones each time it starts, over the same page cache.
-/// Others, as btrfs, overlay and network file systems, have no device here that would lead to them.
+/// Linux shows a directory in `/sys/fs` for each ext4, XFS or F2FS that is mounted, by the name of its device. It lives
+/// as long as the superblock, and its inode number is not reused for a long time. The mount ids of
+/// `/proc/self/mountinfo` would not do: a container has new ones each time it starts, over the same page cache. Btrfs,
+/// overlay and network file systems cannot be found by device in this way.
 pub fn mount_id(dir: &Path) -> Option<String> {
     let device = std::fs::metadata(dir).ok()?.dev();
     let link = format!("/sys/dev/block/{}:{}", major(device), minor(device));

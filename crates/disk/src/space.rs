@@ -1,7 +1,7 @@
-//! How much room is left, and what that means: pure judgement, and the thread that looks.
+//! Free disk space: the pure decision on its level, and the thread that checks it.
 //!
-//! A full disk is met in steps: it is warned of, then producers are slowed, then refused; all else goes on in the
-//! room that they were kept out of, and in the ballast.
+//! As a disk fills, the broker first warns, then throttles producers, then refuses them. All other writes continue in
+//! the reserve and in the space of the ballast.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use std::time::Duration;
 
 use crate::health::Health;
 
-/// Between two looks. A disk that fills faster is noticed by the write that fails.
+/// Interval between checks. A disk that fills faster is noticed by the write that fails.
 const LOOK: Duration = Duration::from_millis(200);
 /// Neither reserve nor ballast is more than this part of a volume.
 const LARGEST_PART: u64 = 16;
 
-/// What the room left allows.
+/// How much free space is left, and which writes that allows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Everything.
+    /// All writes are allowed.
     #[default]
     Ample = 0,
-    /// Everything, but an operator should know: less than four times the reserve.
+    /// All writes are allowed, with a warning: less than four times the reserve.
     Low = 1,
     /// Producers are slowed: less than twice the reserve.
     Scarce = 2,
-    /// Producers are refused: less than the reserve, or a write has failed for want of room.
+    /// Producers are refused: less than the reserve, or a write has failed for lack of space.
     Full = 3,
 }
 
@@ -57,15 +57,16 @@ pub struct Margins {
 }
 
 impl Margins {
-    /// The same for a volume of this size: a small one is not kept empty.
+    /// The margins capped for this volume, so that they do not take up most of a small one.
     fn on(self, volume: Volume) -> Self {
         let part = volume.total / LARGEST_PART;
         Self { reserve: self.reserve.min(part), ballast: self.ballast.min(part) }
     }
 
-    /// What `free` bytes allow, after `before`. `failed` if a write has met the end of the disk meanwhile.
+    /// The level for `free` bytes, given the previous level `before`. `failed` means that a write has hit a full disk
+    /// since.
     fn judge(self, before: Level, free: u64, failed: bool) -> Level {
-        // A disk that was full is so until there is some more room: it must not be full again at once.
+        // Leaving `Full` takes extra free space, so that the level does not flap.
         let full = if before == Level::Full { self.reserve + self.reserve / 2 } else { self.reserve };
         match free {
             _ if failed => Level::Full,
@@ -77,7 +78,7 @@ impl Margins {
     }
 }
 
-/// Tends the room in a directory: looks, judges, and keeps the ballast.
+/// Checks a directory's free space, sets its level and maintains the ballast.
 #[derive(Debug)]
 pub struct SpaceKeeper {
     health: Arc<Health>,
@@ -92,13 +93,13 @@ impl SpaceKeeper {
         Self { health, directory: directory.to_owned(), margins }
     }
 
-    /// Looks once; returns the level and the bytes that producers may still use.
+    /// Checks once; returns the level and the bytes that producers may still use.
     pub fn look(&self) -> Option<(Level, u64)> {
         let volume = Volume::of(&self.directory)?;
         let margins = self.margins.on(volume);
         self.health.set_reserve(margins.reserve);
         let failed = self.health.take_out_of_room();
-        // The room of ballast that is thrown is not for producers.
+        // Producers may not use the space of a deleted ballast.
         let missing = if self.health.ballast_bytes() > 0 { 0 } else { margins.ballast };
         let free = volume.free.saturating_sub(missing);
         let level = margins.judge(self.health.level(), free, failed);
@@ -111,11 +112,11 @@ impl SpaceKeeper {
         Some((level, free))
     }
 
-    /// Looks from time to time on a thread of its own, until the value returned is dropped. `report` hears of each
+    /// Checks periodically on a thread of its own, until the value returned is dropped. `report` is called on each
     /// change of level.
     ///
     /// # Errors
-    /// If there can be no thread.
+    /// If the thread cannot be spawned.
     pub fn run(self, report: impl Fn(Level, u64) + Send + 'static) -> std::io::Result<SpaceWatch> {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
@@ -135,7 +136,7 @@ impl SpaceKeeper {
     }
 }
 
-/// Ends the looking when it is dropped. A thread that hangs in its look is not waited for.
+/// Stops the checks when dropped. Does not wait for the thread, which may hang in a check.
 #[derive(Debug)]
 pub struct SpaceWatch {
     stop: Arc<AtomicBool>,

@@ -1,17 +1,17 @@
-//! For how long a disk has finished nothing, from what is seen at each look. No clock, no files.
+//! Computes from periodic samples how long a disk has completed nothing. No clock, no files.
 //!
-//! A long operation alone proves nothing: on a busy disk a flush waits behind gigabytes. Time counts only while the same
-//! operation is the oldest, no other of its kind ends, and the device completes no write of any process. It is counted in
-//! looks, so that a process that was stopped does not blame its disk.
+//! A long operation alone proves nothing: on a busy disk a flush waits behind gigabytes. Time counts only while the
+//! same operation is the oldest, no other of its kind ends, and the device completes no write of any process. It is
+//! counted in samples, so that a process that was stopped does not blame its disk.
 
 use std::time::Duration;
 
 use crate::health::{KINDS, Kind, Seen};
 
-/// How much longer flushes may take on a file system that shows no device: whether it is busy or hangs cannot be told there.
+/// Extra time allowed for flushes on a file system without device statistics, where a busy disk looks like a hung one.
 const BLIND_PATIENCE: Duration = Duration::from_secs(40);
 
-/// What is seen at one look.
+/// One sample of the disk's state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Observation {
     /// Of each [`Kind`], the number of the oldest unfinished operation.
@@ -22,18 +22,18 @@ pub(crate) struct Observation {
     pub(crate) device_writes: Option<u64>,
 }
 
-/// Measures the standstills of one disk, look by look.
+/// Measures the stalls of one disk from successive samples.
 #[derive(Debug, Default)]
 pub(crate) struct StallMeter {
     last: Observation,
     /// For how long nothing has moved, by kind.
     still: [Duration; KINDS],
-    /// For how long the oldest operation has been that, by kind.
+    /// How long the same operation has been the oldest, by kind.
     unfinished: [Duration; KINDS],
 }
 
 impl StallMeter {
-    /// Takes a look, `elapsed` after the one before.
+    /// Adds a sample, taken `elapsed` after the previous one.
     pub(crate) fn look(&mut self, seen: Observation, elapsed: Duration) -> Seen {
         let before = std::mem::replace(&mut self.last, seen);
         let mut standstill = Duration::ZERO;
@@ -71,7 +71,7 @@ mod tests {
         Observation { oldest: [None, Some(number)], device_writes, ..Observation::default() }
     }
 
-    /// What is seen after `looks` looks; `see` is asked what each of them sees.
+    /// The result after `looks` samples, which `see` supplies.
     fn after(meter: &mut StallMeter, looks: u64, see: impl Fn(u64) -> Observation) -> Seen {
         (0..looks).map(|at| meter.look(see(at), LOOK)).last().unwrap_or_default()
     }
@@ -81,7 +81,7 @@ mod tests {
         for hanging in [writing(7), syncing(7, Some(3))] {
             let mut meter = StallMeter::default();
             let second = Duration::from_secs(1);
-            // The first look only finds the operation.
+            // The first sample only finds the operation.
             assert_eq!(
                 after(&mut meter, 11, |_| hanging),
                 Seen { standstill: second, oldest_unfinished: second }

@@ -10,22 +10,22 @@ use crate::device::Device;
 use crate::health::{Health, KINDS, Kind};
 use crate::stall::{Observation, StallMeter};
 
-/// Between two looks.
+/// Interval between samples.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Looks as long as it is kept.
+/// Watches the disk until dropped.
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
 }
 
-/// Begins to watch the disk under `directory`, on a thread that calls `begin` first. Once the disk has finished nothing for
-/// `limit`, `report` gets that time, in whole seconds and with each further one, and zero when something moves again. It must
-/// not block.
+/// Begins to watch the disk under `directory`, on a thread that calls `begin` first. Once the disk has finished nothing
+/// for `limit`, `report` gets that time in whole seconds, once per second, and zero when the disk makes progress again.
+/// It must not block.
 ///
 /// # Errors
-/// If there can be no thread.
+/// If the thread cannot be spawned.
 pub fn watch(
     health: Arc<Health>,
     directory: &Path,
@@ -43,7 +43,7 @@ pub fn watch(
         let mut before = Instant::now();
         while !stopped.load(Ordering::Relaxed) {
             std::thread::park_timeout(LOOK);
-            // A longer pause was this process's own: it was stopped, or had no core.
+            // A longer pause means that this process was stopped or got no CPU time.
             let elapsed = std::mem::replace(&mut before, Instant::now()).elapsed().min(2 * LOOK);
             let seen = meter.look(observe(&health, device.as_ref()), elapsed);
             health.set_seen(Some(seen));
@@ -74,7 +74,7 @@ fn observe(health: &Health, device: Option<&Device>) -> Observation {
     let mut seen = Observation::default();
     for kind in [Kind::Change, Kind::Sync] {
         let at = kind as usize;
-        // Before the oldest: what ends in between is seen as ended next time.
+        // Read this before the oldest operation, so that one that ends in between counts in the next sample.
         seen.finished[at] = health.finished(kind);
         seen.oldest[at] = health.oldest(kind);
     }
