@@ -12,9 +12,10 @@ use std::sync::Arc;
 ///
 /// A follower grants no vote until its leader has been silent for `election_max_ms`, and becomes a candidate a random
 /// time between the two election times later. The defaults are the last resort: the failure detector calls
-/// [`crate::GroupHandle::leader_died`] long before. Half of them, which give a new leader within 200 ms, often took the
-/// leader of a busy machine for dead. Five heartbeats fit into the time in which no vote is granted; three times as
-/// many took half of the CPU time of an idle cluster. Each heartbeat has nearly `election_min_ms` to be answered.
+/// [`crate::GroupHandle::leader_died`] long before. With half these times, which elect a new leader within 200 ms, a
+/// leader on a busy machine was often considered dead. Five heartbeats fit into the time in which no vote is granted;
+/// three times as many took half of the CPU time of an idle cluster. Each heartbeat has nearly `election_min_ms` to be
+/// answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
     /// Time between two heartbeats of a leader.

@@ -18,7 +18,7 @@ use thiserror::Error;
 /// The pairs are the stored form of the state. A command may be applied again after a crash, but then starting from the
 /// pairs as they were before it.
 pub trait StateMachine: Send + 'static {
-    /// What became of a command, for its proposer.
+    /// The result of a command, returned to its proposer.
     type Answer: Send + Sync + 'static;
 
     /// Replaces the whole state by that of `pairs`, in ascending order of keys. Called once at the start (without pairs
@@ -51,7 +51,7 @@ pub trait StateMachine: Send + 'static {
 #[error("{0}")]
 pub struct Unreadable(pub String);
 
-/// A state machine whose kind of answer is known to its proposers alone.
+/// A state machine with its answer type erased. Only its proposers know the type.
 pub(crate) trait AnyMachine: Send {
     fn restore(&mut self, pairs: &mut dyn Iterator<Item = (Bytes, Bytes)>) -> Result<(), Unreadable>;
     fn apply(&mut self, index: u64, command: &Bytes, changes: &mut Changes) -> Result<AnyAnswer, Unreadable>;

@@ -218,7 +218,7 @@ impl NodeInner {
         };
         let config = self.raft_config(group)?;
         let raft = Raft::new(self.config.node_id, config, network, log, applier).await;
-        // It begins by applying what it knows to be committed.
+        // openraft begins by applying the entries that it knows to be committed.
         let raft = raft.map_err(|error| match unreadable.get() {
             Some(why) => OpenError::Unreadable(why.clone()),
             None => failed(error.to_string()),

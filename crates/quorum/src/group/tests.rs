@@ -7,7 +7,7 @@ use crate::{Node, NodeConfig};
 use bytes::Bytes;
 use std::future::pending;
 
-/// Such a request reached the core's channel between the core's last look there and its end.
+/// The request reached the core's channel after the core last read it and before the core ended.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn caller_of_a_lost_request_learns_that_the_group_stopped() {
     let dir = tempfile::tempdir().unwrap();

@@ -48,8 +48,8 @@ impl Applier {
         Applier { machine: Mutex::new(Some(machine)), disk, keeper, last, membership, told, unreadable }
     }
 
-    /// Keeps the reason, and returns the error with which openraft stops the group. It logs the error often, so that is
-    /// short.
+    /// Keeps the reason, and returns the error with which openraft stops the group. The error is short because openraft
+    /// logs it often.
     fn stop(&self, why: Unreadable) -> io::Error {
         self.unreadable.get_or_init(|| why);
         io::Error::other("written by a later release")
@@ -113,7 +113,7 @@ impl RaftStateMachine<Types> for Applier {
                     match self.machine().apply(entry.log_id.index(), &command.0, &mut batch.changes) {
                         Ok(applied) => answer = applied,
                         Err(why) => {
-                            // Those before it have taken effect.
+                            // The commands before the unreadable one have taken effect.
                             self.finish(&mut batch).await?;
                             return Err(self.stop(why));
                         }
@@ -189,7 +189,7 @@ pub(crate) fn restore(
     let mut sound = pairs.map_while(|pair| pair.map_err(|error| failed = Some(error)).ok());
     let restored = machine.restore(&mut sound);
     drop(sound);
-    // First: it may be why something was missing.
+    // Report an I/O error first: it may be the reason why the state machine missed a pair.
     if let Some(error) = failed {
         return Err(error.into());
     }

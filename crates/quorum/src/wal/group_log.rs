@@ -133,7 +133,7 @@ impl GroupLog {
             self.cached_bytes -= slot.payload.map_or(0, |payload| payload.len());
         }
         self.evicted = self.evicted.min(self.slots.len());
-        // During recovery the log may have begun behind this, as older segments are gone.
+        // During recovery the log may have begun after this index, as older segments are gone.
         if self.slots.is_empty()
             && let Some(purged) = self.purged
         {
