@@ -17,7 +17,7 @@ pub(crate) struct Address {
 impl Address {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let bad = |reason| Error::BadAddress { address: text.into(), reason };
-        // A listener's name in front, as in `PLAINTEXT://host:9092`, is no harm.
+        // A listener's name in front, as in `PLAINTEXT://host:9092`, is ignored.
         let rest = text.trim().split_once("://").map_or(text.trim(), |(_, rest)| rest);
         let (host, port) = match rest.strip_prefix('[') {
             Some(rest) => {

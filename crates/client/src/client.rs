@@ -1,4 +1,4 @@
-//! Requests to whom they belong: connections, routing, metadata, and trying again.
+//! Sends each request to the right broker: connections, routing, metadata and retries.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -14,15 +14,14 @@ use crate::connection::{Connection, Pending};
 use crate::retry::Retry;
 use crate::{BrokerVersions, ClientOptions, Error, Metadata, Target, Topic};
 
-/// Coordinators remembered at once; beyond that all are asked for anew.
+/// Maximum number of cached coordinators. The cache is cleared when it is full.
 const MAX_COORDINATORS: usize = 1_024;
-/// How long an address must have refused before a cluster's only broker, which answers elsewhere, counts as running there
-/// alone. One that starts opens its listeners one after the other.
+/// How long the advertised address of a cluster's only broker must refuse connections, while the broker answers
+/// elsewhere, before that counts as permanent. A starting broker opens its listeners one by one.
 const REFUSES_FOR_GOOD: Duration = Duration::from_secs(1);
-/// How long before [`ClientOptions::on_misadvertised`] is told: a broker that died is replaced sooner.
+/// Delay before [`ClientOptions::on_misadvertised`] is called. A dead broker is replaced sooner than this.
 const TOLD_AFTER: Duration = Duration::from_secs(3);
-/// How long a topic that may be created is waited for while the broker says that there is none: Apache's brokers say so
-/// first, and create it meanwhile.
+/// How long to wait for automatic topic creation. Apache Kafka reports the topic as unknown while it creates it.
 const CREATED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A client of one cluster. Clones share connections and metadata.
@@ -35,7 +34,7 @@ struct Inner {
     options: ClientOptions,
     bootstrap: Vec<Address>,
     metadata: Mutex<Arc<Metadata>>,
-    /// One place per address and lane, so that two callers do not open two connections.
+    /// One slot per address and lane, so that two callers do not open two connections.
     connections: Mutex<HashMap<(Address, Lane), Arc<Place>>>,
     /// Broker id by key type and key.
     coordinators: Mutex<HashMap<(i8, String), i32>>,
@@ -46,9 +45,9 @@ struct Inner {
 /// An address that does not answer.
 struct Silent {
     address: Address,
-    /// When the first attempt in vain began.
+    /// When the first failed attempt began.
     since: Instant,
-    /// Whether [`ClientOptions::on_misadvertised`] was told.
+    /// Whether [`ClientOptions::on_misadvertised`] was called.
     is_told: bool,
 }
 
@@ -56,7 +55,7 @@ struct Silent {
 /// connections of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Lane {
-    /// What is answered at once.
+    /// Requests that are answered at once.
     Calls,
     /// Fetch, which waits for data.
     Fetches,
@@ -81,7 +80,7 @@ impl Client {
     /// and learns from it which brokers there are.
     ///
     /// # Errors
-    /// At once when nobody listens at any address: a client that starts waits for no broker.
+    /// Fails at once if no address accepts a connection. A starting client does not wait for a broker.
     pub async fn connect(bootstrap: &[String], options: ClientOptions) -> Result<Self, Error> {
         let client = Self {
             inner: Arc::new(Inner {
@@ -197,12 +196,12 @@ impl Client {
         self.connection(target, Lane::Calls).await?.send_unanswered(request, most).await
     }
 
-    /// What the broker that `target` means serves.
+    /// The API versions that the `target` broker supports.
     pub async fn versions(&self, target: Target<'_>) -> Result<BrokerVersions, Error> {
         Ok(self.connection(target, Lane::Calls).await?.versions().clone())
     }
 
-    /// What is known of the cluster now, without asking.
+    /// The cached metadata. Sends no request.
     pub fn metadata(&self) -> Arc<Metadata> {
         self.inner.metadata.lock().unwrap().clone()
     }
@@ -262,13 +261,13 @@ impl Client {
         }
     }
 
-    /// What is known of a topic, whether or not all its partitions have leaders, unless it is too old.
+    /// The cached metadata of a topic, whether or not all its partitions have leaders, unless it is too old.
     pub(crate) fn known_topic(&self, name: &str) -> Option<Arc<Topic>> {
         let max_age = self.inner.options.metadata_max_age;
         self.metadata().topic(name).filter(|it| it.learnt.elapsed() < max_age).cloned()
     }
 
-    /// Forgets what is known of a topic, after an answer that says it is out of date.
+    /// Drops a topic's cached metadata, after a response showed that it is outdated.
     pub fn forget_topic(&self, name: &str) {
         Arc::make_mut(&mut self.inner.metadata.lock().unwrap()).forget(name);
     }
@@ -319,7 +318,7 @@ impl Client {
         Ok(id)
     }
 
-    /// One Metadata request to whoever answers. No topics means brokers only.
+    /// One Metadata request to any reachable broker. No topics means brokers only.
     pub(crate) async fn ask_metadata(&self, topics: &[&str], create: bool) -> Result<Arc<Metadata>, Error> {
         let named = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
         let request = MetadataRequest {
@@ -372,8 +371,8 @@ impl Client {
         connected.map_err(|error| self.misadvertised(id, &address, error))
     }
 
-    /// What is wrong with a broker that is not reached where it says that it is: the most frequent trouble with Kafka in
-    /// containers. Bootstrap addresses are the user's own.
+    /// Explains the error for a broker that is unreachable at its advertised address, the most common problem with
+    /// Kafka in containers. Bootstrap addresses are exempt, because the user chose them.
     fn misadvertised(&self, broker: i32, address: &Address, error: Error) -> Error {
         let reason = match &error {
             Error::Unreachable { reason, .. } => reason.clone(),
@@ -383,7 +382,8 @@ impl Client {
         if self.inner.bootstrap.contains(address) {
             return error;
         }
-        // Whoever answers is this broker. Of several, another one may have told of it.
+        // With one broker, any open connection leads to it. With several, the metadata may have come from another
+        // broker.
         let answers_elsewhere = self.metadata().brokers.len() == 1 && self.idlest().is_some();
         let mut silent = self.inner.silent.lock().unwrap();
         let Some(known) = silent.iter_mut().find(|it| it.address == *address) else { return error };
@@ -397,8 +397,8 @@ impl Client {
         error
     }
 
-    /// The broker that owes the fewest answers among those to which a connection is open, so that one that is stuck
-    /// is not asked again and again; else the first that takes a connection.
+    /// The open connection with the fewest pending requests, so that a stuck broker is not asked repeatedly. If none is
+    /// open, the first broker that accepts a connection.
     async fn any(&self) -> Result<Connection, Error> {
         if let Some(open) = self.idlest() {
             return Ok(open);
@@ -453,7 +453,7 @@ impl Client {
         }
     }
 
-    /// After a failure, the next try finds its way anew.
+    /// Drops the cached route after a failure, so that the next attempt looks it up again.
     pub(crate) fn forget_route(&self, target: Target<'_>, error: &Error) {
         let coordinator = match target {
             Target::Group(key) => (0, key.to_owned()),

@@ -100,7 +100,7 @@ impl Connection {
             Ok(answer) => {
                 Ok(Self { versions: Arc::new(BrokerVersions::new(answer?)), shared, session_end: None })
             }
-            // The address is right: whoever is there does not answer.
+            // The address accepts connections, but the server does not answer.
             Err(_) => Err(shared.give_up(ApiKey::ApiVersions, options.connect_timeout)),
         }
     }
@@ -185,7 +185,8 @@ impl Connection {
 }
 
 impl Shared {
-    /// Asks in our newest version; a broker that does not know it says in the oldest what it knows.
+    /// Sends ApiVersions in our newest version. A broker that does not support it lists its versions in a version 0
+    /// response.
     async fn negotiate(self: &Arc<Self>) -> Result<ApiVersionsResponse, Error> {
         let newest = *ApiKey::ApiVersions.versions().end();
         let request = ApiVersionsRequest {
@@ -238,7 +239,7 @@ impl Shared {
         Ok(Pending { shared: self.clone(), version, answered, deadline, after, request: PhantomData })
     }
 
-    /// No answer in time: what comes after it on this connection would wait behind it, so the connection ends.
+    /// Closes the connection after a time-out, because later requests would wait behind the unanswered one.
     fn give_up(&self, api: ApiKey, after: Duration) -> Error {
         let error = Error::RequestTimedOut { api, address: self.address.clone(), after };
         self.link.end(error.clone());

@@ -20,7 +20,7 @@ impl Ending {
         }
     }
 
-    /// The end between two answers, of which there were `answered`.
+    /// The broker closed the connection between responses, after `answered` of them.
     pub(crate) fn closed(answered: usize, security: &Security) -> Self {
         Self::from(match answered {
             0 if security.tls.is_none() => {

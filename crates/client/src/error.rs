@@ -7,10 +7,10 @@ use milena_wire::{ApiKey, DecodeError, EncodeError, ErrorCode};
 
 use crate::{LoginFault, TlsFault};
 
-/// Why a call failed. Cloned to everyone who waited for the same thing.
+/// Why a call failed. Every caller that waited for the same result gets a clone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// An address that is none.
+    /// An invalid address.
     #[error("{address} is not an address: {reason}; write host:port, for example localhost:9092")]
     BadAddress {
         /// As given.
@@ -23,7 +23,7 @@ pub enum Error {
     Unreachable {
         /// `host:port`.
         address: String,
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
     },
     /// The name of the broker has no address.
@@ -34,10 +34,10 @@ pub enum Error {
     Unresolved {
         /// `host:port`.
         address: String,
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
     },
-    /// A broker is not reached where it says that it is.
+    /// A broker is unreachable at its advertised address.
     #[error(
         "broker {broker} advertises {address}, which cannot be reached from here: {reason}; unless the broker is down, set \
          its `advertised.listeners` to an address that clients reach"
@@ -47,7 +47,7 @@ pub enum Error {
         broker: i32,
         /// `host:port`, as advertised.
         address: String,
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
         /// The broker answers at another address: it will not come back at this one.
         is_running: bool,
@@ -60,7 +60,7 @@ pub enum Error {
         /// Why.
         fault: TlsFault,
     },
-    /// The broker and this client do not agree on who the client is.
+    /// Authentication failed.
     #[error("cannot log in at {address}: {fault}")]
     Login {
         /// `host:port`.
@@ -91,7 +91,7 @@ pub enum Error {
     DeadlinePassed {
         /// The deadline that was given.
         after: Duration,
-        /// What the last try said.
+        /// The error of the last attempt.
         last: Box<Error>,
     },
     /// The broker does not speak any version that we do.
@@ -121,7 +121,7 @@ pub enum Error {
         what: String,
         /// Kafka's error code.
         code: ErrorCode,
-        /// The broker's own words, where the protocol carries them.
+        /// The broker's error message, if the response has one.
         message: Option<String>,
     },
     /// A partition that the topic does not have.
@@ -214,7 +214,7 @@ impl Error {
         }
     }
 
-    /// One word for statistics: the name of Kafka's error code, or of what befell the connection.
+    /// One word for statistics: the name of Kafka's error code, or of the connection failure.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Refused { code, .. } => code.name(),

@@ -1,7 +1,7 @@
 //! The two tasks behind a connection, which own the socket: one writes requests, one reads answers.
 //!
-//! A caller who stops waiting therefore never leaves half a request on the wire. Either task ends the
-//! connection for good.
+//! A caller that stops waiting therefore never leaves half a request on the wire. Either task ends the connection for
+//! good.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -20,11 +20,11 @@ use crate::{ClientOptions, Error, Security, TlsFault};
 const WRITE_TOGETHER: usize = 32;
 const READ_BUFFER: usize = 64 * 1024;
 
-/// The way to the two tasks; dropping it ends them.
+/// The handle of the two tasks; dropping it ends them.
 pub(crate) struct Link {
     outgoing: mpsc::Sender<Outgoing>,
     tasks: [JoinHandle<()>; 2],
-    /// Why the connection ended, for everyone who comes later.
+    /// Why the connection ended, for later callers.
     ended: Arc<Mutex<Option<Error>>>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Outgoing {
     pub(crate) encode: Encode,
     /// Absent for Produce with acks=0, which is not answered.
     pub(crate) answer: Option<oneshot::Sender<Result<Bytes, Error>>>,
-    /// Told when the request was handed to the system, for requests that are not answered.
+    /// Signalled when the request was handed to the system, for requests that are not answered.
     pub(crate) written: Option<oneshot::Sender<()>>,
 }
 
@@ -64,7 +64,7 @@ impl Link {
             if let Err(reason) = write_requests(transport.writer, &mut requests, waiting).await {
                 write_end(reason);
             }
-            // A request that was let in before this is waited for and dropped: its caller would not learn of the end.
+            // Drain requests that were admitted before the close, or their callers would never learn of it.
             requests.close();
             while requests.recv().await.is_some() {}
         });
@@ -72,7 +72,7 @@ impl Link {
             let mut expected = expected;
             let reason = read_answers(transport.reader, &mut expected, limit, &security).await;
             read_end(reason);
-            // Whoever still waits on this connection waits for nothing.
+            // Fail all requests that still wait for a response.
             expected.close();
             let error = ended_by_reader.lock().unwrap().clone();
             while let Some(waiting) = expected.recv().await {
@@ -96,7 +96,7 @@ impl Link {
         self.outgoing.send(outgoing).await.map_err(|_| self.why())
     }
 
-    /// Ends the connection; whoever waits learns `error`.
+    /// Closes the connection. Waiting callers get `error`.
     pub(crate) fn end(&self, error: Error) {
         self.ended.lock().unwrap().get_or_insert(error);
         self.tasks.iter().for_each(JoinHandle::abort);
@@ -135,7 +135,7 @@ async fn write_requests(
             match ((outgoing.encode)(correlation_id), outgoing.answer) {
                 (Ok(frame), answer) => {
                     if let Some(answer) = answer {
-                        // What fills the pipeline must be on the wire before its answers are waited for.
+                        // When the pipeline is full, write the buffered requests before waiting for their responses.
                         if waiting.capacity() == 0 {
                             write_all(&mut socket, &mut bytes).await?;
                         }
@@ -207,7 +207,7 @@ async fn read_answers(
         if correlation_id != Some(waiting.correlation_id) {
             return format!("answer {correlation_id:?} came where {} was due", waiting.correlation_id).into();
         }
-        // Nobody may wait for it any more.
+        // The caller may have stopped waiting.
         let _ = waiting.answer.send(Ok(answer));
     }
     unreachable!("a connection ends")

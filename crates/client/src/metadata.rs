@@ -30,7 +30,7 @@ pub struct Partition {
     pub index: i32,
     /// Id of the leader; `None` while there is none.
     pub leader: Option<i32>,
-    /// Number of the leadership, or -1 if the broker does not tell.
+    /// Leader epoch, or -1 if the broker does not report it.
     pub leader_epoch: i32,
     /// Ids of all replicas, the preferred leader first.
     pub replicas: Vec<i32>,
@@ -56,7 +56,7 @@ pub struct Topic {
 /// Brokers and those topics that were asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Metadata {
-    /// Name of the cluster, if it has told one.
+    /// The cluster id, if the broker reports one.
     pub cluster_id: Option<String>,
     /// Where requests for the controller go; `None` while there is none.
     pub controller: Option<i32>,
@@ -78,7 +78,7 @@ impl Topic {
 }
 
 impl Metadata {
-    /// What is known of a topic, however old.
+    /// The cached metadata of a topic, however old.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
@@ -95,7 +95,7 @@ impl Metadata {
         }
     }
 
-    /// Takes in an answer: brokers are replaced, topics that it names too, others stay.
+    /// Applies a Metadata response. It replaces the brokers and the topics that it names; other topics stay.
     ///
     /// Returns the topics that the broker could not describe, by name (or id) and error code.
     pub(crate) fn update(&mut self, answer: &MetadataResponse) -> Vec<(String, i16)> {
@@ -137,8 +137,7 @@ impl Metadata {
     }
 }
 
-/// A broker that has fallen behind tells of leaders that are deposed (KIP-320): what is known of a later leader epoch
-/// stays.
+/// Keeps cached leaders with a later leader epoch, because a lagging broker reports former leaders (KIP-320).
 fn keep_newer_leaders(topic: &mut Topic, known: &Topic) {
     for partition in &mut topic.partitions {
         if let Some(known) = known.partition(partition.index)

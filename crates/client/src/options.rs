@@ -1,4 +1,4 @@
-//! What a client can be told; every default is Kafka's unless a reason is given.
+//! The options of a client; every default is Kafka's unless a reason is given.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::{Error, Security};
 /// How a [`Client`](crate::Client) behaves.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Name told to brokers, for their logs and quotas.
+    /// Name sent to brokers, for their logs and quotas.
     pub client_id: String,
     /// Encryption and login.
     pub security: Security,
@@ -25,9 +25,9 @@ pub struct ClientOptions {
     pub max_in_flight: usize,
     /// Largest answer that is read, in bytes.
     pub max_response_bytes: usize,
-    /// Age at which what is known of a topic is asked for anew.
+    /// Age at which a topic's metadata is refreshed.
     pub metadata_max_age: Duration,
-    /// Told, once per address, of a broker that is not reached where it says that it is, while its requests are still tried.
+    /// Called once per address when a broker is unreachable at its advertised address. Its requests are still retried.
     pub on_misadvertised: fn(&Error),
 }
 

@@ -1,4 +1,4 @@
-//! Whom a request is for.
+//! The destination of a request.
 
 /// The broker that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

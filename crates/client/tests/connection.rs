@@ -128,7 +128,7 @@ async fn requests_are_pipelined_and_answers_find_their_requests() {
     };
     let mut calls: Vec<_> = (0..9).map(send).collect();
     nine_came.await.unwrap();
-    // One caller loses its patience; its answer must not go to another.
+    // One caller gives up; its answer must not go to another.
     calls.remove(3).abort();
     calls.push(send(9));
     for (call, want) in calls.into_iter().zip([0, 1, 2, 4, 5, 6, 7, 8, 9]) {
@@ -278,7 +278,7 @@ async fn an_unknown_topic_fails_at_once_unless_it_may_be_created() {
             if !asked.is_empty() {
                 count += 1;
                 answer = metadata(1, &[("t", 1)]);
-                // The second question asks for creation, and creation takes a moment.
+                // The second request asks for creation, and creation takes a moment.
                 assert_eq!(request.allow_auto_topic_creation, count > 1);
                 if count < 4 {
                     answer.topics[0].error_code = ErrorCode::UnknownTopicOrPartition.code();

@@ -1,4 +1,4 @@
-//! A consumer against a broker of few words: positions, resets, leaders that move, and a group's life.
+//! A consumer against a fake broker: positions, resets, leaders that move, and group membership.
 
 mod fake;
 
@@ -32,7 +32,7 @@ use milena_wire::{ApiKey, ErrorCode, Message};
 /// Offsets that the log of partition 0 of topic `t` has.
 const LOG: std::ops::Range<i64> = 5..9;
 
-/// What the broker was told, in order, without the fetches.
+/// The requests that the broker received, in order, without the fetches.
 type Told = Arc<Mutex<Vec<String>>>;
 
 struct Broker {
@@ -256,7 +256,7 @@ async fn a_leader_that_moves_is_looked_for_and_other_refusals_are_told() {
     let before = asked(&fake);
     let mut consumer = Consumer::assign(&client, ConsumerOptions::default(), place(OffsetSpec::At(8)));
     assert_eq!(poll(&mut consumer).await, Ok(vec![8]));
-    // Connecting told of the topic already; each refusal asks again.
+    // Connecting already fetched the topic's metadata. Each refusal refreshes it.
     assert_eq!(asked(&fake) - before, 3);
 
     let (_fake, client, _, _) = start(vec![ErrorCode::TopicAuthorizationFailed]).await;
@@ -287,7 +287,7 @@ async fn a_member_joins_commits_rejoins_and_leaves() {
     assert_eq!(*told.lock().unwrap(), ["join as \"\"", "join as \"m\"", "sync generation 1", "offset at -2"]);
     told.lock().unwrap().clear();
 
-    // Somebody else joins: the heartbeat tells, what was read is committed, and reading goes on from there.
+    // Another member joins. The heartbeat reports the rebalance; the consumer commits and continues from there.
     broker.lock().unwrap().rebalance = true;
     let patience = Duration::from_millis(100);
     while broker.lock().unwrap().generation < 2 {

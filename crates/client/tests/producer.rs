@@ -86,7 +86,7 @@ fn produce(logs: &Logs, fault: Fault, (header, mut body): Request<'_>) -> Reply 
             let (code, base_offset) = match fault {
                 Fault::Nothing | Fault::LoseAnswer => log.append(&batch),
                 Fault::Refuse(code) => {
-                    // This one is said although the leader has the batch.
+                    // The leader returns this error although it has appended the batch.
                     if code == ErrorCode::NotEnoughReplicasAfterAppend {
                         log.append(&batch);
                     }

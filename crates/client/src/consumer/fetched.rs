@@ -1,4 +1,4 @@
-//! What one answer brings for one partition, made into records that the application may see.
+//! Turns one partition's part of a Fetch response into the records that the application may see.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -98,7 +98,7 @@ pub(crate) fn take_apart(
 
 /// Which producers are within an aborted transaction.
 struct Transactions {
-    /// To come, by first offset.
+    /// Aborted transactions not reached yet, by first offset.
     aborted: VecDeque<(Offset, ProducerId)>,
     current: HashSet<i64>,
 }

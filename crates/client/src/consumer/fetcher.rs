@@ -22,7 +22,7 @@ pub(crate) struct Fetcher {
     options: ConsumerOptions,
     positions: BTreeMap<TopicPartition, Position>,
     fetches: JoinSet<Answer>,
-    /// Brokers that are not to be asked before a time, or, without one, that are being asked.
+    /// Brokers not to fetch from: until the given time, or with `None` while a fetch is in flight.
     busy: HashMap<i32, Option<Instant>>,
     rounds: usize,
 }
@@ -33,7 +33,7 @@ enum Position {
     Wanted(OffsetSpec),
 }
 
-/// What a broker was asked, and what it said.
+/// The offsets requested from a broker, and its response.
 struct Answer {
     broker: i32,
     asked: BTreeMap<TopicPartition, i64>,
@@ -57,7 +57,7 @@ impl Fetcher {
         self.positions = partitions.into_iter().map(|(it, spec)| (it, Position::Wanted(spec))).collect();
     }
 
-    /// Goes on elsewhere. Whether the partition is read at all.
+    /// Moves a partition's position. Returns whether the partition is assigned.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> bool {
         let wanted = match spec {
             // An offset is a position already: a commit that follows at once has to know it.
@@ -71,7 +71,7 @@ impl Fetcher {
         self.positions.keys()
     }
 
-    /// Where each partition goes on, as far as that is known.
+    /// The next offset of each partition whose position is known.
     pub(crate) fn positions(&self) -> BTreeMap<TopicPartition, i64> {
         let known = |(partition, position): (&TopicPartition, &Position)| match position {
             Position::At(offset) => Some((partition.clone(), *offset)),
@@ -107,7 +107,7 @@ impl Fetcher {
         }
     }
 
-    /// Looks up what is needed and asks every broker that is not being asked; returns when to try again.
+    /// Resolves missing positions and fetches from every idle broker. Returns when to try again.
     async fn start_fetches(&mut self) -> Result<Option<Instant>, Error> {
         self.resolve_wanted().await?;
         let now = Instant::now();
@@ -166,7 +166,7 @@ impl Fetcher {
             for data in topic.partitions {
                 let partition = (name.to_string(), data.partition_index);
                 let asked = asked.get(&partition).copied();
-                // What was asked before a seek or another assignment is of no use now.
+                // Discard data that was requested before a seek or a new assignment.
                 match self.positions.get(&partition) {
                     Some(Position::At(offset)) if Some(*offset) == asked => {
                         fetched.extend(self.take_partition(broker, &name, *offset, data)?);

@@ -29,7 +29,7 @@ impl Following {
         let asked = std::time::Instant::now();
         let metadata = client.refresh_all().await?;
         self.looked_at = Some(Instant::now());
-        // What was learnt before may have been deleted since.
+        // Topics cached before this request may have been deleted since.
         let present = metadata.topics().filter(|it| it.learnt >= asked);
         Ok(Some(present.filter(|it| (self.matches)(it)).map(|it| it.name.clone()).collect()))
     }

@@ -25,7 +25,7 @@ use crate::{Client, Error, Target};
 
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "range";
-/// What the answer to a JoinGroup may take beyond the rebalance itself, as in Java.
+/// The time that the answer to a JoinGroup may take beyond the rebalance itself, as in Java.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Membership {
@@ -177,7 +177,7 @@ impl Membership {
         self.client.send_patiently(self.target(), request, i16::MAX, patience).await
     }
 
-    /// The leader's work: everybody's partitions. Topics that do not exist are nobody's.
+    /// As group leader, assigns partitions to all members. Topics that do not exist are skipped.
     async fn assign(&self, joined: &JoinGroupResponse) -> Result<BTreeMap<String, Assignment>, Error> {
         let read = |bytes| decode_subscription(bytes).unwrap_or_default();
         let members: BTreeMap<String, Subscription> =

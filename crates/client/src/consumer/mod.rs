@@ -39,7 +39,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Reads `partitions`, each from its place on.
+    /// Reads `partitions`, each from its given position.
     pub fn assign(
         client: &Client,
         options: ConsumerOptions,
@@ -126,7 +126,7 @@ impl Consumer {
         self.fetcher.positions()
     }
 
-    /// Goes on elsewhere in one of the partitions that are read.
+    /// Moves the position in an assigned partition.
     pub fn seek(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<(), Error> {
         match self.fetcher.seek(partition, spec) {
             true => Ok(()),

@@ -13,7 +13,7 @@ use crate::{Client, Error, Target};
 pub type TopicPartition = (String, i32);
 
 impl OffsetSpec {
-    /// The timestamp by which ListOffsets knows it; an offset needs no question.
+    /// The timestamp to send in ListOffsets, or `Err` with an offset that needs no request.
     fn timestamp(self) -> Result<i64, i64> {
         match self {
             Self::Latest => Ok(-1),

@@ -19,7 +19,7 @@ pub(crate) fn encode_subscription(topics: &Subscription) -> Bytes {
     out.into()
 }
 
-/// Reads a subscription of any version; what versions from 1 on add stands at the end.
+/// Reads a subscription of any version. Later versions only add fields at the end.
 pub(crate) fn decode_subscription(mut bytes: Bytes) -> Option<Subscription> {
     bytes.try_get_i16().ok()?;
     let count = bytes.try_get_i32().ok()?;

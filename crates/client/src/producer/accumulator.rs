@@ -31,7 +31,7 @@ pub(crate) struct Accumulator {
     in_flight: HashMap<i32, usize>,
     seed: u64,
     rounds: usize,
-    /// Batches up to this number go out without lingering: somebody waits in `flush`.
+    /// Batches up to this number go out without lingering: a caller waits in `flush`.
     flush_until: u64,
     /// Set while senders wait for memory: nothing lingers.
     pub(crate) pressed: bool,
@@ -54,7 +54,7 @@ pub(crate) struct Round {
     pub(crate) leaderless: BTreeSet<String>,
     /// Batches that were not delivered in time.
     pub(crate) expired: Vec<Batch>,
-    /// When to look again without being told.
+    /// When to drain again if nothing wakes the sender earlier.
     pub(crate) wake_at: Option<Instant>,
 }
 
@@ -73,7 +73,7 @@ impl Accumulator {
         }
     }
 
-    /// Adds a record. The second value says whether the sender should look: a batch was begun or is full.
+    /// Adds a record. The second value says whether the sender should wake up: a batch was begun or is full.
     pub(crate) fn append(
         &mut self,
         topic: &Topic,
@@ -140,7 +140,7 @@ impl Accumulator {
         let mut round = Round::default();
         let mut requests: HashMap<i32, (usize, Drained)> = HashMap::new();
         for (topic, lanes) in &mut self.topics {
-            // Each round begins elsewhere, so that no partition is always the one for which a request is full.
+            // Each round starts at another partition, so that full requests do not always leave out the same one.
             let count = lanes.lanes.len();
             for partition in (0..count).map(|it| (it + self.rounds) % count) {
                 let lane = &mut lanes.lanes[partition];
@@ -177,7 +177,7 @@ impl Accumulator {
         round
     }
 
-    /// A request to `broker` is over; its batches are told of one by one.
+    /// A request to `broker` is over; its batches are reported one by one.
     pub(crate) fn request_done(&mut self, broker: i32) {
         *self.in_flight.entry(broker).or_default() -= 1;
     }

@@ -38,7 +38,7 @@ impl Test {
         Self { accumulator: Accumulator::new(1), options, start: Instant::now() }
     }
 
-    /// Adds a record of about `size` bytes; whether the sender is to look.
+    /// Adds a record of about `size` bytes. Returns whether the sender should wake up.
     fn append(&mut self, partition: i32, size: usize, after: Duration) -> bool {
         let value = vec![0; size];
         let partition = Some(partition);
@@ -105,7 +105,7 @@ fn flushing_and_full_memory_end_every_linger() {
             false => drop(test.accumulator.flush()),
         }
         assert_eq!(test.sent(NOW).0, [(1, 0, Some(0), 1)], "press={press}");
-        // A flush is for what was there; memory is for everybody.
+        // A flush affects only earlier records; memory pressure affects later ones too.
         test.append(0, 10, NOW);
         assert_eq!(test.sent(NOW).0.len(), usize::from(press));
     }

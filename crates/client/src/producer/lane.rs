@@ -56,7 +56,7 @@ impl Lane {
     pub(super) fn close(&mut self, now: Instant, linger: Duration, flush_until: u64, round: &mut Round) {
         let Some(open) = &self.open else { return };
         if open.number <= flush_until || open.created + linger <= now {
-            // While others wait before it, it may as well grow.
+            // The batch can keep growing while other batches wait before it.
             if self.full.is_empty() && self.failed.is_empty() {
                 self.full.extend(self.open.take());
             }

@@ -44,11 +44,11 @@ pub(crate) struct Shared {
     memory: Semaphore,
     /// Wakes the sender.
     look: Notify,
-    /// Told whenever batches are settled.
+    /// Notified whenever batches are settled.
     settled: Notify,
     /// Why the producer has ended, if it has.
     ended: Mutex<Option<Error>>,
-    /// What brokers and connections said no with, and how often, retries included.
+    /// Counts of broker and connection errors by name, including retried ones.
     refusals: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -81,7 +81,7 @@ impl Producer {
     /// Adds a record to its batch. Waits only for the topic's metadata, and while the memory is full.
     ///
     /// # Errors
-    /// When the record cannot be sent at all; what happens to it later, the [`Delivery`] tells.
+    /// When the record cannot be sent at all. The [`Delivery`] reports later failures.
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Delivery, Error> {
         let shared = &self.shared;
         let size = record.size();
@@ -134,8 +134,8 @@ impl Producer {
         }
     }
 
-    /// Why batches were refused so far, and how often: names of error codes, or of what befell the connection.
-    /// Those that were sent again are counted too.
+    /// Why batches were refused so far, and how often: names of error codes, or of connection failures. Those that were
+    /// sent again are counted too.
     pub fn refusals(&self) -> BTreeMap<&'static str, u64> {
         self.shared.refusals.lock().unwrap().clone()
     }
@@ -168,7 +168,7 @@ impl Drop for Producer {
 }
 
 impl Shared {
-    /// Fails everything that waits, and everything that comes.
+    /// Fails all waiting and future records.
     fn end(&self, error: Error) {
         self.ended.lock().unwrap().get_or_insert(error.clone());
         let batches = self.accumulator.lock().unwrap().take_all();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use milena_records::{Compression, Level};
 
-/// Whose word a producer waits for.
+/// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Nobody's: offsets are not learnt, errors are not told.
+    /// No acknowledgement: the producer learns neither offsets nor errors.
     None,
     /// The leader's.
     Leader,
@@ -29,7 +29,7 @@ impl Acks {
 /// How a [`Producer`](crate::Producer) behaves.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// Whose acknowledgement counts.
+    /// The acknowledgement to wait for.
     pub acks: Acks,
     /// Lets the broker recognise repeats, so that retries neither duplicate nor reorder. Needs [`Acks::All`].
     pub idempotent: bool,
@@ -40,7 +40,7 @@ pub struct ProducerOptions {
     pub transaction_timeout: Duration,
     /// Codec of the batches.
     pub compression: Compression,
-    /// How hard the codec tries.
+    /// Compression level.
     pub level: Level,
     /// Longest that a record waits for others to share its batch.
     pub linger: Duration,

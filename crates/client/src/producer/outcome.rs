@@ -1,4 +1,4 @@
-//! What became of a batch, and how the sender of a record learns it.
+//! The result of a batch, and how the sender of a record learns it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,21 +13,21 @@ pub struct Delivered {
     pub partition: i32,
     /// Its offset, or -1 with acks=0, when the broker does not tell.
     pub offset: i64,
-    /// The broker that has said so, or -1 if it says nothing.
+    /// The broker that acknowledged it, or -1 without an acknowledgement.
     pub broker: i32,
 }
 
 /// The result of one batch, shared by all its records.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// Base offset of the batch, and the broker that told it.
+    /// Base offset of the batch, and the broker that reported it.
     result: OnceLock<Result<(i64, i32), Error>>,
     done: Notify,
 }
 
 impl Outcome {
     pub(crate) fn set(&self, result: Result<(i64, i32), Error>) {
-        // The first word counts: a batch that was failed while it was in flight stays failed.
+        // The first result wins: a batch that was failed while it was in flight stays failed.
         let _ = self.result.set(result);
         self.done.notify_waiters();
     }

@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     /// Place among all batches of the producer.
     pub(super) number: u64,
     pub(super) created: Instant,
-    /// Why it was not taken the last time.
+    /// The error of the last attempt.
     pub(super) last_error: Option<Error>,
 }
 

@@ -25,10 +25,10 @@ use crate::{Client, Error, Target};
 /// that were meant for the old one only after a look-up here.
 const PRODUCE_BY_NAME: i16 = 12;
 
-/// The last version of Produce in which partitions were added to a transaction before (KIP-890).
+/// The last version of Produce for which the client adds partitions to the transaction beforehand (KIP-890).
 const PRODUCE_TO_ADDED: i16 = 11;
 
-/// An idempotent producer's name for itself.
+/// An idempotent producer's id and epoch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity {
     pub(super) id: ProducerId,
@@ -92,10 +92,10 @@ pub(super) async fn run(shared: Arc<Shared>, mut identity: Option<Identity>) {
     }
 }
 
-/// Asks for the leaders of a topic, once. What is known of it stays in use meanwhile: other partitions go on.
+/// Refreshes a topic's leaders once. The cached metadata stays in use meanwhile, so other partitions continue.
 async fn look_up(client: Client, topic: String) {
     let metadata = client.ask_metadata(&[&topic], false).await;
-    // Failing is no news: the batches wait, and expire in time.
+    // A failure needs no report: the batches wait, and eventually expire.
     if !metadata.is_ok_and(|it| it.topic(&topic).is_some_and(|it| it.is_led())) {
         sleep(client.options().retry_backoff).await;
     }
@@ -215,7 +215,7 @@ fn settle(shared: &Shared, finished: Finished, outdated: &mut BTreeSet<String>) 
             Ok(None) => Ok((-1, -1)),
             Ok(Some(answer)) => match partition_answer(answer, &topic, partition) {
                 Some(it) if it.error_code == 0 => Ok((it.base_offset, broker)),
-                // The broker has it, and no longer knows where.
+                // The broker has the batch, but no longer knows its offset.
                 Some(it) if it.error_code == ErrorCode::DuplicateSequenceNumber.code() => Ok((-1, broker)),
                 Some(it) => Err(refusal(&topic, partition, it)),
                 None => Err(Error::refused(
@@ -251,7 +251,7 @@ fn refusal(topic: &str, partition: i32, answer: &PartitionProduceResponse) -> Er
 }
 
 impl Shared {
-    /// Returns whether what is known of the topic's leaders is to be asked for anew.
+    /// Returns whether the topic's metadata must be refreshed.
     fn settle_batch(
         &self,
         topic: &str,
@@ -275,7 +275,7 @@ impl Shared {
             let not_before = Instant::now() + self.client.options().retry_backoff;
             batch.last_error = result.err();
             accumulator.batch_failed(topic, partition, batch, not_before);
-            // Most retriable refusals say that what is known of the leaders is old.
+            // Most retriable errors mean that the cached leaders are outdated.
             return true;
         }
         accumulator.batch_done(topic, partition, &batch);

@@ -16,7 +16,7 @@ const ADD: i16 = 3;
 /// The last version after which the producer keeps its epoch (KIP-890).
 const END: i16 = 4;
 
-/// Who the transactions belong to.
+/// The transactional id, with its producer id and epoch.
 #[derive(Debug)]
 pub(super) struct Transactional {
     pub(super) id: String,
@@ -79,7 +79,7 @@ pub(super) fn incomplete() -> Error {
     Error::refused("go on with the transaction", ErrorCode::TransactionAbortable.code(), Some(message))
 }
 
-/// The first code that is one.
+/// The first non-zero error code.
 fn refusal(answer: &AddPartitionsToTxnResponse) -> i16 {
     let partitions = answer.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
     partitions.map(|it| it.partition_error_code).find(|code| *code != 0).unwrap_or(0)

@@ -10,14 +10,14 @@ pub enum LoginFault {
         "{message} (user {user}, {mechanism}); check user and password, and that the user has one for {mechanism}"
     )]
     Refused {
-        /// As whom the client wanted to log in.
+        /// The user name.
         user: String,
-        /// How.
+        /// The SASL mechanism.
         mechanism: Mechanism,
-        /// The broker's words.
+        /// The broker's error message.
         message: String,
     },
-    /// There is no token to show.
+    /// The client could not get a token.
     #[error("no token for the login: {0}")]
     NoToken(String),
     /// The broker does not accept the token.

@@ -1,4 +1,4 @@
-//! How a client protects its connections, and as whom it logs in.
+//! A client's encryption and authentication.
 
 mod fault;
 mod login;
@@ -27,7 +27,7 @@ pub struct Security {
     pub login: Option<Login>,
 }
 
-/// Who the client is, and how to prove it.
+/// The client's credentials and SASL mechanisms.
 #[derive(Clone, Debug)]
 pub struct Login {
     proof: Proof,
@@ -37,7 +37,7 @@ pub struct Login {
     accepted: Arc<OnceLock<Mechanism>>,
 }
 
-/// What a client has to show.
+/// A client's credentials.
 #[derive(Clone, Debug)]
 enum Proof {
     Password {

@@ -97,7 +97,7 @@ fn login<'a>(value: &impl Fn(&str) -> Option<&'a str>) -> Result<Login, InvalidS
     };
     let module =
         JaasModule::from_setting(value("sasl.jaas.config").ok_or(InvalidSecurity::NoJaas { module })?)?;
-    // In Java, too, either of the two has the user of every mechanism.
+    // As in Java, either login module can supply the user for any password mechanism.
     if !matches!(module.kind(), Some(ModuleKind::Plain | ModuleKind::Scram)) {
         return Err(InvalidSecurity::Module(module.class));
     }

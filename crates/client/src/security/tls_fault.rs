@@ -1,10 +1,10 @@
-//! Why an encrypted connection does not come about, and what to do about it.
+//! Why an encrypted connection fails, and what to do about it.
 
 use std::io;
 
 use milena_tls::rustls::{AlertDescription as Alert, CertificateError, Error};
 
-/// Why an encrypted connection does not come about.
+/// Why an encrypted connection fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsFault {
     /// The truststore lacks the authority of the broker's certificate.
@@ -19,7 +19,7 @@ pub enum TlsFault {
         names = if .names.is_empty() { String::new() } else { format!(" ({})", .names.join(", ")) }
     )]
     OtherName {
-        /// As the client knows the broker.
+        /// The host name that the client connected to.
         host: String,
         /// Those in the certificate.
         names: Vec<String>,
@@ -50,7 +50,7 @@ pub enum TlsFault {
 }
 
 impl TlsFault {
-    /// What TLS says in an error of a stream. Nothing if the connection was lost for another reason.
+    /// Extracts the TLS fault from an I/O error; `None` if the connection was lost for another reason.
     pub(crate) fn of(error: &io::Error, host: &str) -> Option<Self> {
         let error = error.get_ref()?.downcast_ref::<Error>()?;
         Some(match error {

@@ -88,7 +88,7 @@ fn usable(token: &str) -> Option<Secret> {
     (!token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic())).then(|| token.into())
 }
 
-/// A value in a form of HTML.
+/// Encodes a value for an HTML form.
 fn form_encoded(value: &str) -> String {
     let encode = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'*' => char::from(byte).to_string(),

@@ -1,4 +1,4 @@
-//! A broker of one process and few words: it answers what a test tells it to.
+//! An in-process fake broker whose responses the test controls.
 
 #![allow(dead_code)]
 
@@ -72,7 +72,7 @@ impl Fake {
     }
 }
 
-/// An address at which nobody listens, nor will as long as the socket is kept.
+/// An address without a listener, reserved as long as the socket is kept.
 pub fn nobody() -> (TcpSocket, String) {
     let held = TcpSocket::new_v4().unwrap();
     held.bind("127.0.0.1:0".parse().unwrap()).unwrap();
