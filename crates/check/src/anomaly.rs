@@ -12,15 +12,15 @@ pub enum Kind {
     LostWrite,
     /// An acknowledged value beyond the last record, though a consumer was driven to the end.
     Unseen,
-    /// A value was read once, and is gone (R4: it was beyond the high watermark).
+    /// A value was read once, and is gone (it was beyond the high watermark).
     DirtyRead,
     /// Two values at one offset, or one value at an offset other than acknowledged.
     InconsistentOffsets,
     /// One send, several offsets.
     Duplicate,
-    /// A value that nobody sent.
+    /// A value that no producer sent.
     Phantom,
-    /// A value of which the producer was told that it was not written.
+    /// A value was read although the broker had refused it.
     RefusedWriteSeen,
     /// A later send of a producer has a smaller offset.
     NonmonotonicSend,
@@ -34,13 +34,13 @@ pub enum Kind {
     G1a,
     /// A reader of committed records was given a value before its transaction was asked to commit.
     PrecommittedRead,
-    /// The end of a partition was further before.
+    /// A partition's end offset decreased.
     EndOffsetWentBack,
     /// A fetched offset is older than one whose commit was acknowledged.
     CommittedOffsetWentBack,
     /// No offset is known, though a commit was acknowledged.
     CommittedOffsetLost,
-    /// A fetched offset that nobody committed.
+    /// A fetched offset that no client committed.
     CommittedOffsetPhantom,
     /// Two members own a partition in one generation.
     TwoOwners,
@@ -101,7 +101,7 @@ pub struct Anomaly {
     pub kind: Kind,
     /// Topic and partition, and the group if there is one: `orders-0`, `billing/orders-0`.
     pub subject: String,
-    /// When the answer came that contradicts.
+    /// When the contradicting response arrived.
     pub at: Micros,
     /// The values involved, for people.
     pub what: String,

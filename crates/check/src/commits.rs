@@ -1,8 +1,8 @@
 //! Judges committed offsets: each (group, partition) is a register, read by OffsetFetch.
 //!
-//! An answer may be any commit that was under way or over when it came, unless a later commit was acknowledged
-//! before the question was asked. Commits are later than one another if one ended before the other began, or if
-//! one committer sent one after the other: a retry that lands after its successor is an anomaly.
+//! An answer may be any commit that was under way or over when it came, unless a later commit was acknowledged before
+//! the request was sent. Two commits are ordered if one ended before the other began, or if one committer sent one
+//! after the other: a retry that lands after its successor is an anomaly.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -46,7 +46,8 @@ fn is_acked(commit: &Commit) -> bool {
     matches!(commit.outcome, Outcome::Acked { .. })
 }
 
-/// Looks at few of the `commits`, which are in the order in which they began: an hour has a million of them, and answers.
+/// `commits` are sorted by start time. Only a few are examined, because an hour of history has a million commits and
+/// responses.
 fn judge_answer(
     name: &str,
     commits: &[&Commit],
@@ -54,7 +55,7 @@ fn judge_answer(
     fetched: &FetchedCommit,
     findings: &mut Findings,
 ) {
-    // The acknowledged commit that began last, of those that were over before the question.
+    // The acknowledged commit that began last, of those that were over before the request.
     let before = &commits[..commits.partition_point(|it| it.began < fetched.began)];
     let settled = before.iter().rev().find(|it| is_acked(it) && it.ended < fetched.began);
     let Some(offset) = fetched.offset else {

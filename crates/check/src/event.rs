@@ -18,7 +18,7 @@ pub enum Event {
     Transaction(Transaction),
     /// A consumer was given records of a partition.
     Poll(Poll),
-    /// A consumer was given partitions, or positioned anew: what follows need not follow on what was.
+    /// A consumer got a new assignment or position, so its next poll need not continue the previous one.
     Assigned(Assigned),
     /// An offset was committed.
     Commit(Commit),
@@ -32,7 +32,7 @@ pub enum Event {
     Fault(Fault),
 }
 
-/// A record on its way, from the application's `send` to the word that ended the waiting.
+/// One send of a record, from the application's `send` call to its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Send {
     /// When it was handed to the producer.
@@ -50,30 +50,30 @@ pub struct Send {
     /// The transaction it belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transaction: Option<u64>,
-    /// What the producer was told.
+    /// The result that the producer received.
     pub outcome: Outcome,
 }
 
-/// What a producer was told.
+/// The result that a producer received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// It is safe.
+    /// The write was acknowledged.
     Acked {
-        /// Where it is; absent if the broker does not know any more (a repeat of an old batch).
+        /// Its offset; absent if the broker does not know any more (a repeat of an old batch).
         offset: Option<i64>,
-        /// Who said so, if the client can tell.
+        /// The broker that acknowledged it, if the client knows.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         broker: Option<i32>,
     },
-    /// It is nowhere, and will not be.
+    /// The write was refused and will never take effect.
     Refused {
         /// Kafka's error code.
         code: String,
     },
-    /// Nobody knows.
+    /// The write may or may not have taken effect.
     Unknown {
-        /// What the client was told last.
+        /// The last error that the client received.
         why: String,
     },
 }
@@ -158,11 +158,11 @@ pub struct Commit {
     pub group: String,
     /// Topic and partition.
     pub partition: String,
-    /// Who committed; the commits of one committer are sent one after the other.
+    /// The committer; the commits of one committer are sent one after the other.
     pub committer: u32,
     /// What was committed.
     pub offset: i64,
-    /// What the committer was told; the offset of `Acked` is ignored.
+    /// The result that the committer received; the offset of `Acked` is ignored.
     pub outcome: Outcome,
 }
 

@@ -2,7 +2,7 @@
 
 use crate::event::Event;
 
-/// What clients did and were told, in no particular order.
+/// The clients' operations and their results, in no particular order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Its events.

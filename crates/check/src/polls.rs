@@ -1,4 +1,4 @@
-//! Judges what consumers were given, and what they were told of the ends of partitions.
+//! Checks the records and end offsets that consumers received.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -13,7 +13,7 @@ use crate::verdict::Findings;
 pub(crate) struct Transactions {
     /// Values of transactions that certainly have no effect.
     pub(crate) aborted: HashSet<Value>,
-    /// Values of transactions of which nobody knows how they ended: whether readers of what is committed see them is open.
+    /// Values of transactions with an unknown outcome. `read_committed` consumers may or may not see them.
     undecided: HashSet<Value>,
     /// Values of other transactions, with the moment at which the commit was asked for.
     asked: HashMap<Value, Micros>,
@@ -49,7 +49,7 @@ impl Transactions {
         transactions
     }
 
-    /// Whether a reader of what is committed may pass over a value by design.
+    /// Whether a `read_committed` consumer may legitimately skip a value.
     pub(crate) fn may_be_hidden(&self, value: &Value) -> bool {
         self.aborted.contains(value) || self.undecided.contains(value)
     }
@@ -107,7 +107,7 @@ fn isolation(name: &str, poll: &Poll, transactions: &Transactions, findings: &mu
     }
 }
 
-/// A consumer's offsets ascend, and pass over nothing that others read there. A new assignment begins anew.
+/// A consumer's offsets ascend, and skip no record that other consumers read. A new assignment resets the position.
 fn positions(
     name: &str,
     partition: &Partition<'_>,
@@ -154,7 +154,7 @@ fn positions(
     }
 }
 
-/// An end that was asked for after another was told is not before it.
+/// An end offset must not be lower than one that was returned before it was requested.
 fn end_offsets(name: &str, mut ends: Vec<&EndOffset>, findings: &mut Findings) {
     let mut by_end = ends.clone();
     by_end.sort_by_key(|it| it.ended);

@@ -1,4 +1,4 @@
-//! Judges what producers were promised.
+//! Checks the guarantees given to producers.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,7 +10,7 @@ use crate::verdict::Findings;
 
 /// Judges one partition.
 ///
-/// Consumers pass over values of `transactions` that ended without effect by design.
+/// Consumers legitimately skip the values of `transactions` that had no effect.
 pub(crate) fn judge(
     name: &str,
     partition: &Partition<'_>,
@@ -140,8 +140,8 @@ fn orders(name: &str, partition: &Partition<'_>, findings: &mut Findings) {
     }
 }
 
-/// A record that was sent after another was acknowledged is behind it. One that is not, was appended by a broker
-/// that did not know of the other: a deposed leader, if the brokers are known to differ.
+/// A record that was sent after another was acknowledged must have a higher offset. Otherwise it was appended by a
+/// broker that did not know of the other: a deposed leader, if the brokers are known to differ.
 fn zombies(name: &str, partition: &Partition<'_>, findings: &mut Findings) {
     let acked = |send: &&Send| match send.outcome {
         Outcome::Acked { offset: Some(offset), broker } => Some((offset, broker)),
@@ -171,7 +171,7 @@ fn zombies(name: &str, partition: &Partition<'_>, findings: &mut Findings) {
                     )
                 });
             }
-            // Told of already, by the numbers of the sends.
+            // The check of each producer's send order has already reported this.
             _ if before.producer == send.producer => {}
             _ => findings.add(Kind::NonmonotonicSend, name, send.ended, || {
                 let (value, before) = (send.value, before.value);

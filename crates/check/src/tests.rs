@@ -131,7 +131,7 @@ fn an_acked_value_without_an_offset_is_looked_for_too() {
 fn an_acked_value_at_the_end_is_unseen() {
     let events = || [send(1, acked(0, 1)), send(2, acked(1, 1))];
     shows(events().into_iter().chain(last_read(&[(0, 1)])), &[(Kind::Unseen, 1)]);
-    // Nobody was driven to the end: it may be there.
+    // No consumer read to the end, so the value may exist.
     let verdict = is_clean(events().into_iter().chain([poll(1, 100, &[(0, 1)])]));
     assert_eq!(verdict.unread, 1);
 }
@@ -257,9 +257,9 @@ fn readers_of_committed_records_see_no_others() {
     is_clean(sends().into_iter().chain([read(120, &[(1, 1), (3, 3)])]));
     shows(sends().into_iter().chain([read(120, &[(1, 1), (2, 2), (3, 3)])]), &[(Kind::G1a, 1)]);
     shows(sends().into_iter().chain([read(90, &[(1, 1)])]), &[(Kind::PrecommittedRead, 1)]);
-    // A reader of everything may see both.
+    // A `read_uncommitted` consumer may see both.
     is_clean(sends().into_iter().chain([poll(1, 90, &[(1, 1), (2, 2), (3, 3)])]));
-    // Nobody asked for the end of transaction 5.
+    // The producer never ended transaction 5.
     shows([sent(4, 5), read(900, &[(4, 4)])], &[(Kind::PrecommittedRead, 1)]);
 }
 
@@ -280,7 +280,7 @@ fn what_is_committed_is_there_at_the_end_and_what_nobody_knows_of_may_be() {
             end(1, Settled::Committed),
             end(2, Settled::Aborted),
             end(3, Settled::Unknown),
-            // By a reader of everything.
+            // By a `read_uncommitted` consumer.
             poll(1, 200, &[(1, 1), (2, 2), (3, 3)]),
         ]
     };

@@ -24,7 +24,7 @@ pub struct Verdict {
     pub sent: u64,
     /// Sends that were acknowledged.
     pub acked: u64,
-    /// Sends of which nobody knows.
+    /// Sends with an unknown outcome.
     pub unknown_writes: u64,
     /// Acknowledged sends beyond what was read, where no consumer was driven to the end.
     pub unread: u64,

@@ -1,4 +1,4 @@
-//! Unavailability: how long nobody was told that a record is safe.
+//! Unavailability: periods in which no record was acknowledged.
 
 use crate::event::{Event, Micros, Outcome};
 use crate::history::History;
@@ -19,8 +19,8 @@ impl Window {
     }
 }
 
-/// Every span between two successive acknowledgements of `partition`, in the order of time. `producers` says
-/// whose count.
+/// Every span between two successive acknowledgements of `partition`, in the order of time. `producers` selects the
+/// producers to include.
 pub fn windows(history: &History, partition: &str, producers: impl Fn(u32) -> bool) -> Vec<Window> {
     let mut acked: Vec<Micros> = history
         .events
