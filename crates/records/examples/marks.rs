@@ -1,7 +1,7 @@
 //! Prints what validation costs: `cargo run --release -p milena-records --example marks`.
 //!
-//! Marks to meet, on two shared cores of 2026: 1 MiB of 1,024 uncompressed records in 107 us (of which CRC-32C
-//! 37 us), 1 MiB of 10,000 records of 100 bytes in 150 us.
+//! Targets, on two shared cores of 2026: 1 MiB of 1,024 uncompressed records in 107 us (of which CRC-32C 37 us), 1 MiB
+//! of 10,000 records of 100 bytes in 150 us.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ fn batch(codec: Compression, count: usize, size: usize) -> Bytes {
     builder.build().to_bytes()
 }
 
-/// The best of many rounds: the machine's neighbours only ever add.
+/// The fastest of many rounds, because other load on the machine can only add time.
 fn best(mut round: impl FnMut()) -> Duration {
     let started = Instant::now();
     let mut best = Duration::MAX;

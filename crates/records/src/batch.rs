@@ -6,8 +6,8 @@ use crate::{BatchHeader, ControlRecord, HeaderError, LeaderEpoch, Offset};
 
 /// The complete batches at the start of `bytes`, in order, without copying.
 ///
-/// A batch that is cut at the end is left out, as a Fetch answer may end in one. Checksums are not
-/// verified. After a header that is none the iterator yields its error and ends.
+/// A batch that is cut at the end is left out, as a Fetch answer may end in one. Checksums are not verified. After an
+/// invalid header the iterator yields its error and ends.
 pub fn batches(bytes: &Bytes) -> Batches {
     Batches { rest: bytes.clone() }
 }
@@ -45,7 +45,7 @@ impl Iterator for Batches {
 
 /// A batch ready for the log: a header of its own, and the shared bytes of the records.
 ///
-/// The records stay where the socket put them, however often the header is stamped anew.
+/// The records stay in the receive buffer, however often the header is rewritten.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredBatch {
     /// The header as it goes to disk and to consumers.
@@ -55,7 +55,7 @@ pub struct StoredBatch {
 }
 
 impl StoredBatch {
-    /// Joins `header` to the records it describes. The caller answers for length and checksum.
+    /// Joins `header` to the records it describes. The caller is responsible for length and checksum.
     pub(crate) fn new(header: &BatchHeader, body: Bytes) -> Self {
         debug_assert_eq!(header.total_size(), BatchHeader::SIZE + body.len());
         Self { header_bytes: header.to_bytes(), body }
@@ -81,7 +81,7 @@ impl StoredBatch {
         BatchHeader::parse(&self.header_bytes).expect("only checked headers are stored")
     }
 
-    /// What a control batch says; `None` for data, and for what cannot be read.
+    /// The record of a control batch; `None` for a data batch or an unreadable record.
     pub fn control(&self) -> Option<ControlRecord> {
         ControlRecord::of(&self.header(), &self.body)
     }

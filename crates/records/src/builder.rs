@@ -40,7 +40,7 @@ impl BatchBuilder {
         Self { header, codec, level: Level::Default, records: BytesMut::new() }
     }
 
-    /// Sets how hard the codec tries.
+    /// Sets the compression level.
     pub fn level(mut self, level: Level) -> Self {
         self.level = level;
         self

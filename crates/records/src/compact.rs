@@ -12,7 +12,7 @@ use crate::{
     BatchHeader, BatchRecords, Compression, Level, Offset, RecordsError, StoredBatch, TimestampType, compress,
 };
 
-/// What the cleaner asks of a record: neither value nor headers.
+/// The parts of a record that the cleaner needs: no value and no headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outline<'a> {
     /// Where it is in its partition.
@@ -51,7 +51,7 @@ impl Selection {
 struct Raw<'a> {
     outline: Outline<'a>,
     timestamp_delta: i64,
-    /// From behind the time delta to the record's end.
+    /// From after the time delta to the record's end.
     tail: &'a [u8],
     attributes: u8,
 }
@@ -71,7 +71,7 @@ fn read<'a>(source: &mut SliceSource<'a>, base: Offset) -> Result<Raw<'a>, Recor
 }
 
 impl BatchRecords {
-    /// Shows `visit` every record without its value, until it answers false.
+    /// Calls `visit` with every record, without its value, until it returns false.
     ///
     /// # Errors
     /// When the records cannot be read.
@@ -112,9 +112,8 @@ impl BatchRecords {
         Ok(selection)
     }
 
-    /// The batch with the selected records only, in its own codec. With `delete_horizon` (milliseconds since
-    /// 1970) the batch says from when on its tombstones or its marker may go; a horizon that it has
-    /// already stays without it.
+    /// The batch with the selected records only, in its own codec. `delete_horizon` (milliseconds since 1970) sets when
+    /// its tombstones or its marker may be dropped; `None` keeps any existing horizon.
     ///
     /// # Panics
     /// If the selection is another batch's, or holds no record.
@@ -163,8 +162,8 @@ fn shift_times(bytes: &[u8], shift: i64, into: &mut BytesMut) {
 }
 
 impl BatchHeader {
-    /// A batch of these offsets and this producer without a record: what is left of one whose records are
-    /// all dropped but whose end or producer must not be forgotten.
+    /// An empty batch with the same offsets and producer. It replaces a batch whose records are all dropped but whose
+    /// end offset or producer state is still needed.
     pub fn emptied(&self) -> StoredBatch {
         let mut header = *self;
         header.set_compression(Compression::None);

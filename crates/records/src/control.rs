@@ -10,7 +10,7 @@ const LARGEST_CONTROL_BATCH: usize = 64 << 10;
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionResult {
-    /// Its records are not for consumers that read committed.
+    /// `read_committed` consumers skip its records.
     Abort,
     /// Its records count.
     Commit,
@@ -46,7 +46,7 @@ impl ControlRecord {
         Some(Self::EndTransaction { result, coordinator_epoch })
     }
 
-    /// Reads the only record of a control batch; `None` if the batch is none, or its record cannot be read.
+    /// Reads the only record of a control batch; `None` for a data batch, or if its record cannot be read.
     pub fn of(header: &BatchHeader, body: &Bytes) -> Option<Self> {
         if !header.is_control() {
             return None;

@@ -8,9 +8,9 @@ use crate::BatchHeader;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("stored crc {stored:08x}, computed {computed:08x}")]
 pub struct CrcMismatch {
-    /// What the header says.
+    /// The checksum in the header.
     pub stored: u32,
-    /// What the bytes give.
+    /// The checksum computed from the bytes.
     pub computed: u32,
 }
 

@@ -33,7 +33,7 @@ pub enum RecordsError {
     Codec {
         /// Codec named by the batch's attributes.
         codec: Compression,
-        /// The library's words.
+        /// The library's error message.
         reason: Box<str>,
     },
     /// The records inflate to more than the caller allows; nothing beyond the limit was produced.

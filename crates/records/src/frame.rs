@@ -9,8 +9,8 @@ const UP_TO_MAGIC: usize = 17;
 
 /// Header of the batch at the start of `sent`, which is whole and the only one.
 ///
-/// Bytes after it that are not a whole batch again are no fault: Kafka drops them, and so does who appends no more
-/// than the header's size.
+/// Trailing bytes that are not a whole batch are not an error. Kafka drops them, and so does a caller that appends only
+/// the size given in the header.
 pub(crate) fn only_batch(sent: &[u8]) -> Result<BatchHeader, Invalid> {
     let Some(size) = batch_size(sent)? else {
         let declared = sent.get(8..12).map_or(0, |it| i32::from_be_bytes([it[0], it[1], it[2], it[3]]));

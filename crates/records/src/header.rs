@@ -1,7 +1,7 @@
 //! The 61 bytes before a batch's records: what is stored, sent and indexed without reading records.
 //!
-//! Parsing checks only what later code relies on to be safe (magic, codec, lengths that are not
-//! negative); whether a client may send such a batch is `validate`'s question.
+//! Parsing checks only what later code relies on to be safe (magic, codec, lengths that are not negative). `validate`
+//! decides whether a client may send the batch.
 
 use crate::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
@@ -244,8 +244,8 @@ impl BatchHeader {
     }
 }
 
-/// Whether `batch` would be part of a transaction if it is a batch: a look at one byte, for those who ask this of
-/// everything that comes in.
+/// Whether the transactional flag of `batch` is set. Reads one byte without validation, so it is cheap enough for every
+/// incoming batch.
 pub fn looks_transactional(batch: &[u8]) -> bool {
     const LOW_ATTRIBUTES: usize = BatchHeader::CRC_START + 1;
     batch.get(LOW_ATTRIBUTES).is_some_and(|low| i16::from(*low) & BatchHeader::TRANSACTIONAL != 0)

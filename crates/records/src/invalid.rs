@@ -48,10 +48,10 @@ impl Invalid {
     }
 }
 
-/// What makes the bytes no batch as a client once wrote it.
+/// How a batch's bytes are corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Corruption {
-    /// The checksum is another.
+    /// The checksum does not match.
     #[error(transparent)]
     Crc(CrcMismatch),
     /// A length or format that no batch has.
@@ -59,7 +59,7 @@ pub enum Corruption {
     Header(HeaderError),
 }
 
-/// What makes a batch one that no client may send.
+/// Why a client may not send a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchFault {
     /// A header that no batch of a client has.
@@ -76,7 +76,7 @@ pub enum BatchFault {
     /// Another batch after the first: Produce takes exactly one per partition.
     #[error("exactly one record batch is allowed per partition")]
     SeveralBatches,
-    /// Offsets are the broker's to give.
+    /// Only the broker assigns offsets.
     #[error("the base offset of the record batch should be 0, but it is {0}")]
     BaseOffset(i64),
     /// No records, or an offset range that does not fit their number.

@@ -67,7 +67,7 @@ impl BatchRecords {
     /// Opens the batch at the start of `batch`; the checksum is not verified.
     ///
     /// # Errors
-    /// When the header is none, the batch is cut, or the records inflate to more than `limit` bytes.
+    /// When the header is invalid, the batch is cut, or the records inflate to more than `limit` bytes.
     pub fn open(batch: &Bytes, limit: usize) -> Result<Self, OpenError> {
         let header = BatchHeader::parse(batch)?;
         if header.total_size() > batch.len() {

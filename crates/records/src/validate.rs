@@ -1,9 +1,8 @@
-//! The gate that a produced batch passes once: after it, the header can be trusted for good.
+//! Validation of produced batches. It runs once, and afterwards the header can be trusted.
 //!
-//! As in Kafka every record is walked, inflated if need be, even when nothing is to change: a header that
-//! lies about its records would stop every consumer of the partition. The checks are Kafka's
-//! and stricter where it lets through what no client sends: attributes of the broker's, offsets that
-//! are not consecutive.
+//! As in Kafka every record is walked, inflated if need be, even when nothing is to change: a header that lies about
+//! its records would stop every consumer of the partition. The checks are Kafka's, and also refuse two things that no
+//! client sends: attributes reserved for the broker, and offsets that are not consecutive.
 
 use bytes::Bytes;
 
@@ -19,7 +18,7 @@ use crate::{
 /// though a batch of a few kilobytes may inflate to millions of records.
 pub const MAX_RECORD_ERRORS: usize = 1_000;
 
-/// What a topic takes, and the time.
+/// A topic's validation settings, and the current time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// Milliseconds since 1970.
@@ -86,11 +85,11 @@ impl Validated {
 
 /// Checks what a client sent for one partition: one batch that this topic takes.
 ///
-/// What Kafka puts right is put right: bytes after the batch that are no batch are dropped, a wrong max timestamp
-/// and a claim of LogAppendTime are corrected.
+/// Makes the same corrections as Kafka: bytes after the batch that are no batch are dropped, a wrong max timestamp and
+/// a claim of LogAppendTime are corrected.
 ///
 /// # Errors
-/// [`Invalid`], of which the first found is told, in Kafka's order: framing, size, checksum, header, records.
+/// The first [`Invalid`] found, in Kafka's order: framing, size, checksum, header, records.
 pub fn validate(sent: &Bytes, rules: &Rules) -> Result<Validated, Invalid> {
     let header = check_frame(sent, rules)?;
     let batch = sent.slice(..header.total_size());
@@ -171,7 +170,7 @@ pub(crate) fn unreadable((index, error): Stop) -> Invalid {
     }
 }
 
-/// Sets timestamp type and max timestamp, with a new checksum if they were others.
+/// Sets timestamp type and max timestamp, with a new checksum if they changed.
 fn set_times(mut header: BatchHeader, body: &[u8], kind: TimestampType, max: i64) -> (BatchHeader, bool) {
     if header.timestamp_type() == kind && header.max_timestamp == max {
         return (header, false);
@@ -239,7 +238,7 @@ impl RecordCheck {
         if self.keys_required && !has_key {
             return Some(Rejection::NullKey);
         }
-        // Kafka asks who set the time only where it does not look at the time itself.
+        // Kafka checks the timestamp type only if it does not check the timestamp's range.
         if self.check_times && timestamp != -1 {
             let in_range = (self.least..=self.most).contains(&timestamp);
             return (!in_range).then_some(Rejection::Timestamp {

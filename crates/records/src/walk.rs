@@ -16,7 +16,7 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Reads one record, its length prefix included, and holds the prefix against what the fields take.
+    /// Reads one record, its length prefix included, and checks the prefix against the size of the fields.
     #[inline]
     fn read(source: &mut impl Source) -> Result<Self, RecordsError> {
         let declared = source.varint()?;
@@ -107,7 +107,7 @@ struct StreamSource<'a> {
 }
 
 impl StreamSource<'_> {
-    /// Visits the records that lie within the piece at hand, up to `count` in all; returns the bytes they take.
+    /// Visits the records that lie within the current piece, up to `count` in all; returns the bytes they take.
     fn whole_records(
         &mut self,
         index: &mut i32,

@@ -1,4 +1,4 @@
-//! Bytes that mean harm: nothing panics, and what validation lets through can be read to the end.
+//! Malicious input: nothing panics, and what validation lets through can be read to the end.
 
 use bytes::Bytes;
 use milena_records::{

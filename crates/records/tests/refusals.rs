@@ -217,7 +217,7 @@ fn timestamps_lie_within_the_topics_bounds() {
 
 #[test]
 fn a_claim_of_log_append_time_is_put_right_or_refused() {
-    // As in Kafka: every record then has the max timestamp, and a time in range is a time in range.
+    // As in Kafka: every record then has the max timestamp, and is accepted if that is in range.
     let claimed = with_header(|it| {
         it.attributes = 0x08;
         it.max_timestamp = NOW + 3;

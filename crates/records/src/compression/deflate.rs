@@ -9,7 +9,7 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use super::Compression;
 use super::snappy::SnappyWriter;
 
-/// How hard a codec tries, on its own scale.
+/// The compression level, on the codec's own scale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     /// The codec's own choice, which is Kafka's default too: gzip 6, zstd 3.

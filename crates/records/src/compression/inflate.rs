@@ -43,7 +43,7 @@ pub fn decompress(codec: Compression, input: &[u8], limit: usize) -> Result<Vec<
 pub(crate) struct Inflater<'a> {
     stream: Stream<'a>,
     codec: Compression,
-    /// Bytes that were consumed; with the piece at hand never above `limit`.
+    /// Bytes consumed. Together with the current piece, never more than `limit`.
     consumed: usize,
     limit: usize,
     ended: bool,
@@ -99,7 +99,7 @@ impl<'a> Inflater<'a> {
         }
     }
 
-    /// Passes over the first `count` bytes of the piece at hand.
+    /// Skips the first `count` bytes of the current piece.
     #[inline]
     pub(crate) fn consume(&mut self, count: usize) {
         self.consumed += count;

@@ -1,10 +1,10 @@
 //! Reading LZ4 frames as Kafka's brokers and Java's client do: blocks that stand alone, the header's checksum
 //! right, blocks' checksums right where there are any. What they would refuse must not get into a log.
 //!
-//! A library's frame reader takes memory for the largest block that the header allows: with the 4 MiB that Go
-//! clients ask for by default that is 8 MiB and 32 us for a batch of one record. Blocks of 64 KiB, which Java and
-//! librdkafka ask for, are inflated into a buffer that is kept. The sequences of larger ones are counted first, so
-//! that a block gets as much as it inflates to, and a bomb nothing.
+//! A library's frame reader takes memory for the largest block that the header allows: with the 4 MiB that Go clients
+//! ask for by default that is 8 MiB and 32 us for a batch of one record. Blocks of 64 KiB, which Java and librdkafka
+//! ask for, are inflated into a buffer that is kept. The sequences of larger ones are counted first, so that only the
+//! inflated size is allocated, and nothing for a decompression bomb.
 
 use std::cell::Cell;
 use std::io::{Error, ErrorKind, Result};

@@ -1,6 +1,6 @@
-//! Snappy has no stream format of its own. Two are on the wire: one bare block (librdkafka, franz-go), and
-//! the framing of xerial's snappy-java (Java, kafka-python): an 8-byte magic, two versions, then blocks
-//! behind their int32 length. Both are read, the second is written, as every client reads it.
+//! Snappy has no stream format of its own. Two are on the wire: one bare block (librdkafka, franz-go), and the framing
+//! of xerial's snappy-java (Java, kafka-python): an 8-byte magic, two versions, then blocks, each prefixed with its
+//! int32 length. Both are read, the second is written, as every client reads it.
 
 use std::io::{Error, ErrorKind, Result, Write};
 

@@ -8,15 +8,14 @@ use ::zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_nam
 
 /// Bytes inflated at a time: one zstd block, and well within L2.
 const PIECE: usize = 32 * 1024;
-/// Largest context that is kept, in bytes: room for the window of the default level. What a stream with a larger
-/// window took is given back at once.
+/// Largest context that is kept, in bytes: room for the window of the default level. A larger context is freed at once.
 const KEEP: usize = 4 << 20;
 
 thread_local! {
     static KEPT: Cell<Option<Context>> = const { Cell::new(None) };
 }
 
-/// What can be used again.
+/// The reusable decompression context and buffer.
 struct Context {
     context: DCtx<'static>,
     piece: Vec<u8>,
