@@ -30,7 +30,7 @@ pub struct ResourcePattern {
 pub struct Acl {
     /// What the entry applies to.
     pub resource: ResourcePattern,
-    /// Whom it applies to; `User:*` is everybody.
+    /// The principal that it applies to; `User:*` matches all.
     pub principal: Principal,
     /// Where the client must be.
     pub host: Host,

@@ -85,7 +85,7 @@ impl Acls {
         Entries(self.principals.get(principal).map_or(&[], |acls| acls))
     }
 
-    /// Whether any entry, whomever it is for, has a pattern that applies to the resource.
+    /// Whether any entry, for any principal, has a pattern that applies to the resource.
     pub(crate) fn has_pattern(&self, kind: ResourceType, name: &str) -> bool {
         let literal = &self.patterns[place(kind, PatternType::Literal)];
         let prefixed = &self.patterns[place(kind, PatternType::Prefixed)];
@@ -149,7 +149,7 @@ impl<'a> Entries<'a> {
     }
 }
 
-/// Where an entry's pattern stands beside this one.
+/// Compares an entry's pattern with the given one.
 fn order(acl: &Acl, kind: ResourceType, pattern: PatternType, name: &str) -> Ordering {
     let resource = &acl.resource;
     resource.kind.cmp(&kind).then(resource.pattern.cmp(&pattern)).then_with(|| (*resource.name).cmp(name))
@@ -162,7 +162,7 @@ fn prefixes<'a, 'n, T>(
     name: &'n str,
     last: impl Fn(Bound<&str>) -> Option<(&'a str, T)>,
 ) -> impl Iterator<Item = T> {
-    // No prefix that is still missing sorts behind this bound.
+    // All remaining prefixes sort at or before this bound.
     let mut bound: Bound<&'n str> = Bound::Included(name);
     std::iter::from_fn(move || {
         loop {

@@ -146,7 +146,7 @@ impl Authorizer {
     }
 }
 
-/// The entries for the client and those for everybody.
+/// The entries for the client and those for `User:*`.
 fn entries<'a>(acls: &'a Acls, client: &Client) -> impl Iterator<Item = Entries<'a>> + use<'a> {
     [acls.of(client.principal.as_str()), acls.of(Principal::EVERYBODY)].into_iter()
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use thiserror::Error;
 
-/// One rule, as Kafka describes it to itself.
+/// Kafka's regular expression for one rule.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
 
 static SPLITTER: LazyLock<Regex> =
@@ -114,7 +114,7 @@ impl Rule {
     }
 }
 
-/// Replaces as Java does, which finds an empty match behind the last one, too.
+/// Replaces as Java does, which finds an empty match after the last one, too.
 fn replace_all(pattern: &Regex, subject: &str, replacement: &str) -> String {
     let mut name = String::new();
     let (mut copied, mut from) = (0, 0);
@@ -154,7 +154,7 @@ fn expand(replacement: &str, found: &Captures<'_>, name: &mut String) {
 fn group(text: &str, groups: usize) -> Option<(usize, usize)> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let first = text[..digits].chars().next()?;
-    // A number does not go on behind a 0.
+    // A leading 0 ends the number.
     let longest = if first == '0' { 1 } else { digits.min(4) };
     let numbers = (1..=longest).rev().filter_map(|length| Some((text[..length].parse().ok()?, length)));
     numbers.into_iter().find(|(group, _)| *group < groups)

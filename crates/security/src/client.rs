@@ -31,7 +31,7 @@ enum State {
     First(Box<Exchange>),
     /// The server has to end with exactly this token.
     Last(Vec<u8>),
-    /// The server has to accept the token that it was shown, which it does without a word.
+    /// The client has sent its bearer token. The server accepts it with an empty response.
     Shown,
     Over,
 }

@@ -1,4 +1,4 @@
-//! Delegation tokens (KIP-48): a program logs in by one in place of its owner's password.
+//! Delegation tokens (KIP-48): a program logs in with a token in place of its owner's password.
 //!
 //! A token is an id and an HMAC of it, which only holders of the cluster's secret can make. Clients log in by SCRAM, with
 //! the id as their name and the HMAC in base64 as their password.
@@ -13,11 +13,11 @@ use crate::{MIN_ITERATIONS, Principal, ScramCredential, ScramHash, Secret};
 pub struct DelegationToken {
     /// Its name, which is no secret.
     pub id: String,
-    /// Who its holder is.
+    /// The principal that the token's holder acts as.
     pub owner: Principal,
-    /// Who has asked for it.
+    /// The principal that requested it.
     pub requester: Principal,
-    /// Who may renew it and end it, beside the owner.
+    /// Principals other than the owner that may renew or expire it.
     pub renewers: Vec<Principal>,
     /// When it was made.
     pub issued_ms: i64,
@@ -27,7 +27,7 @@ pub struct DelegationToken {
     pub ends_ms: i64,
     /// [`digest`] of its HMAC.
     pub digest: [u8; 32],
-    /// What is kept of its HMAC as a password, for each of [`ScramHash::ALL`].
+    /// The SCRAM credential derived from its HMAC, for each of [`ScramHash::ALL`].
     pub credentials: [ScramCredential; 2],
 }
 
@@ -37,12 +37,12 @@ impl DelegationToken {
         self.expires_ms.min(self.ends_ms) < now_ms
     }
 
-    /// Whether this is its owner, or may renew it.
+    /// Whether `principal` is its owner or a renewer.
     pub fn is_of(&self, principal: &Principal) -> bool {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
-    /// What is kept of its HMAC as a password.
+    /// The SCRAM credential derived from its HMAC.
     pub fn credential(&self, hash: ScramHash) -> &ScramCredential {
         let at = ScramHash::ALL.iter().position(|it| *it == hash);
         &self.credentials[at.expect("all hashes are listed")]
@@ -54,13 +54,13 @@ pub fn hmac(secret: &Secret, id: &str) -> Secret {
     ScramHash::Sha512.hmac(secret.expose(), id.as_bytes()).as_ref().to_vec().into()
 }
 
-/// Tells an HMAC from others, and cannot be used in its place.
+/// A digest that identifies an HMAC but cannot be used in its place.
 pub fn digest(hmac: &[u8]) -> [u8; 32] {
     let digest = ScramHash::Sha256.digest(hmac);
     digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// What is kept of an HMAC as a password. This takes milliseconds.
+/// Derives the SCRAM credentials from an HMAC. This takes milliseconds.
 pub fn credentials(hmac: &Secret, salts: [Vec<u8>; 2]) -> [ScramCredential; 2] {
     let password = Secret::from(BASE64_STANDARD.encode(hmac.expose()));
     let [first, second] = salts;

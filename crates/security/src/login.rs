@@ -57,7 +57,7 @@ pub trait Accounts {
     /// The password of a user of PLAIN, from the JAAS text.
     fn password(&self, user: &str) -> Option<Secret>;
 
-    /// What is stored of a user's password for a SCRAM mechanism.
+    /// A user's stored credential for a SCRAM mechanism.
     fn scram(&self, user: &str, hash: ScramHash) -> Option<ScramCredential>;
 
     /// The delegation token with this id, if its holder may log in now.
@@ -72,15 +72,15 @@ pub trait Accounts {
         false
     }
 
-    /// The user whom a token of OAUTHBEARER proves at this moment.
+    /// The user that an OAUTHBEARER token authenticates now.
     fn token_user(&self, _token: &str) -> Result<TokenUser, TokenFault> {
         Err(TokenFault::NotExpected)
     }
 
-    /// Makes the salts of users who do not exist. The same on all brokers, and unknown outside.
+    /// The secret from which the salts of unknown users are derived. The same on all brokers, and unknown outside.
     fn decoy_secret(&self) -> Secret;
 
-    /// The iterations that most users have, for those who do not exist.
+    /// The iteration count to report for unknown users: the one that most users have.
     fn decoy_iterations(&self) -> u32 {
         DEFAULT_ITERATIONS
     }
@@ -91,7 +91,7 @@ pub trait Accounts {
 pub enum Step {
     /// The answer; the client sends another token.
     Continue(Vec<u8>),
-    /// The client is who it says it is.
+    /// The client is authenticated.
     Done {
         /// Its name from now on.
         principal: Principal,
@@ -202,7 +202,7 @@ pub(crate) type Proved = (ScramHash, ScramCredential);
 pub struct Login {
     mechanism: Mechanism,
     state: State,
-    /// As the client names itself, true or not.
+    /// The user name that the client claims, not verified.
     user: Option<String>,
     /// The delegation token that a client of SCRAM names in place of a user.
     token: Option<Arc<DelegationToken>>,
@@ -300,12 +300,13 @@ impl Login {
         Ok(user)
     }
 
-    /// The user whom the client has named, for the log: it need not be the client.
+    /// The user name that the client claims, for the log. It may be false.
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// The stored credential by which the client has logged in, if by one. Its session ends when that is gone.
+    /// The stored credential by which the client has logged in, if any. Its session ends when that credential is
+    /// removed.
     pub fn credential(&self) -> Option<&(ScramHash, ScramCredential)> {
         self.credential.as_ref()
     }

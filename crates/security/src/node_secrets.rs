@@ -1,7 +1,7 @@
 //! Secrets by which nodes of a cluster recognise each other.
 //!
-//! Each end of an encrypted connection proves that it knows a secret, without sending it. A proof covers bytes that only
-//! the two ends of this connection know, so that it is worth nothing on another one: whoever relays a connection fails.
+//! Each end of an encrypted connection proves that it knows a secret, without sending it. A proof covers bytes that
+//! only the two ends of this connection know, so that it is worth nothing on another one: a relay attack fails.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -23,7 +23,7 @@ const ROUNDS: NonZeroU32 = NonZeroU32::new(10_000).unwrap();
 #[derive(Debug, Default)]
 pub struct NodeSecrets {
     keys: Vec<Key>,
-    /// The first so many are proved to other nodes; the others are only accepted.
+    /// Number of leading keys that this node proves to others. The remaining keys are only accepted.
     own: usize,
 }
 

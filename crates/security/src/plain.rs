@@ -10,7 +10,7 @@ pub(crate) fn token(user: &str, password: &Secret) -> Vec<u8> {
     [b"\0", user.as_bytes(), b"\0", password.expose()].concat()
 }
 
-/// The user whom the token names, true or not.
+/// The user name in the token, not verified.
 pub(crate) fn named_user(token: &[u8]) -> Option<String> {
     // In a token of two parts the second may be the password.
     let mut parts = token.split(|byte| *byte == 0);
@@ -18,7 +18,7 @@ pub(crate) fn named_user(token: &[u8]) -> Option<String> {
     std::str::from_utf8(user).ok().map(str::to_owned)
 }
 
-/// The user whom the token proves, and the credential that fits unless the user is one of the JAAS text.
+/// The user that the token authenticates, and the matching SCRAM credential unless the user is from the JAAS text.
 pub(crate) fn check(token: &[u8], accounts: &dyn Accounts) -> Result<(String, Option<Proved>), Reason> {
     let parts: Vec<&[u8]> = token.splitn(4, |byte| *byte == 0).collect();
     let [authorization_id, user, password] = parts[..] else { return Err(Reason::Parts(parts.len())) };
@@ -38,7 +38,7 @@ pub(crate) fn check(token: &[u8], accounts: &dyn Accounts) -> Result<(String, Op
 
 fn check_password(user: &str, password: &[u8], accounts: &dyn Accounts) -> Result<Option<Proved>, Reason> {
     let stored = accounts.password(user);
-    // An unknown user costs a comparison, too: the time does not tell who exists.
+    // Compare for an unknown user too, so that timing does not reveal which users exist.
     let fits = same(password, stored.as_ref().unwrap_or(&accounts.decoy_secret()).expose());
     if fits && stored.is_some() {
         return Ok(None);

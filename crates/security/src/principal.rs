@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-/// Who a client is: `User:alice`.
+/// A client's identity: `User:alice`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
 

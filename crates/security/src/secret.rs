@@ -52,7 +52,7 @@ impl fmt::Debug for Secret {
 
 /// Compares two secrets in a time that does not depend on where they differ.
 ///
-/// Codes of both are compared instead of the bytes, so that the length shows no more than the content.
+/// Compares HMACs of both instead of the bytes, so that a difference in length is hidden too.
 pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"comparison");
     hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()

@@ -1,5 +1,5 @@
 //! The tokens of a client that has not logged in: the first byte chooses the mechanism, line feeds separate the tokens.
-//! Nobody gets in without a password.
+//! No login succeeds without a password.
 #![no_main]
 
 use std::sync::LazyLock;

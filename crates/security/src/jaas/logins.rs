@@ -23,7 +23,7 @@ pub enum ModuleKind {
 pub struct BrokerLogins {
     /// The users of PLAIN and their passwords.
     pub users: BTreeMap<String, Secret>,
-    /// As whom the broker logs in to others. This creates no user.
+    /// The user and password with which the broker logs in to other nodes. This creates no user.
     pub own: Option<(String, Secret)>,
     /// What has no effect, and why.
     pub warnings: Vec<String>,

@@ -1,7 +1,7 @@
 //! JAAS text: where Java programs, and so Kafka's settings, name the users and passwords of logins.
 //!
-//! The files and settings of others have to work as they are, so all that Java accepts is read, and some that it does
-//! not. Nothing in an error repeats a value: it may be a part of a password.
+//! Existing files and settings must work unchanged, so the parser accepts a superset of Java's syntax. Nothing in an
+//! error repeats a value: it may be a part of a password.
 
 mod logins;
 mod text;

@@ -54,7 +54,7 @@ impl<'a> Text<'a> {
         Ok(self.rest.starts_with(sign))
     }
 
-    /// Passes over this sign; false if another comes next.
+    /// Skips this character; false if another comes next.
     pub fn take(&mut self, sign: char) -> Result<bool, JaasError> {
         let found = self.next_is(sign)?;
         if found {
@@ -63,7 +63,7 @@ impl<'a> Text<'a> {
         Ok(found)
     }
 
-    /// The next word, which ends at a blank or at one of these signs, or the content of quotation marks.
+    /// The next word, which ends at a blank or at one of these characters, or the content of quotation marks.
     pub fn word(&mut self, ends: &str) -> Result<String, JaasError> {
         self.skip_blanks()?;
         if let Some(quote) = self.rest.chars().next().filter(|sign| ['"', '\''].contains(sign)) {

@@ -1,8 +1,8 @@
-//! Why a token is refused. Only the broker's log shows it: clients are told no more than that the token is invalid.
+//! Why a token is refused. Only the broker's log shows it: clients learn only that the token is invalid.
 
 use thiserror::Error;
 
-/// Limit of the characters of a stranger's words in an error.
+/// Maximum number of characters of untrusted text in an error.
 const QUOTED_LENGTH: usize = 100;
 
 /// Why a token is refused.
@@ -40,7 +40,7 @@ pub enum TokenFault {
     NoAudience,
 }
 
-/// The beginning of a text that a stranger has written.
+/// The beginning of an untrusted text.
 pub(crate) fn quoted(text: &str) -> String {
     text.chars().take(QUOTED_LENGTH).collect()
 }

@@ -5,7 +5,7 @@ use crate::Secret;
 /// Ends the parts of a message. Alone it is the client's answer to [`REFUSAL`].
 const SEPARATOR: char = '\u{1}';
 
-/// Tells the client that its token is not accepted. The client answers, and only then fails the login.
+/// Tells the client that its token is not accepted. The client answers, and only then does the login fail.
 pub(crate) const REFUSAL: &str = r#"{"status":"invalid_token"}"#;
 
 /// The answer of a client to a refusal.
@@ -14,7 +14,7 @@ pub(crate) const CONTINUE: &[u8] = b"\x01";
 /// The first message of a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct InitialMessage<'a> {
-    /// As whom the client wants to act; empty for the user whom the token names.
+    /// The user that the client wants to act as; empty for the token's own user.
     pub authorization_id: String,
     pub token: &'a str,
 }

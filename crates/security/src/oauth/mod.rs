@@ -1,7 +1,7 @@
 //! OAUTHBEARER (RFC 7628): a client shows a token that a server of its organisation has signed, a JSON Web Token.
 //!
 //! [`KeySet`] has the public keys of that server and checks tokens by [`TokenRules`]. Only signatures by private keys
-//! count: a token without signature, or with one by a shared secret, could be made by anybody.
+//! count: a token without signature, or with one by a shared secret, could be forged.
 
 mod algorithm;
 mod fault;

@@ -15,8 +15,8 @@ use super::{KeySet, TokenFault};
 /// What a token must say, beside being signed and valid at the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRules {
-    /// It must be for one of these. If there are none, only tokens that are for nobody in particular are accepted, as
-    /// Kafka does.
+    /// Its audience must be one of these. If there are none, only tokens without an audience are accepted, as Kafka
+    /// does.
     pub audiences: Vec<String>,
     /// Its issuer; none for any.
     pub issuer: Option<String>,
@@ -28,7 +28,7 @@ pub struct TokenRules {
     pub scope_claim: String,
 }
 
-/// Whom a token names.
+/// The user that a token authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenUser {
     /// Name of the user.
@@ -38,7 +38,7 @@ pub struct TokenUser {
 }
 
 impl KeySet {
-    /// The user whom a token proves at the time `now`, in milliseconds since 1970.
+    /// The user that a token authenticates at the time `now`, in milliseconds since 1970.
     pub fn check(&self, token: &str, rules: &TokenRules, now: u64) -> Result<TokenUser, TokenFault> {
         let token = Signed::read(token)?;
         let mut keys = self.candidates(token.key.as_deref()).peekable();
@@ -58,7 +58,7 @@ impl KeySet {
     }
 }
 
-/// The user whom a token names, true or not.
+/// The user name in a token, not verified.
 pub(crate) fn claimed_user(token: &str) -> Option<String> {
     let claims = object(token.split('.').nth(1)?).ok()?;
     Some(claims.get("sub")?.as_str()?.to_owned())

@@ -89,7 +89,7 @@ impl ScramHash {
 /// What is stored of a password for one mechanism. Neither the password nor a login can be made from it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// Sent to everybody who names the user.
+    /// Sent to any client that names the user.
     pub salt: Vec<u8>,
     /// Checks the client's proof.
     pub stored_key: Secret,
@@ -143,7 +143,7 @@ impl ScramCredential {
         crate::secret::same(hash.digest(client_key.as_ref()).as_ref(), self.stored_key.expose())
     }
 
-    /// What a user who does not exist appears to have: always the same, and no password fits.
+    /// A decoy credential for an unknown user. It is the same at each attempt, and no password matches it.
     ///
     /// The secret must be the same on all brokers of a cluster and unknown outside.
     pub(crate) fn decoy(hash: ScramHash, secret: &Secret, user: &str, iterations: u32) -> Self {

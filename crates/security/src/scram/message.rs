@@ -9,9 +9,9 @@ use base64::prelude::BASE64_STANDARD;
 pub(crate) struct ClientFirst<'a> {
     /// `n,[a=authzid],`, which the final message repeats.
     pub header: &'a str,
-    /// All behind the header, which the proof covers.
+    /// Everything after the header, which the proof covers.
     pub bare: &'a str,
-    /// The user as whom the client wants to act, if it names one.
+    /// The user that the client wants to act as, if it names one.
     pub authorization_id: Option<String>,
     pub user: String,
     pub nonce: &'a str,
@@ -104,7 +104,7 @@ fn nonce(field: &str) -> Option<&str> {
     (!nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic())).then_some(nonce)
 }
 
-/// Name and value of an extension. Unknown ones are ignored, but must look like some.
+/// Name and value of an extension. Unknown ones are ignored, but must be well formed.
 fn extension(field: &str) -> Option<(&str, &str)> {
     let named = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic());
     field.split_once('=').filter(|(name, value)| named(name) && !value.is_empty())
@@ -115,7 +115,7 @@ pub(crate) fn escape(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
-/// The name of a user from a message; nothing if a `=` stands for neither sign.
+/// The name of a user from a message; nothing if a `=` starts no valid escape.
 fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut plain = parts.next()?.to_owned();

@@ -17,12 +17,12 @@ pub(crate) struct Exchange {
     user: String,
     /// The token by which the client logs in, if it is not a user itself.
     token: Option<Arc<DelegationToken>>,
-    /// Nothing for a user who has no credential: the second round refuses it, whatever the proof.
+    /// Set if the user has no credential. The second round then refuses any proof.
     unknown: Option<Reason>,
     credential: ScramCredential,
     /// The client's header, which its final message has to repeat.
     header: Vec<u8>,
-    /// The client's nonce, and behind it the server's.
+    /// The client's nonce, followed by the server's.
     nonce: String,
     client_nonce: String,
     /// Both first messages, which the proofs cover.
@@ -30,7 +30,8 @@ pub(crate) struct Exchange {
 }
 
 impl Exchange {
-    /// Answers the client's first message. An unknown user gets a salt, too: the answer does not tell who exists.
+    /// Answers the client's first message. An unknown user gets a salt, too: the answer does not reveal which users
+    /// exist.
     pub fn begin(
         hash: ScramHash,
         token: &[u8],
@@ -102,7 +103,7 @@ impl Exchange {
         (self.token.is_none() && self.unknown.is_none()).then(|| (self.hash, self.credential.clone()))
     }
 
-    /// The user whom the client named.
+    /// The user that the client named.
     pub fn user(&self) -> &str {
         &self.user
     }

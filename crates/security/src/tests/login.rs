@@ -89,7 +89,7 @@ fn holder_of_a_delegation_token_logs_in_as_its_owner() {
             ("token", "aG1hYw==", Ok((Principal::user("alice"), Some(2), Some("token".to_owned())))),
             ("token", "hmac", Err(Reason::WrongPassword)),
             ("other", "aG1hYw==", Err(Reason::UnknownDelegationToken)),
-            // Its password does not help a user who claims that it is a token.
+            // A user's password is not accepted as a delegation token.
             ("bob", "builder", Err(Reason::UnknownDelegationToken)),
         ] {
             let mut server = Login::new(Mechanism::Scram(hash), [2; 17]);

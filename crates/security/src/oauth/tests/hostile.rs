@@ -1,4 +1,4 @@
-//! Bytes of strangers.
+//! Untrusted input.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Tokens of a server that the tests play, and tokens of strangers.
+//! Tokens of a test issuer, and forged tokens.
 
 mod hostile;
 mod signer;
