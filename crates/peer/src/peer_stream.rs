@@ -22,7 +22,7 @@ pub(crate) struct PeerStream {
     _ending: Option<EndedWithMode>,
 }
 
-/// The node at the other end of an accepted connection, if it has proved who it is. Requests have it as an extension.
+/// The node at the other end of an accepted connection, if it has authenticated. Requests have it as an extension.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Caller(pub(crate) Option<NodeId>);
 

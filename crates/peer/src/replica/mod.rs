@@ -1,5 +1,5 @@
-//! Replication between brokers: the stream of `proto/replica.proto`. The broker decides who may fetch, what is sent,
-//! and what a follower does with it.
+//! Replication between brokers: the stream of `proto/replica.proto`. The broker decides which nodes may fetch, what is
+//! sent, and what a follower does with it.
 //!
 //! Each stream has its own connection, handled by separate threads, so that bulk data delays neither Raft nor
 //! heartbeats. The flow control of HTTP/2 limits the leader: it reads no more from disk than its follower accepts.

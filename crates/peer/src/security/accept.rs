@@ -16,7 +16,7 @@ use crate::peer_stream::{EndedWithMode, PeerStream};
 
 /// First byte of a TLS handshake.
 const TLS: u8 = 22;
-/// Longest time until another node has proved who it is.
+/// Time limit for another node to authenticate.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Why a connection was refused.

@@ -6,7 +6,7 @@ use milena_quorum::NodeId;
 use milena_tls::rustls::pki_types::CertificateDer;
 use milena_tls::rustls::{ClientConfig, ServerConfig};
 
-/// The certificate of a node, and its judgement of others.
+/// The certificate of a node, and its check of other nodes' certificates.
 pub trait NodeCertificates: Send + Sync {
     /// For the next accepted connection. It must ask for a certificate of a trusted authority.
     fn server(&self) -> Arc<ServerConfig>;
@@ -14,7 +14,7 @@ pub trait NodeCertificates: Send + Sync {
     /// For the next opened connection.
     fn client(&self) -> Arc<ClientConfig>;
 
-    /// Whether a certificate of a trusted authority is that of a node: of this one, if it is known. Clients may have
+    /// Whether a certificate of a trusted authority is that of a node, and of `node` if given. Clients may have
     /// certificates of the same authority.
     fn is_of_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>) -> bool;
 }

@@ -1,8 +1,8 @@
 //! The first bytes of both ends on an encrypted connection, with which they prove that they are nodes.
 //!
-//! The node that has opened the connection sends a version, its node id, and its proofs with the names of their secrets.
-//! The other one answers with the position of the proof that it accepts, counted from 1, and its own proof; or with 0
-//! and no proof if certificates have said enough. If it does not accept the connection, it closes it.
+//! The node that has opened the connection sends a version, its node id, and its proofs with the names of their
+//! secrets. The other one answers with the position of the proof that it accepts, counted from 1, and its own proof; or
+//! with 0 and no proof if the certificates suffice. If it does not accept the connection, it closes it.
 
 use std::io::{self, ErrorKind};
 
@@ -62,7 +62,7 @@ impl Greeting {
 /// The answer to a node that is let in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// The certificates have said enough.
+    /// The certificates suffice for authentication.
     ByCertificate,
     /// Accepts the proof at this position, and proves the same secret.
     BySecret(usize, Code),

@@ -1,4 +1,4 @@
-//! Who may connect to the port for other nodes, and whether connections are encrypted.
+//! Authentication and encryption of connections between nodes.
 //!
 //! A connection that begins with a TLS handshake is encrypted. Its two ends then prove that they are nodes of the
 //! cluster, by a common secret or by their certificates, before any request is read. [`Mode`] says whether unencrypted
@@ -108,8 +108,8 @@ impl PeerSecurity {
         self.shared.links.plain()
     }
 
-    /// Changes the mode. Streams that this node has opened end soon and are opened anew if they are encrypted from now
-    /// on, or no longer. Accepted ones end if they are no longer allowed.
+    /// Changes the mode. Outgoing streams are soon reopened if the new mode changes whether they are encrypted.
+    /// Accepted ones end if they are no longer allowed.
     pub(crate) fn set_mode(&self, mode: Mode) {
         if self.has_credentials() {
             self.shared.current.send_if_modified(|now| std::mem::replace(&mut now.mode, mode) != mode);

@@ -13,14 +13,14 @@ use super::greeting::{Answer, Greeting};
 use super::{Credentials, Mode, PeerSecurity};
 use crate::peer_stream::PeerStream;
 
-/// Longest time to agree on encryption and to prove who both nodes are.
+/// Time limit for the TLS handshake and mutual authentication.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How long a node to which no encrypted connection was possible gets unencrypted ones.
 const PLAIN_FOR: Duration = Duration::from_secs(1);
 /// Secrets need no host names.
 const ANY_HOST: &str = "node";
 
-/// Addresses to which no encrypted connection was possible, with the time until which that is believed.
+/// Addresses to which no encrypted connection was possible, with the time until which they get unencrypted ones.
 pub(super) type PlainAddresses = BTreeMap<String, Instant>;
 
 impl PeerSecurity {
@@ -93,7 +93,7 @@ impl PeerSecurity {
                 secrets.is_answer(&material, node.0, at, &code)
             }
             (Credentials::Certificates(certificates), Answer::ByCertificate) => {
-                // The node at an address is not known before it has said who it is.
+                // The id of the node at an address may not be known yet.
                 stream
                     .peer_certificate()
                     .is_some_and(|it| names_host(it, host) || certificates.is_of_node(it, to))

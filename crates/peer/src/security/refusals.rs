@@ -1,4 +1,4 @@
-//! Logs refused connections, but not each of a program that tries again and again.
+//! Logs refused connections, with a rate limit for repeated attempts.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
