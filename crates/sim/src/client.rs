@@ -1,5 +1,5 @@
-//! Producers and consumers, as clients of Kafka behave: batches in flight, retries in order, an answer of an earlier
-//! connection not heard.
+//! Producers and consumers that behave like Kafka's clients: several batches in flight, retries in order, and no
+//! responses from earlier connections.
 
 use std::collections::VecDeque;
 
@@ -28,10 +28,10 @@ pub(crate) struct Stream {
     all: bool,
     pub(crate) queue: VecDeque<Outstanding>,
     leader: Option<usize>,
-    /// Counts connections: answers of an earlier one are not heard.
+    /// Counts connections: answers of an earlier one are ignored.
     generation: u32,
     retry_at: Time,
-    /// A connection keeps the order: when its last request arrives.
+    /// Arrival time of the connection's last request, to keep requests in order.
     arrival: Time,
 }
 
@@ -173,7 +173,7 @@ impl World {
                     format!("producer {producer} is refused sequence {sequence}, its oldest: {answer:?}")
                 });
             }
-            // What acks=1 promised little for is gone: begin anew, as clients do.
+            // Records acknowledged with acks=1 were lost. Restart with a new producer id, as clients do.
             ProduceAnswer::OutOfOrder | ProduceAnswer::Fenced => {
                 stream.producer = self.next_producer;
                 self.next_producer += 1;

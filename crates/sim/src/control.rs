@@ -1,5 +1,5 @@
-//! Changes of the metadata: each is decided on a broker's own image and takes effect only if the quorum still has
-//! that image when it comes to it. Registration, heartbeats, fencing, operators.
+//! Changes of the metadata: each is decided on a broker's own image and takes effect only if the quorum still has that
+//! image when it applies the change. Registration, heartbeats, fencing, operators.
 
 use milena_metadata::decide::brokers::{self, Registration};
 use milena_metadata::decide::configs::{self, Alteration, Target};
@@ -32,7 +32,7 @@ pub(crate) enum Intent {
     Preferred,
 }
 
-/// An intent on its way.
+/// An intent in progress.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     intent: Intent,
@@ -41,7 +41,7 @@ pub(crate) struct Proposal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// To be decided, now or when the broker looks around.
+    /// To be decided, now or at the broker's next tick.
     Decide,
     /// Sent to the leader of the quorum at this time.
     Sent(i64),
@@ -50,7 +50,7 @@ enum Stage {
 }
 
 impl World {
-    /// Wants something changed.
+    /// Starts a proposal for a metadata change.
     pub(crate) fn propose(&mut self, node: usize, intent: Intent) {
         let it = &mut self.nodes[node];
         if !matches!(intent, Intent::Alter { .. })
@@ -64,7 +64,7 @@ impl World {
         self.drive(node, number);
     }
 
-    /// Looks at all that is on its way.
+    /// Advances all pending proposals of a node.
     pub(crate) fn drive_all(&mut self, node: usize) {
         let numbers: Vec<u64> = self.nodes[node].proposals.keys().copied().collect();
         for number in numbers {
@@ -115,7 +115,7 @@ impl World {
         proposal.stage = match outcome {
             Proposed::Applied(index) => Stage::Logged { index, applied: true },
             Proposed::Stale(index) => Stage::Logged { index, applied: false },
-            // Asked again when the broker looks around.
+            // Retried at the broker's next tick.
             Proposed::NotLeader => Stage::Decide,
         };
         if outcome != Proposed::NotLeader {
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// What the broker would have the quorum write, by its own image.
+    /// The records that the broker proposes, decided on its own image.
     fn decide(&mut self, node: usize, intent: &mut Intent) -> Result<Vec<Record>, Refusal> {
         let (image, config) = (self.nodes[node].image.clone(), &self.config);
         let own = BrokerId(node as i32);
@@ -196,7 +196,7 @@ impl World {
         }
     }
 
-    /// The fate of an intent: done, refused, or (`None`) unknown.
+    /// Handles the outcome of an intent: done, refused, or (`None`) unknown.
     fn finish(&mut self, node: usize, number: u64, outcome: Result<(), Option<Refusal>>) {
         let Some(proposal) = self.nodes[node].proposals.remove(&number) else { return };
         let Intent::Alter { partition, change, after } = proposal.intent else { return };

@@ -4,7 +4,7 @@ use milena_bugs::{Bug, is_on};
 use milena_partition::{BatchMetadata, EpochCache, Producers};
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// One batch of one record. Producer and sequence tell every record of the world from every other.
+/// One batch of one record. Producer and sequence identify it uniquely.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) producer: u32,
@@ -38,7 +38,7 @@ impl Record {
     }
 }
 
-/// Checks that what a duplicate is answered with is where the record was first stored.
+/// The offset returned for a duplicate: where the record was first stored.
 pub(crate) fn offset_of(known: &BatchMetadata) -> Offset {
     known.base_offset()
 }
@@ -117,7 +117,7 @@ impl Log {
         self.checkpoint = self.checkpoint.min(end);
     }
 
-    /// The epochs as the records tell them.
+    /// The epochs rebuilt from the records.
     pub(crate) fn scanned_epochs(&self) -> EpochCache {
         let mut epochs = EpochCache::default();
         for (offset, record) in (self.base..).zip(&self.records) {
@@ -131,7 +131,7 @@ impl Log {
         epochs
     }
 
-    /// The producers' state as the records tell it.
+    /// The producer state rebuilt from the records.
     pub(crate) fn replayed_producers(&self) -> Producers {
         let mut producers = Producers::default();
         for (offset, record) in (self.base..).zip(&self.records) {
@@ -146,7 +146,7 @@ impl Log {
     }
 }
 
-/// What a file that was not synced with its records may still say.
+/// The stale content of an epoch file that was not synced with its records.
 fn without_newest(epochs: &EpochCache) -> EpochCache {
     let mut older = EpochCache::default();
     for entry in epochs.entries().split_last().map_or(&[][..], |(_, older)| older) {
@@ -160,8 +160,8 @@ mod tests {
     use super::*;
     use milena_bugs::with;
 
-    /// Batches overwrite what the cache has wrong, so no run of the simulator shows it; the answer to a follower that
-    /// asks in between does.
+    /// New batches overwrite the wrong cache entry, so no simulation run shows it. Only a follower that asks before
+    /// then gets a wrong answer.
     #[test]
     fn an_epoch_that_a_truncation_leaves_behind_is_answered_wrong() {
         let latest = || {

@@ -1,4 +1,4 @@
-//! What befalls the cluster: faults as they begin and end, and what operators ask for.
+//! Starts and ends faults, and makes operators' requests.
 
 use milena_metadata::BrokerId;
 use milena_records::Offset;
@@ -9,7 +9,7 @@ use crate::plan::Fault;
 use crate::world::{TOPIC, World};
 
 impl World {
-    /// A broker that was told to stop has nothing left to lead.
+    /// Stops a broker in controlled shutdown that leads no partition any more.
     pub(crate) fn complete_shutdown(&mut self, node: usize) {
         let down_ms = self.nodes[node].stopping.take().unwrap_or(0);
         for hosted in self.nodes[node].hosted.iter_mut().flatten() {
@@ -40,7 +40,7 @@ impl World {
                 self.queue.push(now + down_ms * 1_000, Event::Restart { node });
             }
             Fault::Pause { node, for_ms } => {
-                // Not for longer while it is: what waits for its end already would come behind what is sent later.
+                // Do not extend a pause: messages already waiting for its end would arrive after later ones.
                 let it = &mut self.nodes[node];
                 if it.paused_until <= now {
                     it.paused_until = now + for_ms * 1_000;
@@ -87,7 +87,7 @@ impl World {
                     return;
                 };
                 let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-                // Not what a producer may still ask for: a replica that begins later would not know it.
+                // Keep records that a producer may still retry: a new replica would not recognize the duplicates.
                 let start = Offset((hosted.replica.high_watermark().0 - 200).max(hosted.log.start));
                 hosted.log.move_start(start);
                 hosted.replica.log_start_moved(start);
@@ -124,7 +124,8 @@ impl World {
         }
     }
 
-    /// Whether a loss of power leaves as many copies as were promised: no other broker lacks what it lost before.
+    /// Whether a power failure leaves the guaranteed number of copies: every other broker has recovered from its
+    /// earlier losses.
     fn may_lose_power(&mut self, node: usize) -> bool {
         let image = self.raft.image().clone();
         for (number, it) in self.nodes.iter_mut().enumerate().filter(|(_, it)| it.tainted) {

@@ -1,4 +1,4 @@
-//! The test of the tests: a known mistake is made on purpose, and seeds are run until one notices.
+//! Tests the simulations: injects a known bug and runs seeds until one detects it.
 
 use milena_bugs::{Bug, with};
 
@@ -6,7 +6,7 @@ use crate::groups;
 use crate::transactions::{self, STEPS};
 use crate::{Incidents, Mode, Options, Plan, Violation, run};
 
-/// How a mistake came to light.
+/// How an injected bug was detected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
     /// Seeds that were run, the one that noticed included.
@@ -15,7 +15,7 @@ pub struct Found {
     pub violation: Violation,
 }
 
-/// Runs seeds from 1 on, at most `limit`, with the mistake made; `None` if none of them notices.
+/// Runs seeds from 1 on, at most `limit`, with the bug injected; `None` if none of them notices.
 pub fn hunt(bug: Bug, mode: Mode, limit: u64, events: u64) -> Option<Found> {
     let options = Options { mode, trace: false };
     (1..=limit).find_map(|seed| {

@@ -1,4 +1,4 @@
-//! What befalls a world beside its work, by numbers, so that a run can be repeated without some of it.
+//! Numbers the faults and other incidents of a run, so that it can be repeated without some of them.
 
 use std::collections::BTreeSet;
 

@@ -55,8 +55,8 @@ impl World {
         let offset = match hosted.producers.check(&header) {
             Err(refusal @ SequenceRefusal::OutOfOrder { .. }) => {
                 self.trace(|_| format!("node {node} partition {partition}: {refusal}"));
-                // A deposed leader that does not know it yet says so of what its successor has. No rule of Kafka's
-                // prevents that; the producer asks elsewhere.
+                // A stale leader may refuse a sequence that its successor would accept. Kafka's protocol does not
+                // prevent that; the producer retries at another broker.
                 let deposed = self.promised[partition].newest_epoch() != epoch;
                 self.stats.deposed_refusals += u64::from(deposed);
                 let answer = if deposed { ProduceAnswer::NotLeader } else { ProduceAnswer::OutOfOrder };
@@ -171,7 +171,7 @@ impl World {
         self.send(node, read.follower, reply);
     }
 
-    /// A replica is closed with all that waits for it.
+    /// Refuses all requests that wait for a closed replica.
     pub(crate) fn refuse_all(&mut self, node: usize, partition: usize, hosted: Hosted) {
         for waiting in &hosted.waiting {
             self.answer(&waiting.request, ProduceAnswer::NotLeader);

@@ -2,8 +2,8 @@
 //!
 //! The decisions are the product's: `partition` for replicas and producers, `metadata` for the controller. What
 //! surrounds them is simulated: network, clocks, disks, a Raft that is always right, clients. Faults come from a
-//! schedule that the seed draws. After every event the oracles look for what must never be, and in the end, with all
-//! faults healed, for what must have become of everything.
+//! schedule that the seed draws. After every event the oracles check safety. At the end, with all faults healed, they
+//! check that the cluster has converged.
 //!
 //! Transactions have a simulation of their own, [`transactions`], with simpler replication and a rougher network; so have
 //! consumer groups and their offsets, [`groups`], and clusters of brokers of different releases, [`levels`].

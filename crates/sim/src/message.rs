@@ -6,7 +6,7 @@ use milena_records::Offset;
 
 use crate::disk::Record;
 
-/// An entry of the queue. A process life in it makes what was meant for an earlier process vanish with its
+/// An entry of the queue. `life` identifies a process, so that events for an earlier process are dropped like its
 /// connections.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
@@ -16,17 +16,17 @@ pub(crate) enum Event {
     ToClient { to: usize, generation: u32, partition: usize, sequence: i32, answer: ProduceAnswer },
     /// A request of a producer arrives at a broker.
     Produce { to: usize, request: Produce },
-    /// A broker looks around.
+    /// A broker's periodic timer.
     Tick { node: usize, life: u32 },
     /// A broker asks its leader again.
     Refetch { node: usize, life: u32, partition: usize },
     /// A slow read on a leader ends only now.
     LateRead { node: usize, life: u32, partition: usize, read: Read },
-    /// A producer looks around.
+    /// A producer's periodic timer.
     ClientTick { client: usize },
     /// A consumer polls.
     ConsumerTick { consumer: usize },
-    /// The quorum looks around.
+    /// The quorum's periodic timer.
     RaftTick,
     /// Entries that the quorum's leader took in `term` are on a majority of disks, if that is still reachable.
     RaftCommit { term: u64 },
@@ -61,7 +61,7 @@ pub(crate) struct Read {
     pub(crate) log_start: Offset,
 }
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Proposed {
     /// In the log at this index, and applied.

@@ -1,4 +1,4 @@
-//! Who reaches whom, and how long it takes.
+//! Connectivity and delays between brokers.
 
 use crate::plan::Plan;
 use crate::queue::Time;

@@ -17,7 +17,7 @@ use crate::message::{Event, Message};
 use crate::queue::Time;
 use crate::world::{TOPIC, World};
 
-/// How often a broker looks around, in microseconds of its own clock.
+/// A broker's tick interval, in microseconds of its own clock.
 const TICK_US: Time = 50_000;
 
 /// How long an unanswered fetch is waited for, in milliseconds.
@@ -42,7 +42,7 @@ pub(crate) struct Node {
     pub(crate) epoch: Option<BrokerEpoch>,
     /// The last processes whose data is all there.
     pub(crate) kept: Kept,
-    /// Told to stop: how long it will be down then.
+    /// Set during a controlled shutdown: how long the broker will stay down.
     pub(crate) stopping: Option<u64>,
     /// Lost a tail, and has not been in sync since.
     pub(crate) tainted: bool,
@@ -64,7 +64,7 @@ pub(crate) struct Hosted {
     pub(crate) producers: Producers,
     /// Fetches that wait for data, one per follower.
     pub(crate) parked: Vec<Parked>,
-    /// High watermark that each broker was told.
+    /// The high watermark last sent to each broker.
     pub(crate) told: Vec<Offset>,
     /// Requests that wait for replicas.
     pub(crate) waiting: VecDeque<Waiting>,
@@ -128,7 +128,7 @@ impl World {
         it.incarnation = incarnation;
         let life = it.life;
         if self.consensus.is_some() {
-            // It is told what it finds.
+            // The Raft node reports the state that it restores.
             (it.applied, it.image, self.known[node]) = (0, Image::default(), 0);
         }
         self.trace(|_| format!("node {node} starts, life {life}"));
@@ -210,7 +210,7 @@ impl World {
         self.settle(node, partition);
     }
 
-    /// The quorum tells what was committed.
+    /// Applies newly committed metadata on a broker.
     pub(crate) fn on_push(&mut self, node: usize) {
         if self.consensus.is_none() {
             let Some(leader) = self.raft.leader else { return };
@@ -220,7 +220,7 @@ impl World {
         }
         while self.nodes[node].applied < self.known_to(node) {
             self.apply_next(node);
-            // Sometimes it is slow, and the rest comes with the next look.
+            // Sometimes the broker is slow, and applies the rest later.
             if self.random.per_mille(50) {
                 break;
             }
@@ -266,7 +266,7 @@ impl World {
         let nodes = self.nodes.len();
         let it = &mut self.nodes[node];
         if !record.replicas.contains(&BrokerId(node as i32)) {
-            // One that is no longer assigned leaves nothing behind: assigned again, it begins from nothing.
+            // An unassigned replica is deleted. If it is assigned again, it starts empty.
             it.disks[partition] = None;
             if let Some(hosted) = it.hosted[partition].take() {
                 self.refuse_all(node, partition, hosted);

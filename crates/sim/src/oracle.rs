@@ -1,4 +1,4 @@
-//! What must never be. The names are those of the properties of Vanlightly's specification of KIP-966.
+//! The safety invariants. The names are those of the properties of Vanlightly's specification of KIP-966.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use milena_records::{LeaderEpoch, Offset};
 use crate::disk::Record;
 use crate::world::{TOPIC, World};
 
-/// What was seen that must not be.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// When, in microseconds of simulated time.
     pub at_us: u64,
-    /// What.
+    /// Its description.
     pub what: String,
 }
 
@@ -26,9 +26,9 @@ pub(crate) struct Promised {
     pub(crate) committed: Vec<Record>,
     /// The last sequence of each producer among them.
     sequences: BTreeMap<u32, i32>,
-    /// Who led in each epoch.
+    /// The leader of each epoch.
     leaders: BTreeMap<LeaderEpoch, usize>,
-    /// The largest end that a consumer was told.
+    /// The largest end offset returned to a consumer.
     latest: i64,
     /// Records acknowledged with `acks=all`.
     pub(crate) acked: u64,
@@ -114,14 +114,14 @@ impl World {
         self.oracle_candidates(partition);
     }
 
-    /// LeaderCandidateCompleteness: whoever may be elected has all that was ever committed.
+    /// LeaderCandidateCompleteness: every eligible replica has all committed records.
     pub(crate) fn oracle_candidates(&mut self, partition: usize) {
         let image = self.raft.image();
         let Some(record) = image.partition(TOPIC, partition as i32) else { return };
         let committed = &self.promised[partition].committed;
         for id in record.isr.iter().chain(&record.elr) {
             let node = &self.nodes[id.0 as usize];
-            // One that lost its tail leaves with its registration, before it can lead.
+            // A replica that lost its log tail becomes ineligible when its broker registers, before it can lead.
             let lost_tail = node.kept == Kept::default() && node.epoch.is_none();
             let end = node.log(partition).map_or(Offset(0), |log| log.end());
             if !lost_tail && end.0 < committed.len() as i64 {
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// What may be said of every record of a partition that the controller writes.
+    /// Checks the invariants of every partition record that the controller writes.
     pub(crate) fn metadata_committed(&mut self, before: &Image) {
         let image = self.raft.image().clone();
         for partition in 0..self.plan.partitions {
@@ -173,8 +173,8 @@ impl World {
         });
     }
 
-    /// A broker that may lead no longer because it has registered anew, though its data is all there and the partition
-    /// is short of replicas.
+    /// A broker that became ineligible by registering again, although it has all its data and the partition is short of
+    /// replicas.
     fn struck_off(&self, before: &Image, after: &Image, partition: i32) -> Option<BrokerId> {
         let (old, new) = (before.partition(TOPIC, partition)?, after.partition(TOPIC, partition)?);
         let incarnation = |image: &Image, id| image.broker(id).map(|broker| broker.incarnation);
@@ -188,7 +188,7 @@ impl World {
         })
     }
 
-    /// Nothing that was committed is cut, unless it is not what was committed.
+    /// A truncation must not remove committed records.
     pub(crate) fn oracle_truncates(&mut self, node: usize, partition: usize, to: Offset) {
         let Some(log) = self.nodes[node].log(partition) else { return };
         let committed = &self.promised[partition].committed;
@@ -218,7 +218,7 @@ impl World {
         }
     }
 
-    /// ConsistentRead: what a consumer gets is what was committed, from whomever it reads.
+    /// ConsistentRead: a consumer gets only committed records, from any replica.
     pub(crate) fn oracle_consumed(&mut self, node: usize, partition: usize) {
         let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
         let committed = &self.promised[partition].committed;
@@ -236,7 +236,7 @@ impl World {
         self.stats.reads += 1;
     }
 
-    /// The end that consumers are told does not go back, among leaders of the newest epoch (KIP-207).
+    /// The end offset returned to consumers does not go back, among leaders of the newest epoch (KIP-207).
     pub(crate) fn oracle_latest(&mut self, node: usize, partition: usize, latest: Offset) {
         let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
         let epoch = hosted.replica.leadership().leader_epoch;
@@ -253,7 +253,7 @@ impl World {
         }
     }
 
-    /// NoCommittedRecordLost: what is acknowledged to `acks=all` is committed, where the producer was told.
+    /// NoCommittedRecordLost: a record acknowledged with `acks=all` is committed at the acknowledged offset.
     pub(crate) fn oracle_acked(&mut self, partition: usize, value: (u32, i32), offset: Offset, all: bool) {
         self.stats.acked += 1;
         if !all {
@@ -270,7 +270,7 @@ impl World {
         }
     }
 
-    /// Costly ones, for one log: epochs and producers are what the records say.
+    /// Expensive checks of one log: its epochs and producer state match its records.
     pub(crate) fn oracle_derived(&mut self, node: usize, partition: usize) {
         let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
         let grows = hosted
@@ -290,7 +290,7 @@ impl World {
         }
     }
 
-    /// What is not yet as it should be when nothing fails any more; `None` when all is well.
+    /// Describes what has not converged since the faults ended; `None` if everything has.
     pub(crate) fn unsettled(&self) -> Option<String> {
         for (number, node) in self.nodes.iter().enumerate() {
             if !self.runs(number) || node.epoch.is_none() || node.applied < self.raft.committed() {

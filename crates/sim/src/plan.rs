@@ -1,12 +1,12 @@
-//! What a seed stands for: the shape of the cluster, its habits, and the faults that befall it.
+//! The plan derived from a seed: the cluster's shape, its behaviour and its faults.
 
 use crate::queue::Time;
 use crate::random::Random;
 
-/// All that is drawn before the world begins.
+/// All random choices made before the simulation starts.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Where it comes from.
+    /// The seed of this plan.
     pub seed: u64,
     /// Brokers; all vote.
     pub nodes: usize,
@@ -16,17 +16,17 @@ pub struct Plan {
     pub min_isr: i32,
     /// Producers.
     pub producers: usize,
-    /// Microseconds between two looks of a producer.
+    /// Microseconds between two ticks of a producer.
     pub producer_pace_us: u64,
-    /// Of a thousand producers so many are content with `acks=1`.
+    /// Share of producers that use `acks=1`, per mille.
     pub leader_acks_per_mille: u64,
-    /// Of a thousand messages so many are late.
+    /// Share of messages that are late, per mille.
     pub late_per_mille: u64,
-    /// The latest they are, in microseconds.
+    /// The maximum delay of a late message, in microseconds.
     pub late_max_us: u64,
-    /// Of a thousand reads for followers so many take long, so that much can happen before they end.
+    /// Share of follower reads that are slow, per mille. Other events can happen before such a read ends.
     pub slow_read_per_mille: u64,
-    /// Of a thousand looks of a broker so many flush a log.
+    /// Share of broker ticks that flush a log, per mille.
     pub flush_per_mille: u64,
     /// Clocks are off by up to so many parts in a million.
     pub drift_ppm: u64,
@@ -45,7 +45,7 @@ pub enum Fault {
     /// The machine dies; of what was not flushed only a beginning is left. Passed over when more copies would be
     /// lost at once than the cluster is built for.
     PowerLoss { node: usize, down_ms: u64 },
-    /// The process stands still, and does not know it.
+    /// The process is paused without noticing it.
     Pause { node: usize, for_ms: u64 },
     /// No message goes this way.
     Cut { from: usize, to: usize, for_ms: u64 },
@@ -53,11 +53,11 @@ pub enum Fault {
     Isolate { node: usize, for_ms: u64 },
     /// A fifth of all messages are late.
     Slow { for_ms: u64 },
-    /// Answers of the controller are lost; what it did is done.
+    /// The controller's responses are lost, but its changes take effect.
     MuteAnswers { for_ms: u64 },
     /// The quorum elects another leader.
     Elect,
-    /// The broker is told to stop, and comes back.
+    /// A controlled shutdown, followed by a restart.
     Shutdown { node: usize, down_ms: u64 },
     /// The partition moves to other brokers.
     Reassign { partition: usize, shift: usize, count: usize },

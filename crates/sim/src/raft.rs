@@ -1,7 +1,7 @@
 //! A quorum that is always right: one log, taken in by the leader, committed when a majority is reachable.
 //!
-//! What it does not spare anybody: elections, leaders that do not know that they are deposed, proposals of unknown
-//! fate, late applies.
+//! The model still has elections, leaders that do not know that they are deposed, proposals with unknown outcomes, late
+//! applies.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::message::{Event, Message, Proposed};
 use crate::queue::Time;
 use crate::world::World;
 
-/// How often the quorum looks around, in microseconds.
+/// The quorum's tick interval, in microseconds.
 const TICK_US: Time = 20_000;
 
 /// How long a majority waits for a leader before it elects another.
@@ -60,7 +60,7 @@ impl Raft {
         self.images.len() - 1
     }
 
-    /// The metadata as committed, whoever knows it already.
+    /// The committed metadata, even if no broker has applied it yet.
     pub(crate) fn image(&self) -> &Image {
         self.images.last().expect("the one before any entry")
     }
@@ -73,7 +73,7 @@ impl Raft {
         outcome
     }
 
-    /// Whether all that was taken in is decided.
+    /// Whether no accepted proposal is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.taken.is_empty()
     }
@@ -149,7 +149,7 @@ impl World {
         let Some(term) = term else {
             return self.send(node, origin, Message::Proposed { number, outcome: Proposed::NotLeader });
         };
-        // One that does not know that it is deposed takes it, and it comes to nothing.
+        // A stale leader accepts the proposal, but never commits it.
         if term == self.raft.term && self.raft.leader == Some(node) {
             let origin_life = self.nodes[origin].life;
             self.raft.taken.push_back(Taken { origin, origin_life, number, command });

@@ -13,7 +13,7 @@ pub struct Stats {
     pub appended: u64,
     /// Records acknowledged.
     pub acked: u64,
-    /// Leaders of partitions that took office.
+    /// Partition leaders elected.
     pub elections: u64,
     /// Truncations by followers.
     pub truncations: u64,
@@ -21,7 +21,7 @@ pub struct Stats {
     pub reads: u64,
     /// Sequences that a deposed leader refused although its successor would not have.
     pub deposed_refusals: u64,
-    /// Leaders of the quorum that took office, in the second mode.
+    /// Leaders of the quorum elected, in the second mode.
     pub terms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The world of partitions in its second mode: what becomes of the metadata on nodes that it does not look into.
+//! The second mode of the partition simulation, in which real Raft nodes replicate the metadata.
 
 use milena_metadata::{Command, Image, Outcome};
 
@@ -19,7 +19,7 @@ pub(crate) struct Taken {
 const GENESIS: u64 = 0;
 
 impl World {
-    /// Whom a broker takes for the controller.
+    /// The controller, as far as a broker knows.
     pub(crate) fn controller_of(&self, node: usize) -> Option<usize> {
         match &self.consensus {
             Some(consensus) => consensus.leader(node),
@@ -32,7 +32,7 @@ impl World {
         if self.consensus.is_some() { self.known[node] } else { self.raft.committed() }
     }
 
-    /// Lets something happen to the quorum, and hears what comes of it.
+    /// Runs `act` on the quorum and handles the resulting events.
     pub(crate) fn with_consensus(&mut self, act: impl FnOnce(&mut dyn Consensus<Image, Outcome>)) {
         let Some(consensus) = &mut self.consensus else { return };
         consensus.advance(self.now);
@@ -40,7 +40,7 @@ impl World {
         self.hear();
     }
 
-    /// Lets happen in the quorum what comes before `at`, one thing; `false` if there is nothing.
+    /// Runs the quorum's next event if it is due by `at`; `false` if there is none.
     pub(crate) fn step_consensus(&mut self, at: Time) -> bool {
         let Some(consensus) = self.consensus.as_mut().filter(|it| it.next_at() <= at) else { return false };
         self.now = consensus.next_at();
@@ -58,14 +58,15 @@ impl World {
         while self.violation.is_none() && self.nodes.iter().any(|it| it.epoch.is_none()) {
             self.step_consensus(Time::MAX);
             let leader = self.nodes.iter().position(|it| it.believes.is_some());
-            // One that is deposed meanwhile may have written it in vain. A second one finds the first, and is stale.
+            // A deposed leader may not have committed the command, so propose it to each new one. A duplicate is stale
+            // and has no effect.
             if let Some(leader) =
                 leader.filter(|leader| asked != Some((*leader, self.nodes[*leader].believes)))
             {
                 asked = Some((leader, self.nodes[leader].believes));
                 self.with_consensus(|it| it.propose(leader, GENESIS, genesis.encode()));
             }
-            // Nobody looks again by itself before all are registered.
+            // No broker polls for metadata until all are registered.
             for node in 0..self.nodes.len() {
                 if self.nodes[node].applied < self.known_to(node) {
                     self.on_push(node);
@@ -74,7 +75,7 @@ impl World {
         }
     }
 
-    /// Tells the quorum who reaches whom.
+    /// Passes the network's connectivity to the quorum.
     pub(crate) fn connect_all(&mut self) {
         let Some(consensus) = &mut self.consensus else { return };
         for from in 0..self.nodes.len() {
@@ -93,7 +94,7 @@ impl World {
         self.with_consensus(|it| it.propose(node, ticket, command.encode()));
     }
 
-    /// What a process had taken in goes with it.
+    /// Drops the proposals that a dead process had accepted.
     pub(crate) fn forget_taken(&mut self, node: usize) {
         self.taken.retain(|_, taken| taken.node != node);
     }
@@ -123,7 +124,7 @@ impl World {
             return self.violate(|| format!("node {node} finds another state at {index} than was committed"));
         }
         self.known[node] = index;
-        // One that goes on with a snapshot comes to it by the way of the entries.
+        // A registered broker that receives a snapshot still reaches that state entry by entry.
         if self.nodes[node].epoch.is_none() {
             (self.nodes[node].applied, self.nodes[node].image) = (index, image.clone());
         }

@@ -4,7 +4,7 @@ use crate::plan::Plan;
 use crate::world::{Mode, Options, run};
 
 /// Leaves out numbers of `0..count` as long as the rest `fails`, in ever smaller pieces and at most `runs` attempts.
-/// Answers the rest.
+/// Returns the rest.
 pub fn fewest(count: usize, mut runs: usize, mut fails: impl FnMut(&[usize]) -> bool) -> Vec<usize> {
     let mut best: Vec<usize> = (0..count).collect();
     let mut size = count.div_ceil(2);

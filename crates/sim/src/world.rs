@@ -1,4 +1,4 @@
-//! The world: a queue of events, and whom they happen to.
+//! The simulated world: the event queue, the brokers and the clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,10 +33,10 @@ pub(crate) const TOPIC_NAME: &str = "orders";
 /// How long the cluster may take to recover when nothing fails any more, in microseconds.
 const RECOVERY_US: Time = 60_000_000;
 
-/// How often it is looked whether it has.
+/// Interval between checks for recovery.
 const LOOK_US: Time = 200_000;
 
-/// What keeps the metadata.
+/// The Raft implementation that replicates the metadata.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
     /// A model of Raft that is always right, and fast.
@@ -52,7 +52,7 @@ pub enum Mode {
 pub struct Options {
     /// Keep a line per notable event.
     pub trace: bool,
-    /// What keeps the metadata.
+    /// The Raft implementation that replicates the metadata.
     pub mode: Mode,
 }
 
@@ -208,7 +208,7 @@ impl World {
         }
     }
 
-    /// Keeps a line, if lines are wanted.
+    /// Adds a trace line, if tracing is on.
     pub(crate) fn trace(&mut self, line: impl FnOnce(&Self) -> String) {
         if self.lines.is_some() {
             let line = format!("{:>12.6} {}", self.now as f64 / 1e6, line(self));
@@ -279,7 +279,7 @@ impl World {
         }
     }
 
-    /// Nothing fails any more. Who is paused comes back by itself, with what was sent to it meanwhile in its order.
+    /// Ends all faults. A paused node resumes by itself and receives its waiting messages in order.
     fn heal(&mut self) {
         self.trace(|_| "nothing fails any more".to_owned());
         self.healing = true;

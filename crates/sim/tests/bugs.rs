@@ -1,5 +1,5 @@
-//! The test of the tests: a rule that is taken back must be missed. `cargo test --profile sim -p milena-sim --features
-//! bugs`; the table is in `crates/sim/README.md`.
+//! Checks that injected bugs are detected. `cargo test --profile sim -p milena-sim --features bugs`; the table is in
+//! `crates/sim/README.md`.
 #![cfg(feature = "bugs")]
 
 use milena_bugs::{Bug, with};
@@ -102,7 +102,7 @@ fn judged(bug: Option<Bug>, reply: &Reply) -> Judgement {
     with(bug, || replica.judge_reply(&asked, reply, &epochs))
 }
 
-/// Those whose race is too rare for a bounded number of seeds: what the state machine decides at the crossing.
+/// For races too rare for a bounded number of seeds, checks the state machine's decision directly.
 #[test]
 fn a_rule_decides_otherwise_when_it_is_taken_back() {
     let diverging = Reply::Diverging(EpochEnd { epoch: LeaderEpoch(2), end_offset: Offset(9) });
@@ -217,14 +217,14 @@ fn a_controller_decides_otherwise_when_a_rule_is_taken_back() {
         ..Partition::new(ids(&[1, 2, 3]), ids(&[1, 2, 3]), 3)
     };
 
-    // Broker 1 may have advanced the high watermark alone before it heard that two are asked for now.
+    // Broker 1 may have advanced the high watermark alone before it learnt that the minimum is now two.
     let lowered = || {
         let change = PartitionChange { min_insync_replicas: 2, ..PartitionChange::new(&before, &is_active) };
         change.build().expect("the minimum is another").elr
     };
     assert_eq!((lowered(), with(Some(Bug::M8), lowered)), (ids(&[]), ids(&[2, 3])));
 
-    // Assigned again before the leader has heard of either, broker 3 would count as it was.
+    // If broker 3 were assigned again before the leader saw either change, its old position would count.
     let dropped = || {
         let change = PartitionChange { replicas: ids(&[1, 2]), ..PartitionChange::new(&before, &is_active) };
         change.build().expect("the replicas are others").leader_epoch

@@ -21,7 +21,7 @@ fn groups_keep_their_promises_whoever_coordinates() {
         refused += outcome.refused;
         read += outcome.read;
     }
-    // A world in which nothing happens keeps its promises too.
+    // An idle simulation would pass too, so check that enough happened.
     assert!(
         generations > 1_000 && committed > 10_000 && refused > 500 && read > 1_000,
         "{generations} {committed} {refused} {read}"

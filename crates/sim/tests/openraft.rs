@@ -17,7 +17,7 @@ fn nothing_promised_is_broken_whatever_fails() {
         assert_eq!(report.violation, None, "seed={seed}: {AGAIN} --openraft --seed {seed}");
         stats.add(&report.stats);
     }
-    // A world in which nothing happens keeps its promises too.
+    // An idle simulation would pass too, so check that enough happened.
     assert!(stats.faults > 900 && stats.terms > 150 && stats.elections > 200, "{stats:?}");
     assert!(stats.acked > 150_000 && stats.truncations > 50, "{stats:?}");
 }
@@ -68,7 +68,7 @@ fn the_same_seed_gives_the_same_run() {
     }
 }
 
-/// The test of the tests, as in `bugs.rs`.
+/// Checks that injected bugs are detected, as in `bugs.rs`.
 #[cfg(feature = "bugs")]
 #[test]
 fn mistakes_of_the_quorum_are_noticed() {

@@ -18,7 +18,7 @@ fn transactions_keep_their_promises_whatever_the_network_does() {
         committed += outcome.committed;
         aborted += outcome.aborted;
     }
-    // A world in which nothing happens keeps its promises too.
+    // An idle simulation would pass too, so check that enough happened.
     assert!(committed > 3_000 && aborted > 3_000, "{committed} committed, {aborted} aborted");
 }
 

@@ -1,4 +1,4 @@
-//! Nodes with the real openraft, and what connects them. A world on top says what befalls them and what they are asked.
+//! Nodes with the real openraft, and what connects them. The simulation on top supplies faults and requests.
 
 mod orders;
 
@@ -15,13 +15,13 @@ use super::oracle::Oracle;
 use crate::queue::{Queue, Time};
 use crate::random::Random;
 
-/// How often a node looks at its clock, in microseconds.
+/// A node's tick interval, in microseconds.
 const TICK_US: Time = 5_000;
 
 /// After so long a connection that carries nothing is given up.
 const BROKEN_US: Time = 300_000;
 
-/// How soon a process that is gone refuses.
+/// Time until a dead process refuses a connection.
 const REFUSED_US: Time = 200;
 
 /// What happens next in the cluster by itself.
@@ -36,14 +36,14 @@ enum Event {
     GiveUp(Broken),
 }
 
-/// What the world hears of.
+/// An event reported to the simulation.
 #[derive(Debug)]
 pub(crate) enum News<A> {
     /// A node has applied more, begun to lead or ceased to.
     Moved { node: usize },
-    /// What became of a command.
+    /// The outcome of a command.
     Proposed { ticket: u64, outcome: Result<Applied<A>, ProposeError> },
-    /// What became of a read; without an index if it was refused.
+    /// The outcome of a read; without an index if it was refused.
     Read { ticket: u64, index: Option<u64> },
 }
 
@@ -55,11 +55,11 @@ struct Node<A> {
     disk: SimDisk,
     dir: PathBuf,
     process: Option<Process<A>>,
-    /// When this life began.
+    /// When this process started.
     since: Time,
     rate_ppm: u64,
     is_paused: bool,
-    /// What has arrived meanwhile, in its order.
+    /// Packets that arrived during a pause, in order.
     backlog: Vec<Sent>,
     /// Its disk takes long.
     is_slow: bool,
@@ -68,7 +68,7 @@ struct Node<A> {
     stood: (u64, LeaderInfo),
 }
 
-/// How the answer to somebody came out.
+/// The result of a client's request.
 enum Finished<A> {
     Proposed { ticket: u64, before: u64, command: Bytes, outcome: Result<Applied<A>, ProposeError> },
     Read { ticket: u64, before: u64, index: Option<u64> },
@@ -88,7 +88,7 @@ pub(crate) struct Cluster<A> {
     cut: BTreeSet<(usize, usize)>,
     /// Many packets are late.
     is_rough: bool,
-    /// Loses its power as soon as it has given a vote.
+    /// The node that loses power as soon as it has granted a vote.
     trap: Option<usize>,
     /// When the last packet from one to another arrives.
     arrives: BTreeMap<(usize, usize), Time>,
@@ -167,7 +167,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.lines.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Keeps a line, if lines are wanted.
+    /// Adds a trace line, if tracing is on.
     pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
         let now = self.now;
         if let Some(lines) = &mut self.lines {
@@ -202,13 +202,13 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.queue.next_at().unwrap_or(Time::MAX)
     }
 
-    /// The world's time, if nothing happens here before.
+    /// Advances the clock to `now`. No event may be due earlier.
     pub(crate) fn advance(&mut self, now: Time) {
         debug_assert!(self.queue.next_at().is_none_or(|at| at >= now));
         self.now = self.now.max(now);
     }
 
-    /// What has become known since the last time; an error is a promise that was broken.
+    /// Takes the events since the last call. An error is a violated invariant.
     pub(crate) fn take_news(&mut self) -> Result<Vec<News<A>>, String> {
         match self.violation.take() {
             Some(violation) => Err(violation),
@@ -216,7 +216,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         }
     }
 
-    /// Lets the next thing happen.
+    /// Runs the next event.
     pub(crate) fn step(&mut self) {
         let Some((at, event)) = self.queue.pop() else { return };
         self.now = at;

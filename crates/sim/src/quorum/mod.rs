@@ -1,9 +1,10 @@
 //! The quorum itself: whole nodes with the real openraft, our log on disk, votes, applied state and reads.
 //!
 //! The other simulations run on the same nodes in their second mode. [`run`] looks at the quorum alone, harder than
-//! they do: slow disks, a loss of power everywhere, false accusations of leaders, clients that ask for blocks of producer
-//! ids and for the index of a read. What the first mode takes for granted is checked here: one order of commands, none
-//! of them lost that was answered, one leader per term, reads that miss nothing, and agreement soon after the last fault.
+//! they do: slow disks, a loss of power everywhere, false reports of a leader's death, clients that ask for blocks of
+//! producer ids and for the index of a read. What the first mode takes for granted is checked here: one order of
+//! commands, no acknowledged command lost, one leader per term, reads that miss nothing, and agreement soon after the
+//! last fault.
 
 mod cluster;
 mod nodes;
@@ -46,19 +47,19 @@ pub struct Outline {
     pub incidents: Incidents,
     /// Terms that had a leader.
     pub terms: usize,
-    /// Commands that somebody was told are in the log.
+    /// Commands acknowledged to clients.
     pub answered: usize,
     /// Snapshots that followers have taken.
     pub snapshots: usize,
     /// Hash over every event: the same seed gives the same.
     pub trace_hash: u64,
-    /// The promise that was broken.
+    /// The violated invariant.
     pub violation: Option<String>,
     /// What happened last, if that was asked for.
     pub trace: Vec<String>,
 }
 
-/// Runs a seed: faults, their end, and agreement. So much happens as `incidents` say.
+/// Runs a seed: faults, their end, and agreement. `incidents` selects which faults happen.
 pub fn run(seed: u64, trace: bool, incidents: Incidents) -> Outline {
     let mut world = World::new(seed);
     world.incidents = incidents;
@@ -121,7 +122,7 @@ enum Event {
 
 struct World {
     random: Random,
-    /// For what befalls the cluster, so that leaving some of it out does not change the rest.
+    /// A separate generator for faults, so that omitting some does not change the rest.
     dice: Random,
     queue: Queue<Event>,
     cluster: Cluster<Outcome>,
@@ -197,7 +198,7 @@ impl World {
         self.queue.push(self.cluster.now() + after, event);
     }
 
-    /// Lets the next thing happen, in the cluster or to it.
+    /// Runs the next event of the cluster or of the simulation.
     fn step(&mut self) -> Result<(), String> {
         match self.queue.next_at() {
             Some(at) if at < self.cluster.next_at() => {
@@ -241,7 +242,7 @@ impl World {
         self.push(pace, Event::Ask);
         let node = self.random.below(self.cluster.len());
         let reads = self.random.per_mille(200);
-        // Mostly one that believes to lead.
+        // Mostly ask a node that believes it is the leader.
         if !self.cluster.runs(node) || !self.cluster.leader(node).is_self && !self.random.per_mille(50) {
             return;
         }
@@ -256,8 +257,8 @@ impl World {
         self.cluster.propose(node, self.next_ticket, Command { decided_at, records }.encode());
     }
 
-    /// An operator asks the leader for other voters, or for another leader. In the end, and where members do not change,
-    /// for all of them.
+    /// An operator asks the leader for other voters, or for another leader. At the end of a run, and in runs with fixed
+    /// members, the request names all nodes.
     fn change_members(&mut self) {
         let pace = if self.is_healing { 500_000 } else { self.dice.range(100_000, 3_000_000) };
         self.push(pace, Event::Members);
@@ -337,7 +338,7 @@ impl World {
                 self.cluster.slow_down(node, true);
                 self.push(long, Event::Fast(node));
             }
-            // Somebody believes that the leader is dead: it is cut off, or nothing is wrong with it.
+            // The nodes are notified that the leader is dead, although it is only isolated or even healthy.
             6 => {
                 let leader = (0..nodes).find(|node| self.cluster.leader(*node).is_self);
                 if let Some(leader) = leader.filter(|_| self.dice.per_mille(700)) {
@@ -345,7 +346,7 @@ impl World {
                 }
                 self.cluster.accuse(node);
             }
-            // Two that cannot hear each other campaign, and who votes for one of them does not remember it.
+            // Two candidates cannot reach each other, and a voter loses power right after it votes for one of them.
             7 => {
                 let leader = (0..nodes).find(|node| self.cluster.leader(*node).is_self);
                 let voter = leader.unwrap_or(node);

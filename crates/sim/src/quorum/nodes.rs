@@ -1,4 +1,4 @@
-//! Nodes that replicate what a world is about, as the world knows them.
+//! Real Raft nodes that replicate a simulation's state machine.
 
 use std::sync::{Arc, Mutex};
 
@@ -92,11 +92,11 @@ where
     }
 }
 
-/// A replica, with a word about each step.
+/// A replica that reports each step to the simulation.
 struct Machine<R: Replica> {
     node: usize,
     replica: R,
-    /// It has a state of which nobody has been told.
+    /// It has restored a state that is not reported yet.
     is_restored: bool,
     notes: Notes<R>,
 }

@@ -10,13 +10,13 @@ pub(super) struct Oracle {
     log: BTreeMap<u64, Bytes>,
     /// Leaders by term.
     leaders: BTreeMap<u64, usize>,
-    /// The highest index that a client was told.
+    /// The highest index returned to a client.
     answered: u64,
     promised: BTreeMap<u64, Bytes>,
 }
 
 impl Oracle {
-    /// The highest index that a client has heard of.
+    /// The highest index returned to a client.
     pub(super) fn answered(&self) -> u64 {
         self.answered
     }
@@ -26,7 +26,7 @@ impl Oracle {
         self.leaders.len()
     }
 
-    /// Commands that somebody was told are in the log.
+    /// Commands acknowledged to clients.
     pub(super) fn promises(&self) -> usize {
         self.promised.len()
     }
@@ -61,7 +61,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// The same of a command, which somebody is now told is at `index`.
+    /// Linearizability of a command that is now acknowledged at `index`.
     pub(super) fn logged(&mut self, before: u64, index: u64, command: Bytes) -> Result<(), String> {
         if index <= before {
             return Err(format!("a command at {index} was handed in when {before} had been answered"));
@@ -74,7 +74,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Durability: whoever has applied `upto` has applied all that was answered up to it.
+    /// Durability: a node that has applied `upto` has applied every acknowledged command up to it.
     pub(super) fn complete(&self, upto: u64) -> Result<(), String> {
         let missing = self.promised.range(..=upto).find(|(index, _)| !self.log.contains_key(index));
         missing.map_or(Ok(()), |(index, _)| Err(format!("the command answered at {index} is gone")))

@@ -153,7 +153,7 @@ impl Client {
         self.waiting = Some(Request { client, number, id, unit, call });
     }
 
-    /// An answer arrives; returns what it means, or `None` if nobody waits for it.
+    /// An answer arrives; returns what it means, or `None` if the client does not wait for it.
     pub(super) fn hear(&mut self, number: u64, heard: Heard) -> Option<Learnt> {
         let request = self.waiting.take_if(|it| it.number == number && !self.is_dead)?;
         let abort = vec![Step::End { commit: false }];

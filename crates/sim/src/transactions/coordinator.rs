@@ -22,7 +22,7 @@ pub(super) struct Coordinator {
     pairs: BTreeMap<Bytes, Bytes>,
     initial: Transactions,
     log: Vec<Vec<u8>>,
-    /// Offsets of open transactions: by whom, and of which.
+    /// Offsets of open transactions: their producer and transaction.
     pub(super) pending: Vec<(ProducerIdAndEpoch, Unit)>,
 }
 
@@ -58,7 +58,7 @@ impl Coordinator {
         self.fresh
     }
 
-    /// The log gives the state, on whatever voter.
+    /// Checks that replaying the log gives the same state, as it must on every voter.
     pub(super) fn replay(&self) {
         let mut replayed = self.initial.clone();
         let first = self.index + 1 - self.log.len() as u64;
@@ -152,7 +152,7 @@ impl World {
         Ok(())
     }
 
-    /// A partition's leader asks for a producer.
+    /// A partition leader adds or verifies a partition on a producer's behalf.
     pub(super) fn enlist(&mut self, enlist: Enlist) {
         let (id, produce) = (enlist.request.id.clone(), enlist.produce);
         let outcome = if produce.adds {
@@ -164,7 +164,7 @@ impl World {
         self.send(Message::Enlisted(enlist, outcome));
     }
 
-    /// Applies a command as the log has it, with everything that must hold around it.
+    /// Applies a command in its logged form, and checks the invariants.
     pub(super) fn apply(&mut self, command: Command) -> Answer {
         let coordinator = &mut self.coordinator;
         let before = coordinator.state.clone();

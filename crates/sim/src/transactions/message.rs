@@ -2,7 +2,7 @@
 
 use milena_txn::{Command, ProducerIdAndEpoch, Refusal, TopicId, TransactionVersion};
 
-/// A transaction as its client sees it: what the oracles call by name.
+/// Identifies a client's transaction for the oracles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Unit(pub(super) u64);
 
@@ -54,7 +54,7 @@ pub(super) struct Produce {
     pub(super) adds: bool,
 }
 
-/// A leader asks the coordinator for a producer before the first batch of a transaction.
+/// A leader asks the coordinator on a producer's behalf before the first batch of a transaction.
 #[derive(Debug, Clone)]
 pub(super) struct Enlist {
     pub(super) request: Request,
@@ -76,7 +76,7 @@ pub(super) struct Marker {
     pub(super) leader_epoch: i32,
 }
 
-/// What a client hears: a refusal, or what it is from now on, if that changes.
+/// The response to a client: a refusal, or its new producer id and epoch if they change.
 pub(super) type Heard = Result<Option<ProducerIdAndEpoch>, Failure>;
 
 /// Why a client's call failed.

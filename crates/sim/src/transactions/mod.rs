@@ -1,11 +1,11 @@
 //! Transactions, from clients over the coordinator to replicated partitions and back to readers.
 //!
 //! The decisions are the product's: `txn` for the coordinator, `partition` for what leaders and followers know of
-//! producers. The network delays, repeats and loses; copies of messages come when nobody expects them any more.
-//! Coordinators and leaders change, clients lose patience, time out and leave zombies behind, topics are deleted.
-//! Half of the seeds begin shortly before the epochs are used up.
+//! producers. The network delays, repeats and loses; copies of messages arrive very late. Coordinators and leaders
+//! change, clients retry, time out and leave zombies behind, topics are deleted. Half of the seeds begin shortly before
+//! the epochs are used up.
 //!
-//! What a seed does follows from it alone. Broken promises are panics, caught by [`run`].
+//! A run depends only on its seed. Violated invariants are panics, caught by [`run`].
 
 mod client;
 mod coordinator;
@@ -38,14 +38,14 @@ const DOOMED: TopicId = TopicId([2; 16]);
 /// Messages on their way, at most; more are lost. So many late copies are kept as well.
 const NETWORK: usize = 20;
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Outcome {
     /// Parts of transactions, in partitions and groups, that readers saw.
     pub committed: usize,
-    /// And that they were spared.
+    /// Aborted parts, which readers did not see.
     pub aborted: usize,
-    /// The promise that was broken.
+    /// The violated invariant.
     pub violation: Option<String>,
 }
 
@@ -66,7 +66,7 @@ struct World {
     coordinator: Coordinator,
     partitions: BTreeMap<Place, Partition>,
     network: Vec<Message>,
-    /// Copies that come when nobody expects them any more.
+    /// Copies of messages that arrive very late.
     late: Vec<Message>,
     clients: Vec<Client>,
     oracle: Oracle,
@@ -94,7 +94,7 @@ fn nearly_exhausted() -> &'static Transactions {
                 expected: None,
                 fresh_producer_id,
             }));
-            // Aborts of nothing, as a new client may ask for; each takes an epoch.
+            // Aborts of empty transactions, as a new client may ask for; each takes an epoch.
             for epoch in 0..i16::MAX - 6 {
                 apply(Command::EndTransaction(EndTransaction {
                     transactional_id: id.to_owned(),
@@ -142,7 +142,7 @@ impl World {
                 self.go_on(client, true);
             }
             620..680 => {
-                // A client loses patience.
+                // A client times out and retries.
                 let client = self.some_client();
                 self.send_again(client);
             }
@@ -170,7 +170,7 @@ impl World {
         self.clients.push(Client::new(self.clients.len(), id, is_new));
     }
 
-    /// One that lives. An id without such gets one.
+    /// Picks a live client. Starts one for each transactional id that has none.
     fn some_client(&mut self) -> usize {
         for id in IDS {
             if self.clients.iter().all(|it| it.id != id || it.is_dead) {
@@ -261,7 +261,7 @@ impl World {
             Some(Learnt::AbortRefused) => panic!("the client of {unit:?} may not abort it"),
         }
         if !is_new && self.clients[client].waiting.is_none() {
-            // Old clients' messages must not outlive their call: against that, their protocol has nothing.
+            // Old clients' messages must not outlive their call, because their protocol has no protection against that.
             let lives = |it: &Message| {
                 let of = match it {
                     Message::Request(it) => it.client,
@@ -352,7 +352,7 @@ impl World {
         self.send(Message::Request(request));
     }
 
-    /// The marker is where it belongs, for good.
+    /// Proposes to record a marker as written.
     fn marked(&mut self, marker: Marker) {
         let command = coordinator::written(marker, self.now_ms);
         self.send(Message::Proposal(command));

@@ -1,10 +1,9 @@
 //! What must hold whatever happens on the network.
 //!
 //! - A decision never changes, and is the one its client asked for, or an abort for a reason.
-//! - Everything of a client's transaction has one outcome, and what its client was told is true.
-//! - One transaction of the coordinator is one of its client: no message of a finished one reaches the next (T1,
-//!   T4, T5, T8).
-//! - `(producer id, epoch)` never goes back, and a producer id is never used again (P4, P7).
+//! - All parts of a client's transaction have the same outcome, which is the one reported to the client.
+//! - Each coordinator transaction matches one client transaction: no message of a finished one affects the next.
+//! - `(producer id, epoch)` never goes back, and a producer id is never used again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +63,7 @@ impl Oracle {
         }
     }
 
-    /// The client is told that its transaction ended this way.
+    /// The client receives this outcome of its transaction.
     pub(super) fn told(&mut self, unit: Unit, commit: bool) {
         let story = self.stories.entry(unit).or_default();
         let outcome = *story.outcome.get_or_insert(commit);

@@ -1,7 +1,7 @@
 //! A replicated partition as far as transactions go: logs, what each replica knows of producers, a high watermark.
 //!
-//! Replication itself is right here; what it must do is the business of the other simulation. A leader change loses
-//! what the new leader had not fetched, and everything that is known is known from the log.
+//! Replication is assumed correct here; the partition simulation tests it. A leader change loses the records that the
+//! new leader had not fetched, and all state is derived from the log.
 
 use milena_bugs::{Bug, is_on};
 use milena_partition::{
@@ -34,7 +34,7 @@ struct Replica {
     producers: Producers,
 }
 
-/// Who waits for the high watermark.
+/// A request that waits for the high watermark.
 #[derive(Debug)]
 pub(super) enum Waiter {
     Client(Request),
@@ -161,7 +161,7 @@ impl Partition {
         Taken::Waits
     }
 
-    /// A marker arrives. Returns whether the coordinator is told at once that nothing is left to do.
+    /// Handles a marker. Returns it if the coordinator can be answered at once because nothing is left to do.
     pub(super) fn mark(&mut self, marker: Marker) -> Option<Marker> {
         let coordinator_epoch = marker.term as i32;
         let leader_epoch = self.leader_epoch;
@@ -203,7 +203,7 @@ impl Partition {
         None
     }
 
-    /// A follower fetches so many entries; returns whom the high watermark releases.
+    /// Followers fetch entries. Returns the waiters that the high watermark releases.
     pub(super) fn replicate(&mut self, random: &mut Random, all: bool) -> Vec<Waiter> {
         for at in 0..REPLICAS {
             let missing = self.replicas[self.leader].log.len() - self.replicas[at].log.len();
@@ -221,7 +221,7 @@ impl Partition {
         self.waiting.extract_if(.., |(end, _)| *end <= high_watermark).map(|(_, waiter)| waiter).collect()
     }
 
-    /// Another replica leads; returns who waited at the old leader.
+    /// Elects a leader. Returns the waiters of the old leader.
     pub(super) fn elect(&mut self, random: &mut Random) -> Vec<Waiter> {
         self.leader = random.below(REPLICAS);
         self.leader_epoch += 1;
@@ -235,7 +235,7 @@ impl Partition {
         }
         let leader = &mut self.replicas[self.leader];
         leader.producers.forget_verifications();
-        // Whoever followed knows what the log says, no less and no more (T11).
+        // A former follower's producer state must equal a replay of the log.
         let replayed = Replica::replayed(&log);
         assert_eq!(
             leader.producers.entries(),
@@ -245,14 +245,15 @@ impl Partition {
         std::mem::take(&mut self.waiting).into_iter().map(|(_, waiter)| waiter).collect()
     }
 
-    /// First offset whose fate is open, or that is not replicated.
+    /// First offset that is in an undecided transaction or not replicated.
     fn last_stable_offset(&self) -> usize {
         let high_watermark = Offset(self.high_watermark as i64);
         let unstable = self.replicas[self.leader].producers.first_unstable_offset(high_watermark);
         unstable.map_or(self.high_watermark, |it| (it.0 as usize).min(self.high_watermark))
     }
 
-    /// A consumer that reads committed goes on: transactions whose records it passes, and whether it sees them.
+    /// Advances a `read_committed` consumer. Returns the transactions whose records it passes, and whether it sees
+    /// them.
     pub(super) fn read(&mut self) -> Vec<(Unit, bool)> {
         let end = self.last_stable_offset();
         let mut read = Vec::new();
@@ -274,7 +275,7 @@ impl Partition {
         read
     }
 
-    /// Whether the record is in the log that everybody has.
+    /// Whether the record is below the high watermark.
     pub(super) fn has(&self, produce: Produce) -> bool {
         let kind = Kind::Data { sequence: produce.sequence, unit: produce.unit };
         let log = &self.replicas[self.leader].log[..self.high_watermark];

@@ -5,7 +5,7 @@ use milena_txn::{Command, State};
 use super::{DOOMED, IDS, World};
 
 impl World {
-    /// The network heals, clients finish what they began, and nothing may stay open or blocked (P8).
+    /// The network heals, clients finish what they began, and nothing may stay open or blocked.
     pub(super) fn come_to_rest(&mut self) {
         self.is_rough = false;
         for round in 0.. {
@@ -60,7 +60,7 @@ impl World {
         }
     }
 
-    /// A new process gets a transaction through, without being told to wait for long.
+    /// A new client must complete a transaction without a long wait.
     fn one_more(&mut self, id: &str) {
         self.start_client(id);
         let client = self.clients.len() - 1;

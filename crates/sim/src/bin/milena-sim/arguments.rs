@@ -32,7 +32,7 @@ impl Arguments {
     }
 }
 
-/// Reads it; `None` if it makes no sense.
+/// Parses the command line; `None` if it is invalid.
 pub(crate) fn arguments() -> Option<Arguments> {
     let jobs = std::thread::available_parallelism().map_or(1, |it| it.get() as u64);
     let mut it = Arguments {

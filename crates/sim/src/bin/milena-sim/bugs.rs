@@ -1,10 +1,10 @@
-//! The test of the tests.
+//! Checks that the simulations detect injected bugs.
 
 use std::process::ExitCode;
 
 use crate::arguments::Arguments;
 
-/// Makes every known mistake in turn, or one, and prints the table of `crates/sim/README.md`.
+/// Injects every known bug in turn, or one, and prints the table of `crates/sim/README.md`.
 pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
     println!("| row | the mistake | seeds until noticed | how |");
     println!("|---|---|---|---|");

@@ -1,10 +1,10 @@
-//! What is printed of a seed that fails: what of it matters, and how to see it again.
+//! Explains a failing seed: the faults that matter, and how to reproduce it.
 
 use std::process::Command;
 
 use milena_sim::{Incidents, Mode, Options, Plan, fewest, run, shrink};
 
-/// Runs that are spent on leaving things out.
+/// Maximum number of runs spent on shrinking.
 const RUNS: usize = 60;
 
 /// Prints the faults that matter, of a plan that fails.
@@ -22,7 +22,7 @@ pub(crate) fn plan(plan: &Plan, mode: Mode) {
     again(mode, &format!("--seed {} --events {}", plan.seed, plan.events));
 }
 
-/// The same of a world that draws its incidents as it goes; `run` answers what was broken, and what happened.
+/// The same for a simulation that draws its incidents as it runs. `run` returns the violation and the incidents.
 pub(crate) fn incidents(
     seed: u64,
     mode: Mode,

@@ -17,7 +17,7 @@ fn main() -> ExitCode {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
-    // Broken promises are panics, and are told otherwise.
+    // Invariant violations are panics, and are reported separately.
     if std::env::var_os("RUST_BACKTRACE").is_none() {
         std::panic::set_hook(Box::new(|_| {}));
     }
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one seed, twice, as the second run must be the first again.
+/// Runs one seed twice, to check that the run is deterministic.
 fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     let plan = Plan::of(seed, arguments.events);
     let options = Options { trace: arguments.trace, mode: arguments.mode };

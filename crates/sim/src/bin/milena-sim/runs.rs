@@ -11,7 +11,7 @@ use milena_sim::{Incidents, Options, Plan, groups, run, transactions};
 use crate::arguments::Arguments;
 use crate::explain;
 
-/// Runs each seed and adds what it came to, in the order in which they end. Answers how many seconds it took.
+/// Runs each seed and passes the results to `add` in order of completion. Returns the elapsed seconds.
 fn each<T>(arguments: &Arguments, run: impl Fn(u64) -> T + Sync, add: impl FnMut(u64, T) + Send) -> f64 {
     let chosen = arguments.chosen();
     let (next, last, add) = (AtomicU64::new(*chosen.start()), *chosen.end(), Mutex::new(add));
@@ -37,7 +37,7 @@ fn exit(failed: u64) -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints the seeds that failed, in order, and answers the first.
+/// Prints the seeds that failed, in order, and returns the first.
 fn first_of(failed: &mut [u64]) -> Option<u64> {
     failed.sort_unstable();
     let first = *failed.first()?;

@@ -1,4 +1,4 @@
-//! What befalls nodes, and what they are asked.
+//! Faults and requests for the nodes.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{Cluster, Event, Finished, REFUSED_US, TICK_US, Told};
 use crate::queue::Time;
 
 impl<A: Send + Sync + 'static> Cluster<A> {
-    /// A process begins. That it can is an oracle: whatever killed the one before it.
+    /// Starts a process. This must succeed however the previous one ended, or it is a violation.
     pub(crate) fn start(&mut self, node: usize) {
         if self.nodes[node].process.is_some() {
             return;
@@ -55,7 +55,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         }
         self.note(|| format!("node {node} is gone, power lost: {power_lost}"));
         for (client, broken) in self.wire.disconnect(node) {
-            // What it has sent arrives before that.
+            // Packets that it has already sent arrive before the connection breaks.
             let last = self.arrives.get(&(node, client)).copied().unwrap_or(0);
             self.queue.push(last.max(self.now) + REFUSED_US, Event::GiveUp(broken));
         }
@@ -65,7 +65,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.nodes[node].process.is_some() && !self.nodes[node].is_paused
     }
 
-    /// A process stands still for some time, and does not know it.
+    /// Pauses a process, which does not notice it.
     pub(crate) fn pause(&mut self, node: usize, for_us: Time) {
         let it = &mut self.nodes[node];
         if it.process.is_some() && !it.is_paused {
@@ -74,7 +74,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         }
     }
 
-    /// A process that stood still goes on, with what lies in its sockets.
+    /// Resumes a paused process and delivers the packets that waited.
     pub(crate) fn resume(&mut self, node: usize) {
         self.nodes[node].is_paused = false;
         for sent in std::mem::take(&mut self.nodes[node].backlog) {
@@ -95,8 +95,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.nodes[node].is_slow = is_slow;
     }
 
-    /// The next vote that the node gives is the last thing that it does for the moment: the power is gone before the
-    /// disk has written.
+    /// The node loses power right after it grants its next vote, before its pending writes reach the disk.
     pub(crate) fn lose_power_after_vote(&mut self, node: Option<usize>) {
         self.trap = node;
     }
@@ -106,21 +105,21 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.is_rough = is_rough;
     }
 
-    /// Everybody believes that its leader is dead, and that `successor` should follow it.
+    /// Tells every node that its leader is dead and that `successor` should take over.
     pub(crate) fn accuse(&mut self, successor: usize) {
         for node in 0..self.nodes.len() {
             let Some(leader) = self.leader(node).leader.filter(|_| self.runs(node)) else { continue };
             let Some(process) = &self.nodes[node].process else { continue };
             let group = process.group().clone();
             process.spawn(async move {
-                // It may have heard better meanwhile.
+                // The node may have learnt of a new leader meanwhile.
                 let _ = group.leader_died(leader, NodeId(successor as u64)).await;
             });
             self.turn(node);
         }
     }
 
-    /// Who leads, as far as a node knows.
+    /// The leader, as far as a node knows.
     pub(crate) fn leader(&self, node: usize) -> LeaderInfo {
         let process = self.nodes[node].process.as_ref();
         process.map_or_else(LeaderInfo::default, |it| *it.group().leader().borrow())
@@ -131,7 +130,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.nodes[node].process.as_ref().map_or(0, |it| it.group().applied_index())
     }
 
-    /// Proposes a command to a node; [`News::Proposed`] tells what became of it, unless the node dies before.
+    /// Proposes a command to a node; [`News::Proposed`] reports the outcome, unless the node dies before.
     pub(crate) fn propose(&mut self, node: usize, ticket: u64, command: Bytes) {
         let Some(process) = self.nodes[node].process.as_ref().filter(|_| self.runs(node)) else { return };
         let (group, finished, before) =
@@ -144,8 +143,8 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.turn(node);
     }
 
-    /// Asks a node to make these the voters, as the leader of a cluster does that is told to: those who are new listen
-    /// first. Who does not vote any more goes on to listen, if `others_stay`.
+    /// Asks a node to make these the voters. As in a real cluster, new members join as learners first. Former voters
+    /// stay as learners if `others_stay`.
     pub(crate) fn change_voters(&mut self, node: usize, voters: &BTreeSet<usize>, others_stay: bool) {
         let Some(process) = self.nodes[node].process.as_ref().filter(|_| self.runs(node)) else { return };
         let (group, voters) = (process.group().clone(), voters.iter().map(|id| NodeId(*id as u64)));
@@ -158,7 +157,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
                     return;
                 }
             }
-            // Whoever asks looks at what has become of it.
+            // The caller checks the resulting membership.
             let _ = match others_stay {
                 true => group.keep_voters(voters).await,
                 false => group.change_voters(voters).await,
@@ -173,7 +172,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         status.map_or_else(BTreeSet::new, |it| it.voters.iter().map(|id| id.0 as usize).collect())
     }
 
-    /// Where the nodes stand, in words.
+    /// A description of each node's state.
     pub(crate) fn stands(&self) -> String {
         let stands = self.nodes.iter().filter_map(|it| it.process.as_ref()).map(|process| {
             let status = process.group().status();
