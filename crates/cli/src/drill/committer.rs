@@ -1,4 +1,4 @@
-//! A group without members whose offsets are committed, and asked for, again and again.
+//! A group without members whose offsets are committed and fetched repeatedly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use super::load::Shape;
 use super::record::name;
 use super::recorder::Recorder;
 
-/// Pause between two commits, and between two questions for the committed offset.
+/// Pause between two commits, and between two fetches of the committed offset.
 const COMMIT_PAUSE: Duration = Duration::from_millis(5);
 /// The last versions that name topics by name.
 const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
 
-/// What became of a commit.
+/// The outcome of a commit.
 pub fn outcome(result: &Result<(), Error>) -> Outcome {
     match result {
         Ok(()) => Outcome::Acked { offset: None, broker: None },

@@ -8,9 +8,9 @@ use serde::Serialize;
 use super::system::run;
 use crate::failure::Outcome;
 
-/// A flapping network stays as it is for so many milliseconds at least, ..
+/// Shortest time between two changes of a flapping network, in milliseconds.
 const FLAP_LEAST: u64 = 200;
-/// .. and at most so many more.
+/// Maximum random addition to that time.
 const FLAP_MORE: u64 = 300;
 
 /// How a broker is cut off from other brokers. Its clients still reach it.
@@ -62,12 +62,12 @@ pub struct Firewall {
 }
 
 impl Firewall {
-    /// Of the broker in `namespace`, to cut it off from `hosts`.
+    /// The firewall of the broker in `namespace`, to cut it off from `hosts`.
     pub fn new(namespace: String, cut: Cut, hosts: &[String]) -> Self {
         Self { namespace, rules: cut.rules(hosts) }
     }
 
-    /// Drops the packets, all from the same moment on, or none any more.
+    /// Installs all drop rules at once, or removes them.
     pub fn close(&self, closed: bool) -> Outcome {
         let rules = if closed { self.rules.join("\n") } else { String::new() };
         let table = format!("*filter\n:INPUT ACCEPT\n:OUTPUT ACCEPT\n{rules}\nCOMMIT");
@@ -80,7 +80,7 @@ impl Firewall {
         let mut closed = true;
         let mut random = u64::from(std::process::id());
         while Instant::now() < until {
-            // An odd multiplier and the high bits: as random as a network needs to be.
+            // An odd multiplier and the high bits: random enough for this purpose.
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             tokio::time::sleep(Duration::from_millis(FLAP_LEAST + (random >> 33) % FLAP_MORE)).await;
             closed = !closed;

@@ -1,4 +1,4 @@
-//! The faults: what each is, what it needs, and whom it hits.
+//! The faults: what each is, what it needs, and which broker it hits.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub enum Aim {
     Controller,
 }
 
-/// Where the brokers of a drill live.
+/// The environment in which a drill's brokers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ground {
     /// Directories of this machine, on loopback.
@@ -84,7 +84,7 @@ impl Fault {
         }
     }
 
-    /// Whom it hits.
+    /// The broker that it targets.
     pub fn aim(self, wanted: Aim) -> Aim {
         match self {
             Self::KillLeader => Aim::Leader,
@@ -99,7 +99,7 @@ impl Fault {
         matches!(self, Self::Pause | Self::Freeze | Self::Partition | Self::SlowDisk | Self::DiskFull)
     }
 
-    /// What the brokers must live on for it.
+    /// The environment that this fault needs.
     pub fn ground(self) -> Ground {
         match self {
             Self::Partition => Ground::Networks,
@@ -111,7 +111,7 @@ impl Fault {
 }
 
 impl Ground {
-    /// Why it cannot be had here, if so.
+    /// Why this environment is not available here, if it is not.
     pub fn obstacle(self) -> Option<String> {
         let tools: &[&str] = match self {
             Self::Plain => return None,

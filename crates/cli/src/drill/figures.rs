@@ -1,4 +1,4 @@
-//! What a round's history says of its fault: how long each partition was away, and how long records took.
+//! Figures from a round's history: how long each partition was unavailable, and record latencies.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::writer::PRODUCER;
 /// Width of a bar in the plot, in microseconds.
 const BAR: Micros = 10_000;
 
-/// How long a partition was away.
+/// How long a partition was unavailable.
 #[derive(Debug, Serialize)]
 pub struct PartitionSeen {
     /// Its number.
@@ -30,12 +30,12 @@ pub struct PartitionSeen {
     pub bars: Vec<(Micros, Micros)>,
 }
 
-/// Latency in microseconds of records that were sent before the fault, while it was felt, and afterwards.
+/// Latency in microseconds of records that were sent before, during and after the outage.
 #[derive(Debug, Serialize)]
 pub struct Latency {
     /// Before.
     pub before: Option<Spread>,
-    /// From the fault until the last partition was acknowledged to again.
+    /// From the fault until the last partition acknowledged writes again.
     pub during: Option<Spread>,
     /// Afterwards.
     pub after: Option<Spread>,
@@ -44,13 +44,13 @@ pub struct Latency {
 /// Transactions of a round, by how they ended.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Transactions {
-    /// The coordinator has said so.
+    /// The coordinator confirmed the commit.
     pub committed: u64,
-    /// Asked for, or given up before a commit was asked for.
+    /// Aborted on request, or abandoned before a commit was requested.
     pub aborted: u64,
     /// A commit was asked for, and the answer is not known.
     pub unknown: u64,
-    /// From the first record's `send` to the end, in microseconds, of the longest.
+    /// Duration of the longest, from its first `send` to its end, in microseconds.
     pub longest_us: Micros,
 }
 
@@ -130,7 +130,7 @@ fn bars(history: &History, partition: &str) -> Vec<(Micros, Micros)> {
     bars.into_iter().collect()
 }
 
-/// The phases of the load, divided by what the producer or the probes felt longest.
+/// Latencies by phase. The longest outage that the producer or the probes saw defines the phases.
 pub fn latencies(history: &History, partitions: &[PartitionSeen], fault_at: Micros) -> Latency {
     let felt = partitions.iter().filter_map(|it| it.client_us.max(it.server_us)).max().unwrap_or(0);
     let over = fault_at + felt;
@@ -139,7 +139,7 @@ pub fn latencies(history: &History, partitions: &[PartitionSeen], fault_at: Micr
             acked(history).filter(|(_, began, latency)| felt(*began, began + latency, fault_at, over));
         Spread::of(of_phase.map(|(.., latency)| latency))
     };
-    // What was under way when the fault came belongs to the fault.
+    // Records in flight when the fault began count as during the fault.
     Latency {
         before: spread(|_, ended, fault, _| ended < fault),
         during: spread(|began, ended, fault, over| ended >= fault && began < over),

@@ -13,14 +13,14 @@ const IMAGE_BYTES: u64 = 1 << 30;
 /// Size of each broker's tmpfs.
 const SMALL_DISK: &str = "size=256m";
 
-/// A place for some brokers.
+/// The directories, mounts and networks of a drill's brokers.
 pub struct Land {
     ground: Ground,
     root: PathBuf,
     count: i32,
-    /// Left in place for whoever looks into what went wrong.
+    /// Whether to keep the directories for debugging.
     pub keep: bool,
-    /// Networks of one machine are told apart by the process that made them.
+    /// Derived from the process id, to distinguish the networks of concurrent drills.
     mark: u32,
 }
 
@@ -68,13 +68,13 @@ impl Land {
         self.home(id).join("broker.log")
     }
 
-    /// What stands in front of the broker's command. All of it ends in `exec`: the process stays the same.
+    /// The prefix of the broker's command. It ends in `exec`, so the process id stays the same.
     pub fn wrapper(&self, id: i32) -> Vec<String> {
         match self.ground {
             Ground::Plain | Ground::SmallDisks => Vec::new(),
             Ground::Networks => ["ip", "netns", "exec", &self.namespace(id)].map(str::to_owned).into(),
             Ground::Images => {
-                // The broker sees its own disk only: a second mount of another's would keep that one from going away.
+                // The broker sees its own disk only: a second mount of another's disk would prevent unmounting it.
                 let others: Vec<String> =
                     (1..=self.count).filter(|it| *it != id).map(|it| text(&self.disk(it))).collect();
                 let script = format!(
@@ -102,7 +102,7 @@ impl Land {
         run("fsfreeze", &[if frozen { "--freeze" } else { "--unfreeze" }, &text(&self.disk(id))])
     }
 
-    /// Takes the last byte of the broker's disk, or gives all back.
+    /// Fills the broker's disk completely, or frees that space again.
     pub fn fill(&self, id: i32, full: bool) -> Outcome {
         let ballast = self.disk(id).join("ballast");
         if !full {
@@ -119,7 +119,7 @@ impl Land {
         Ok(())
     }
 
-    /// What cuts the broker off from all others, or from `other` alone.
+    /// The firewall that cuts the broker off from all others, or from `other` alone.
     pub fn firewall(&self, id: i32, cut: Cut, other: i32) -> Firewall {
         let others = (1..=self.count).filter(|it| *it != id && (cut != Cut::Link || *it == other));
         let hosts: Vec<String> = others.map(|it| self.host(it)).collect();
@@ -183,7 +183,7 @@ impl Land {
     }
 
     fn subnet(&self) -> String {
-        // Addresses for benchmarks of networks (RFC 2544): nobody's own.
+        // This range is reserved for network benchmarks (RFC 2544).
         format!("198.18.{}", self.mark % 250)
     }
 }

@@ -11,13 +11,13 @@ use super::round::{Field, Plan};
 use super::seen;
 use crate::failure::{Failure, Outcome};
 
-/// The fault of a round, and those it is done to.
+/// The fault of a round, and the brokers that it affects.
 pub struct Harm<'a, 'b> {
-    /// Says what is done.
+    /// Describes the fault.
     pub plan: &'a Plan,
-    /// To whom.
+    /// The cluster under test.
     pub field: &'a mut Field<'b>,
-    /// Is told what was done, and when.
+    /// Records each action and its time.
     pub recorder: &'a Recorder,
 }
 
@@ -33,7 +33,7 @@ impl Harm<'_, '_> {
         })
     }
 
-    /// What cuts the victim off, if that is the fault.
+    /// The firewall that cuts the victim off, if that is the fault.
     pub fn firewall(&self, victim: i32, controller: i32, ids: &[i32]) -> Outcome<Option<Firewall>> {
         if self.plan.fault != Fault::Partition {
             return Ok(None);
@@ -43,7 +43,7 @@ impl Harm<'_, '_> {
         Ok(Some(self.land()?.firewall(victim, self.plan.cut, other)))
     }
 
-    /// Does it to the victim.
+    /// Injects the fault into the victim.
     pub async fn inject(&mut self, victim: i32, firewall: Option<&Firewall>) -> Outcome {
         self.note(format!("{} of broker {victim}", self.plan.fault.name()));
         let node = self.field.nodes.node(victim)?;
@@ -59,7 +59,7 @@ impl Harm<'_, '_> {
         }
     }
 
-    /// Undoes it; what died is started again.
+    /// Undoes the fault and restarts a dead broker.
     pub async fn heal(&mut self, victim: i32, firewall: Option<&Firewall>, round: usize) -> Outcome {
         self.note(format!("healing broker {victim}"));
         match self.plan.fault {

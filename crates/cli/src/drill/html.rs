@@ -1,4 +1,4 @@
-//! The report as a page that needs nothing but itself: tables, and two plots as SVG.
+//! The report as a self-contained page: tables, and two plots as SVG.
 
 use std::fmt::Write;
 
@@ -116,7 +116,7 @@ fn begin(body: &mut String, most: Micros) {
     }
 }
 
-/// One column per round: what each partition suffered.
+/// One column per round: each partition's outage.
 fn rounds(body: &mut String, report: &Report) {
     let all = || report.rounds.iter().flat_map(|it| &it.partitions);
     let most = all().filter_map(|it| it.client_us.max(it.server_us)).max().unwrap_or(1_000);

@@ -1,4 +1,4 @@
-//! The last read of a round: without it nothing is proved.
+//! The final read of a round, which the checker needs to prove that no record was lost.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,8 +18,8 @@ const LAST_READER: u32 = 99;
 /// The same, if it reads what is committed.
 const LAST_COMMITTED_READER: u32 = 98;
 
-/// Reads every partition from its start to its end; once more as a reader of what is committed, if there were
-/// transactions. Nothing is written any more.
+/// Reads every partition from its start to its end; once more with `read_committed`, if there were transactions.
+/// Nothing is written any more.
 pub async fn last_read(client: &Client, shape: &Shape, recorder: &Recorder, patience: Duration) -> Outcome {
     read_all(client, shape, Isolation::Uncommitted, recorder, patience).await?;
     match shape.transactional {
@@ -56,7 +56,8 @@ async fn read_all(
     let ended = recorder.now();
     for (partition, offset) in &ends {
         let partition = partition.to_string();
-        // Asked for without isolation in any case: a reader of what is committed comes as far, or something hangs.
+        // The end offset is always requested without isolation. A `read_committed` consumer must reach it too, or a
+        // transaction hangs.
         let isolation = Isolation::Uncommitted;
         recorder.record(Event::EndOffset(EndOffset { began, ended, partition, offset: *offset, isolation }));
     }

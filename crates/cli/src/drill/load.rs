@@ -34,7 +34,7 @@ pub struct Shape {
     pub record_size: usize,
     /// Longest that the load's clients wait for an answer.
     pub request_timeout: Duration,
-    /// Whether there are transactions beside it, and a reader of what is committed.
+    /// Whether the load includes transactions and a `read_committed` consumer.
     pub transactional: bool,
 }
 
@@ -106,7 +106,7 @@ impl Load {
             let client = access.connect(options(shape)).await?;
             let (signal, shape, recorder) = (reading(&load), shape.clone(), recorder.clone());
             match work {
-                // A commit that was sent is waited for: the signal ends the work between two.
+                // The signal stops the work only between requests, so a commit that was sent is awaited.
                 true => load.readers.spawn(commit(client, shape, recorder, signal)),
                 false => load.readers.spawn(ask_committed(client, shape, recorder, signal)),
             };

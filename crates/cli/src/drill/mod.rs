@@ -1,4 +1,4 @@
-//! `milena drill`: does something bad to a cluster under load, and shows what its clients noticed.
+//! `milena drill`: injects a fault into a cluster under load, and shows what its clients noticed.
 
 mod access;
 mod committer;
@@ -165,7 +165,7 @@ impl DrillArgs {
                 }
             }
         }
-        // Brokers before what they stand on.
+        // Stop the brokers before removing their mounts and networks.
         drop(nodes);
         drop(land);
         outcome
@@ -280,7 +280,7 @@ impl DrillArgs {
     }
 }
 
-/// Ready when somebody wants the drill to end: SIGINT, SIGTERM, or the end of its terminal.
+/// Completes on SIGINT, SIGTERM or SIGHUP.
 async fn interrupted() {
     use tokio::signal::unix::{SignalKind, signal};
     let signals = (signal(SignalKind::terminate()), signal(SignalKind::hangup()));

@@ -1,4 +1,4 @@
-//! The brokers as processes: ours, or those of a cluster that somebody else started.
+//! The broker processes: started by the drill, or part of an existing cluster.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -159,7 +159,7 @@ impl Node {
         }
     }
 
-    /// The last lines of its log, for a broker that is not ours none.
+    /// The last lines of its log; empty for a broker that the drill did not start.
     pub fn last_words(&self) -> String {
         let Launch::Own { log, .. } = &self.launch else { return String::new() };
         let text = std::fs::read_to_string(log).unwrap_or_default();
@@ -171,7 +171,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
-            // Continued first: a stopped process that is killed stays in the way of its mount a little longer.
+            // Send SIGCONT first: a stopped process that is killed keeps its mount busy a little longer.
             let _ = system::signal(child.id(), Signal::CONT);
             let _ = child.kill();
             let _ = child.wait();

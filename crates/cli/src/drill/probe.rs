@@ -42,8 +42,8 @@ const PRODUCE_BY_NAME: i16 = 12;
 /// The kind of a topic among resources.
 const TOPIC: i8 = 2;
 
-/// Partitions that one probe tries: so many that a thousand need few connections, so few that one partition which is
-/// away for long keeps few others from being told apart.
+/// Partitions per probe: enough that a thousand need few connections, and few enough that a long outage of one distorts
+/// the measurement of few others.
 pub const PARTITIONS: usize = 50;
 
 /// A connection to one broker, to try some partitions of a topic on.
@@ -104,7 +104,7 @@ impl Probe {
             let acked = self.attempt(number).await;
             self.partitions.retain(|it| !acked.iter().any(|(partition, _)| partition == it));
             for ack in acked {
-                // Nobody waits any more.
+                // The receiver has stopped waiting.
                 let Ok(()) = found.send(ack).await else { return };
             }
             if self.partitions.is_empty() {
@@ -199,7 +199,7 @@ impl Probe {
     }
 }
 
-/// A try, which is in the history even if nobody waits for its answer any more.
+/// An attempt. It is recorded in the history even if it is cancelled before the response.
 struct Attempt<'a> {
     probe: &'a Probe,
     began: Micros,
@@ -226,8 +226,8 @@ impl Drop for Attempt<'_> {
     }
 }
 
-/// Changes a setting of the topic until somebody has done it; returns when. So long no topic can be created, and
-/// no other broker's death is acted upon.
+/// Retries a topic config change until it succeeds, and returns the time. Until then the cluster can neither create
+/// topics nor handle another broker's death.
 pub async fn first_change(client: Client, topic: String, recorder: Arc<Recorder>) -> Micros {
     loop {
         let request = IncrementalAlterConfigsRequest {

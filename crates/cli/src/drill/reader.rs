@@ -11,8 +11,7 @@ use super::load::Shape;
 use super::record::{name, value_of};
 use super::recorder::Recorder;
 
-/// Their numbers among the consumers of the history: of the one that reads all, and of the one that reads what is
-/// committed.
+/// Consumer numbers in the history: the `read_uncommitted` reader and the `read_committed` reader.
 const READERS: [u32; 2] = [1, 2];
 /// Longest that a poll waits.
 pub const POLL: Duration = Duration::from_millis(100);
@@ -46,7 +45,7 @@ pub async fn read(client: Client, shape: Shape, isolation: Isolation, recorder: 
     }
 }
 
-/// Polls once and takes note of it; returns the positions behind what was read.
+/// Polls once and records the result. Returns the next positions.
 pub async fn poll(
     consumer: &mut Consumer,
     number: u32,

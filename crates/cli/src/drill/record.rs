@@ -1,19 +1,19 @@
 //! What the load's records carry, and how the history names things.
 
-/// The value of a record, unlike that of any other of the round: 18 bits of producer, 14 of partition, 32 of number.
+/// A record value that is unique within the round: 18 bits of producer, 14 of partition, 32 of number.
 pub fn value(producer: u32, partition: i32, number: u64) -> u64 {
     debug_assert!(producer < 1 << 18 && (0..1 << 14).contains(&partition) && number < 1 << 32);
     u64::from(producer) << 46 | (partition as u64) << 32 | number
 }
 
-/// The value that a record carries, as text with a tail that makes it as long as it shall be.
+/// The value as text, padded to `size` bytes.
 pub fn payload(value: u64, size: usize) -> String {
     let text = format!("{value} ");
     let tail = size.saturating_sub(text.len());
     text + &"x".repeat(tail)
 }
 
-/// The number in a record's value; 0, which nobody sends, if there is none.
+/// The number in a record's value; 0, which no producer sends, if there is none.
 pub fn value_of(bytes: Option<&[u8]>) -> u64 {
     let text = bytes.and_then(|it| std::str::from_utf8(it).ok()).unwrap_or_default();
     text.split(' ').next().and_then(|it| it.parse().ok()).unwrap_or_default()

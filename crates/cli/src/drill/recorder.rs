@@ -1,4 +1,4 @@
-//! Everything that the clients of a round did and were told.
+//! Records the clients' operations and their results.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,7 +10,7 @@ use milena_check::{Event, History, Micros};
 pub struct Recorder {
     origin: Instant,
     events: Mutex<Vec<Event>>,
-    /// Errors by who saw them and their names.
+    /// Error counts by client and error name.
     errors: Mutex<BTreeMap<String, BTreeMap<String, u64>>>,
 }
 

@@ -42,13 +42,13 @@ pub struct Summary {
     pub control_us: Option<Spread>,
     /// From the beginning of the healing until all replicas were in sync.
     pub whole_us: Option<Spread>,
-    /// Rounds times partitions that were never acknowledged to again.
+    /// Partitions that never acknowledged a write again, summed over the rounds.
     pub never_back: u64,
     /// Records sent.
     pub sent: u64,
     /// Records acknowledged.
     pub acked: u64,
-    /// Records of which the producer was told nothing certain.
+    /// Records with an unknown outcome.
     pub unknown: u64,
     /// Commits acknowledged.
     pub commits: u64,

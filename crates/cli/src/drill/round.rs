@@ -27,21 +27,21 @@ use super::{seen, stage};
 use crate::admin::topics;
 use crate::failure::Outcome;
 
-/// The load runs so long before anything is done, and so many ticks: what is normal is known by then.
+/// Minimum time and number of ticks that the load runs before the fault, to establish a baseline.
 const WARM_UP: Duration = Duration::from_millis(1_000);
 const WARM_UP_TICKS: u32 = 4;
 /// The load runs so long after everything is well again.
 const COOL_DOWN: Duration = Duration::from_millis(500);
-/// Longest wait for a change of metadata once all partitions are acknowledged to again.
+/// Longest wait for a change of metadata once all partitions acknowledge writes again.
 const CHANGE: Duration = Duration::from_secs(10);
-/// Acknowledgements that probes have and nobody has taken note of.
+/// Capacity of the channel for the probes' acknowledgements.
 const ACKS: usize = 1_024;
 
 /// What all rounds have in common.
 pub struct Plan {
     /// The fault.
     pub fault: Fault,
-    /// Whom it hits.
+    /// The broker that it targets.
     pub aim: Aim,
     /// How a broker is cut off.
     pub cut: Cut,
@@ -62,7 +62,7 @@ pub struct Plan {
 pub struct Round {
     /// Counted from one.
     pub number: usize,
-    /// Broker that was hit; none if all were, one after the other, or nobody was.
+    /// The broker that was hit; `None` for a rolling restart or a round without a fault.
     pub victim: Option<i32>,
     /// The controller before the fault.
     pub controller: i32,
@@ -81,7 +81,7 @@ pub struct Round {
     /// Transactions, if there were any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<Transactions>,
-    /// What clients were refused with, by client.
+    /// Error counts by client and error name.
     pub errors: BTreeMap<String, BTreeMap<String, u64>>,
     /// What changed although nothing was done.
     pub disturbances: Vec<String>,
@@ -93,9 +93,9 @@ pub struct Round {
 pub struct Field<'a> {
     /// The brokers.
     pub nodes: &'a mut Nodes,
-    /// Their place; none if they are foreign.
+    /// Their directories, mounts and networks; `None` for an existing cluster.
     pub land: Option<&'a Land>,
-    /// For questions.
+    /// The client for metadata and admin requests.
     pub client: &'a Client,
 }
 
@@ -116,7 +116,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
     let access = field.nodes.access.clone();
     let load = Load::start(&access, &shape, &recorder).await?;
     let (probes, pokes) = stage::open_probes(plan, &led, victim, &ids, &access, &recorder).await?;
-    // Faults come at any moment of whatever the brokers do regularly.
+    // Vary the fault's timing relative to the brokers' periodic work.
     let odd = Duration::from_micros((recorder.now().wrapping_mul(7_919)) % 300_000);
     tokio::time::sleep(WARM_UP.max(plan.shape.every * WARM_UP_TICKS) + odd).await;
 
@@ -161,7 +161,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
     if let Some(at) = whole_at {
         recorder.record(Event::Fault(check::Fault { at, what: "all replicas are in sync".into() }));
     }
-    // What was sent to the victim meanwhile, it answers now.
+    // Give the victim time to answer the requests sent during the fault.
     tokio::time::sleep(COOL_DOWN).await;
     poking.shutdown().await;
     load.stop(plan.patience).await;
@@ -194,7 +194,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
     })
 }
 
-/// When a fault was over for those who asked at once, in microseconds of the round.
+/// When the probes saw the outage end, in microseconds of the round.
 #[derive(Default)]
 struct Felt {
     /// The first acknowledgement of each partition that is probed.
@@ -203,7 +203,7 @@ struct Felt {
     by_the_controller: Option<Micros>,
 }
 
-/// Asks every partition, and the controller, until each has answered or patience is over.
+/// Asks every partition, and the controller, until each has answered or the time limit has passed.
 async fn feel(
     plan: &Plan,
     probes: Vec<Probe>,

@@ -10,13 +10,13 @@ use milena_wire::describe_quorum::{
 use super::access::Access;
 use crate::failure::{Failure, Outcome};
 
-/// Pause between two looks at something that is waited for.
+/// Polling interval while waiting for a condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Pause between two looks at a cluster that is left alone.
+/// Polling interval while watching a cluster without faults.
 const LOOK_OVER: Duration = Duration::from_millis(250);
 
-/// Options of a client that asks short questions, and has them answered soon or asks another broker.
+/// Client options with short time-outs, so that a request soon moves on to another broker.
 pub fn curious() -> ClientOptions {
     ClientOptions {
         client_id: "milena-drill".into(),
@@ -44,13 +44,13 @@ pub async fn wait_for_brokers(access: &Access, count: usize, patience: Duration)
     Err(Failure::new(format!("the cluster was not there within {} s: {last}", patience.as_secs())))
 }
 
-/// The leader of the metadata quorum. A broker of Apache Kafka names any broker as the controller in its other
-/// answers, so this is the only one that says.
+/// The leader of the metadata quorum. A broker of Apache Kafka names any broker as the controller in its other answers,
+/// so only DescribeQuorum is reliable.
 pub async fn controller(client: &Client) -> Result<i32, Error> {
     Ok(quorum(client).await?.0)
 }
 
-/// The leader of the metadata quorum and its term, -1 where nobody tells.
+/// The leader of the metadata quorum and its term, -1 if unknown.
 async fn quorum(client: &Client) -> Result<(i32, i32), Error> {
     let partition = PartitionData { partition_index: 0 };
     let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![partition] };
@@ -69,8 +69,8 @@ async fn quorum(client: &Client) -> Result<(i32, i32), Error> {
     }
 }
 
-/// Watches for so long, and says what changed: leaderships, ISRs, the controller. A broker that was fenced shows, if
-/// it led something: its leadership has another number even if it has come back since.
+/// Watches the cluster for `lasts` and returns changes of leaders, ISRs and the controller. A fenced leader shows as a
+/// new leader epoch, even if it leads again by now.
 pub async fn disturbances(client: &Client, name: &str, lasts: Duration) -> Outcome<Vec<String>> {
     let began = Instant::now();
     let mut found = Vec::new();
@@ -114,7 +114,7 @@ pub async fn topic(client: &Client, name: &str) -> Outcome<std::sync::Arc<Topic>
     metadata.topic(name).cloned().ok_or_else(|| Failure::new(format!("topic {name} is not there")))
 }
 
-/// Waits until `holds` of the topic; returns whether it came to hold. Answers that do not come are waited for.
+/// Waits until `holds` is true of the topic, and returns whether it became true. Failed requests are retried.
 pub async fn wait_for_topic(
     client: &Client,
     name: &str,

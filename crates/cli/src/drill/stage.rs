@@ -1,4 +1,4 @@
-//! What is set up for a round: its victim, a topic whose leaders stand where the fault hits, and probes.
+//! What is set up for a round: its victim, a topic whose leaders are placed where the fault hits, and probes.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::failure::{Failure, Outcome};
 /// Numbers of probes in the history begin here.
 const PROBES: u32 = 1_000;
 
-/// Whom the fault hits: the controller, or one of the others, each in its turn.
+/// The fault's target: the controller, or one of the others, each in its turn.
 pub fn choose_victim(aim: Aim, controller: i32, ids: &[i32], round: usize) -> i32 {
     let others: Vec<i32> = ids.iter().copied().filter(|id| *id != controller).collect();
     match aim {
@@ -66,7 +66,7 @@ pub async fn create_topic(
         configs: vec![("min.insync.replicas".into(), min_isr.into())],
     };
     match topics::create(client, &new, false).await {
-        // The answer to an earlier attempt came too late: nobody else has topics of this name.
+        // The topic name is unique, so an earlier attempt succeeded and its response was late.
         Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {}
         created => created?,
     }
@@ -76,7 +76,8 @@ pub async fn create_topic(
     }
 }
 
-/// Probes for every partition at every broker that may lead it after the fault, and those that poke a zombie.
+/// Probes for every partition at every broker that may lead it after the fault, and those that write to a possibly
+/// stale leader.
 pub async fn open_probes(
     plan: &Plan,
     topic: &Topic,

@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 
-/// A sample in short, in the unit of its values.
+/// Summary of a sample, in the unit of its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Spread {
     /// How many values there were.
     pub count: usize,
-    /// Half are at most this.
+    /// The median.
     pub p50: u64,
-    /// All but one in a hundred are at most this.
+    /// The 99th percentile.
     pub p99: u64,
     /// The greatest.
     pub max: u64,

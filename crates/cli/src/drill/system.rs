@@ -21,7 +21,7 @@ pub fn has(program: &str) -> bool {
     folders.into_iter().any(|folder| folder.join(program).is_file())
 }
 
-/// Runs a program to its end; its own words are the error.
+/// Runs a program to its end. If it fails, the error contains its message.
 pub fn run(program: &str, arguments: &[&str]) -> Outcome {
     let done = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let done = done.map_err(|error| Failure::new(format!("cannot run {program}: {error}")))?;
@@ -48,7 +48,7 @@ pub fn children(pid: u32) -> Outcome<Vec<u32>> {
     Ok(children)
 }
 
-/// Whether a process runs: a dead one whose parent has not asked for it yet does not.
+/// Whether a process runs. A zombie process does not count.
 pub fn is_alive(pid: u32) -> bool {
     let Ok(process) = process(pid) else { return false };
     if test_kill_process(process).is_err() {

@@ -66,7 +66,7 @@ pub async fn transact(client: Client, shape: Shape, recorder: Arc<Recorder>, sig
     while *signal.borrow() || !is_known {
         if !is_known && let Err(error) = it.begin_anew().await {
             it.recorder.errors("transactor", error.name(), 1);
-            // What it left open keeps the last reader from the end, which is told then.
+            // A transaction left open blocks the final reader, which reports that.
             if !*signal.borrow() {
                 return;
             }
@@ -114,7 +114,7 @@ impl Transactor {
             }
         }
         let began = self.recorder.now();
-        // What could not be written is never committed: the next epoch ends it.
+        // A transaction with a failed write is never committed. The next epoch aborts it.
         let (settled, goes_on) = match (is_whole, number.is_multiple_of(ABORTED)) {
             (false, _) => (Settled::Aborted, false),
             (true, true) => (Settled::Aborted, self.end(false).await),
@@ -160,7 +160,7 @@ impl Transactor {
                 return Outcome::Unknown { why: error.name().into() };
             }
             sleep(PAUSE).await;
-            // Of topics that are not there just now the next try tells.
+            // If the topic is unavailable now, the next attempt reports that.
             let _ = self.client.refresh(&[&self.shape.topic]).await;
         }
     }
@@ -203,7 +203,7 @@ impl Transactor {
         }
     }
 
-    /// Ends the transaction, and takes the epoch that the answer gives. False if nobody knows how it ended.
+    /// Ends the transaction, and takes the epoch that the answer gives. False if the outcome is unknown.
     async fn end(&mut self, commit: bool) -> bool {
         let request = EndTxnRequest {
             transactional_id: self.transactional_id.as_str().into(),

@@ -64,7 +64,7 @@ pub async fn write(
     }
 }
 
-/// Waits for what was sent to one partition, until it is no longer `patient`.
+/// Awaits the results of one partition's sends, until `patient` turns false.
 pub async fn settle(
     recorder: Arc<Recorder>,
     partition: String,
