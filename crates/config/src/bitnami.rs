@@ -1,7 +1,7 @@
 //! Users and certificates as the image bitnami/kafka takes them: from variables that are no settings of Kafka, and from
-//! files with fixed names. Settings that are given themselves win.
+//! files with fixed names. Explicit settings take precedence.
 //!
-//! That image has a default for each password. There is none here: everyone would know it.
+//! That image has a default for each password. Milena has none, because a default password is public.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -116,7 +116,7 @@ impl Variables<'_> {
             }
         }
         let has_scram = |setting: &str| self.settings.get(setting).is_some_and(|it| it.contains("SCRAM"));
-        // First users are created once, and a dedicated controller may not have been told all of them.
+        // First users are created once, and a dedicated controller may not be configured with all of them.
         if !has_scram(MECHANISMS) || listeners.iter().all(is_for_controllers) {
             return Ok(Vec::new());
         }

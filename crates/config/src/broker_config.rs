@@ -78,8 +78,8 @@ impl BrokerConfig {
         Self { values: values(&layers), layers: Arc::new(layers), ..self.clone() }
     }
 
-    /// Checks settings that someone wants to alter at run time: of one broker, or of all if `cluster`:
-    /// unknown names are stored as they are.
+    /// Checks settings to be altered at run time: of one broker, or of all if `cluster`. Unknown names are stored as
+    /// they are.
     pub fn validate_dynamic(overrides: &Overrides, cluster: bool) -> Result<(), Invalid> {
         let mut read_only = Vec::new();
         let mut per_broker = Vec::new();
@@ -148,8 +148,8 @@ impl BrokerConfig {
         self.broker_rack()
     }
 
-    /// Replication factor of topics for which none is asked for. Unless somebody set it, it is what survives a
-    /// failure: 3 where there are that many brokers, and 1 in smaller clusters, as in Kafka.
+    /// The default replication factor. Unless configured, it is 3 with at least three brokers, to survive a failure,
+    /// and 1 in smaller clusters, as in Kafka.
     pub fn topic_replication_factor(&self, brokers: usize) -> i16 {
         if !self.is_set("default.replication.factor") && brokers >= 3 {
             return 3;
@@ -159,8 +159,8 @@ impl BrokerConfig {
 
     /// Replication factor of an internal topic.
     ///
-    /// A factor that somebody set is taken at its word. The default shrinks to the number of live brokers, so that a
-    /// broker alone works without configuration.
+    /// A configured factor is used unchanged. The default shrinks to the number of live brokers, so that a single
+    /// broker works without configuration.
     fn internal_replication(&self, name: &str, configured: i16, live_brokers: usize) -> i16 {
         if self.is_set(name) {
             configured
@@ -235,7 +235,7 @@ fn is_dynamic(name: &str) -> bool {
     tables::broker(name).is_none_or(|(_, _, setting)| setting.scope != Scope::ReadOnly)
 }
 
-/// Gives `node.id` and its older name `broker.id` one value: Kafka's clients read either. Whoever gives none is node 1.
+/// Gives `node.id` and its older name `broker.id` one value: Kafka's clients read either. The default is 1.
 fn name_node_twice(start: &mut Overrides) {
     let older = start.get("broker.id").filter(|id| id.trim() != "-1");
     let id = start.get("node.id").or(older).cloned().unwrap_or_else(|| "1".to_owned());

@@ -1,4 +1,4 @@
-//! Bounds of a setting, and the sentences Kafka says when they are crossed.
+//! Bounds of a setting, and Kafka's error messages for values outside them.
 
 use crate::{ConfigType, Invalid, Value, host_numbers};
 

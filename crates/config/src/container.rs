@@ -1,4 +1,4 @@
-//! What a container starts with when nobody says otherwise: the defaults of Kafka's images.
+//! The defaults of a container, which are those of Kafka's images.
 //!
 //! The weakest source of all: a mounted file or a variable wins over each of them.
 
@@ -16,11 +16,11 @@ pub const APACHE_DATA_DIR: &str = "/tmp/kraft-combined-logs";
 /// Data directory of bitnami/kafka's volume.
 const BITNAMI_DATA_DIR: &str = "/bitnami/kafka/data";
 
-/// Adds what is missing. `bitnami` tells that the variables are those of bitnami's image, whose volume lies elsewhere;
-/// `apache_volume`, that there is a directory [`APACHE_DATA_DIR`].
+/// Adds the missing defaults. `bitnami` means that the variables are those of bitnami's image, which has another volume
+/// path. `apache_volume` means that [`APACHE_DATA_DIR`] exists.
 ///
-/// Listeners: without any, the broker is open on port 9092 of every interface and tells clients `localhost:9092`, which
-/// `docker run -p 9092:9092` makes true.
+/// Listeners: without any, the broker is open on port 9092 of every interface and advertises `localhost:9092`, which
+/// works with `docker run -p 9092:9092`.
 pub(crate) fn add_defaults(settings: &mut Overrides, bitnami: bool, apache_volume: bool) {
     let mut default = |name: &str, value: &str| {
         settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());

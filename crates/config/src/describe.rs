@@ -24,7 +24,7 @@ pub enum Source {
     Group = 8,
 }
 
-/// One setting as a client is told of it.
+/// One setting as reported to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Name.
@@ -39,13 +39,13 @@ pub struct Entry {
     pub sensitive: bool,
     /// Whether it cannot change at run time.
     pub read_only: bool,
-    /// Every place that has a say, most specific first; the first is in force.
+    /// Every source that has a value, most specific first; the first is in force.
     pub synonyms: Vec<SynonymEntry>,
     /// What it does; null for unknown settings.
     pub documentation: Option<String>,
 }
 
-/// A place where a setting, or one behind it, has a value.
+/// A source in which a setting, or one of its synonyms, has a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SynonymEntry {
     /// Name of the setting there.
@@ -71,8 +71,8 @@ pub fn client_metrics(overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry
     resource(resources::client_metrics::CLIENT_METRICS, Source::ClientMetrics, overrides, broker)
 }
 
-/// All settings of this broker, by name; also those it was given and does not know. Those that Kafka keeps to itself
-/// ([`tables::SHOWN_WHEN_SET`]) appear when somebody set them.
+/// All settings of this broker, by name; also those it was given and does not know. Kafka's internal settings
+/// ([`tables::SHOWN_WHEN_SET`]) appear only if they are set.
 pub fn broker(broker: &BrokerConfig) -> Vec<Entry> {
     let mut entries: Vec<Entry> = tables::BROKER
         .iter()
@@ -114,7 +114,7 @@ pub fn cluster_default(overrides: &Overrides) -> Vec<Entry> {
         .collect()
 }
 
-/// The settings of one kind of resource: the override, then the broker's settings behind it.
+/// The settings of one kind of resource: the override, then the broker's settings that it falls back to.
 fn resource(rows: &[Setting], source: Source, overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry> {
     let mut entries: Vec<Entry> = rows
         .iter()
@@ -151,7 +151,7 @@ fn entry(row: &Setting, synonyms: Vec<SynonymEntry>, unplaced: Option<String>, r
     }
 }
 
-/// The value of a setting that no place is shown for: the broker's coarser settings (hours) still have a say, in the
+/// The value of a setting without a listed source. The broker's coarser settings (hours) still apply, converted to the
 /// setting's own unit.
 fn inherited(row: &Setting, broker: &BrokerConfig) -> Option<String> {
     match from_broker(row, broker) {
@@ -171,8 +171,8 @@ fn family(name: &str) -> Vec<&str> {
 
 /// The places where a broker setting, or one of its family, has a value, defaults included; most specific first.
 ///
-/// As in Kafka, the list begins at the setting itself: a default in hours stands behind milliseconds that were set,
-/// but does not pass for a value of them. A console that reads 168 for `log.retention.ms` would show 168 ms.
+/// As in Kafka, the list begins at the setting itself: a default in hours is listed after milliseconds that were set,
+/// but is never reported as their value. A console that reads 168 for `log.retention.ms` would show 168 ms.
 fn broker_places(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
     let family = family(name);
     let mut places: Vec<_> = family.into_iter().flat_map(|name| own_places(name, broker)).collect();

@@ -46,7 +46,7 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_CLIENT_LISTENER_NAME",
 ];
 
-/// Beginnings of further ones: those of log4j, and those with which Kubernetes tells every pod of a service named kafka.
+/// Prefixes of more such variables: log4j's, and those that Kubernetes sets in every pod for a service named kafka.
 const OTHERS: &[&str] = &["KAFKA_LOG4J", "KAFKA_SERVICE_", "KAFKA_PORT_"];
 
 /// Reads the variables. Others than the ones above are passed over.
@@ -64,7 +64,7 @@ where
             FIRST_USER => found.first_user = first_user::parse(FIRST_USER, &value)?,
             FIRST_USER_FILE => found.first_user_file = Some(value).filter(|file| !file.is_empty()),
             _ => {
-                // Kubernetes tells of a service named kafka by KAFKA_PORT=tcp://..
+                // For a service named kafka, Kubernetes sets KAFKA_PORT=tcp://..
                 let is_address = name == "KAFKA_PORT" && value.contains("://");
                 if let Some(setting) = setting_name(&name).filter(|_| !is_address) {
                     found.settings.insert(setting, value);

@@ -20,7 +20,7 @@ impl fmt::Debug for FirstUser {
     }
 }
 
-/// Reads `name:password`, the value of `variable`; an empty value names nobody. The password may contain colons. Files
+/// Reads `name:password`, the value of `variable`; an empty value means no user. The password may contain colons. Files
 /// end with a line end that is not part of it.
 pub(crate) fn parse(variable: &'static str, text: &str) -> Result<Option<FirstUser>, StartError> {
     let text = crate::text::secret(text);

@@ -9,7 +9,7 @@ use crate::{Invalid, Overrides, text};
 /// Folder of these files in Kafka's images.
 const FOLDER: &str = "/etc/kafka/secrets";
 
-/// Replaces the settings that these variables would stand for by Kafka's own. Those that are given themselves win.
+/// Replaces the settings that these variables would stand for by Kafka's own. Explicit settings take precedence.
 pub(crate) fn adopt(settings: &mut Overrides, outside: &dyn Outside) -> Result<(), Invalid> {
     for store in ["keystore", "truststore"] {
         if let Some(file) = settings.remove(&format!("ssl.{store}.filename")) {

@@ -68,33 +68,33 @@ impl SecurityProtocol {
 pub struct Listener {
     /// Name in upper case.
     pub name: String,
-    /// Host without brackets. Empty: to listen on, every interface; advertised, whatever name the machine has.
+    /// Host without brackets. Empty means every interface when binding, and the machine's name when advertised.
     pub host: String,
-    /// Port; 0 to listen on means any free one, advertised the one that was found.
+    /// Port. 0 means any free port when binding, and the bound port when advertised.
     pub port: u16,
     /// Its protocol.
     pub protocol: SecurityProtocol,
 }
 
-/// What a broker opens for clients and tells them.
+/// The addresses that a broker binds and advertises.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listeners {
     /// Addresses to open for clients.
     pub bind: Vec<Listener>,
-    /// Addresses told to clients who come in by the listener of the same name; a listener may be missing here.
+    /// Addresses advertised to clients of the listener of the same name; a listener may be missing here.
     pub advertised: Vec<Listener>,
     /// Listeners of Kafka's controllers: at the first of them this broker listens for others.
     pub controller: Vec<Listener>,
     /// Name and protocol of the controllers' listener, also on nodes that are no controllers.
     pub controller_protocol: Option<(String, SecurityProtocol)>,
-    /// Where others find it, if that was said.
+    /// The advertised addresses of the controller listeners, if configured.
     pub controller_advertised: Vec<Listener>,
-    /// Name of the listener that tools of the operator are told to use.
+    /// Name of the listener advertised to the operator's tools.
     pub inter_broker: String,
 }
 
 impl Listeners {
-    /// The address told to clients of the listener `name`.
+    /// The address advertised to clients of the listener `name`.
     pub fn advertised_for(&self, name: &str) -> Option<&Listener> {
         self.advertised.iter().find(|listener| listener.name == name)
     }
@@ -186,7 +186,7 @@ impl Protocols {
             })?;
             map.push((name.trim().to_ascii_uppercase(), protocol));
         }
-        // As in Kafka: a controller's listener needs no entry as long as nobody gave a map.
+        // As in Kafka: a controller's listener needs no entry unless the map is set explicitly.
         if !config.is_set("listener.security.protocol.map") {
             for name in controllers {
                 if !map.iter().any(|(known, _)| known == name) {
@@ -231,7 +231,7 @@ fn parse_endpoint(entry: &str) -> Option<(String, String, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,
-        // Without brackets only Kafka's lenient pattern tells host and port apart; so do we, at the last colon.
+        // Without brackets, split at the last colon, as Kafka's lenient pattern does.
         None => host,
     };
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte);
@@ -316,7 +316,7 @@ fn advertised(
     Ok((advertised, of_controllers))
 }
 
-/// What to advertise for a listener that nobody gave an address for.
+/// The address to advertise for a listener without a configured one.
 fn advertise_bound(listener: &Listener) -> Listener {
     match is_any(&listener.host) {
         true => Listener { host: String::new(), ..listener.clone() },

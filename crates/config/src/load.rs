@@ -51,7 +51,7 @@ pub struct Loaded {
 }
 
 impl Sources {
-    /// Puts the sources together; the settings refer to nothing that lies elsewhere.
+    /// Merges the sources, for settings without external references.
     pub fn load(self) -> Result<Loaded, StartError> {
         self.load_with(&Nothing)
     }
@@ -79,7 +79,7 @@ impl Sources {
             settings.remove("metadata.log.dir");
         }
         refuse_torn_pem(&settings)?;
-        // A secret that lies elsewhere may well contain what looks like a comment.
+        // Check before resolving providers: an external secret may contain text that looks like a comment.
         let comments: Vec<String> = properties::comments_in_values(&settings).collect();
         providers::resolve(&mut settings, outside)?;
         key_files::adopt(&mut settings, outside)?;
@@ -96,7 +96,7 @@ impl Sources {
         warnings.extend(renamed);
         warnings.extend(comments);
         warnings.extend(without_effect(&settings));
-        // Not from the finished settings, which have no blanks at the end: a password may.
+        // Read the raw value: parsed settings are trimmed, but a password may end in blanks.
         let first_user = match (first_user, settings.get(FIRST_USER_SETTING)) {
             (None, Some(text)) => first_user::parse(FIRST_USER_SETTING, text)?,
             (first_user, _) => first_user,
@@ -117,7 +117,7 @@ fn adopt_relatives(settings: &mut Overrides, variables: &Overrides) {
     // The images listen on every interface at the advertised ports when only the latter are given.
     if !settings.contains_key("listeners")
         && variables.contains_key("advertised.listeners")
-        // Not the variable's: it may refer to something that lies elsewhere.
+        // Use the resolved setting, because the variable may refer to a config provider.
         && let Some(advertised) = settings.get("advertised.listeners")
     {
         settings.insert("listeners".to_owned(), open_everywhere(advertised));
@@ -136,7 +136,7 @@ fn open_everywhere(advertised: &str) -> String {
         .join(",")
 }
 
-/// What to say about a setting that does not do what its giver may expect.
+/// The warning for a setting that does not do what the operator may expect.
 fn warning(name: &str) -> Option<String> {
     if name.starts_with("zookeeper.") || name == "control.plane.listener.name" {
         return Some(format!(
@@ -196,7 +196,7 @@ fn without_effect(settings: &Overrides) -> impl Iterator<Item = String> {
     later.into_iter().chain(never)
 }
 
-/// The setting whose name is nearest, for a slip of the finger.
+/// The setting whose name is nearest, to suggest after a typo.
 fn suggestion(name: &str) -> String {
     let nearest = tables::BROKER
         .iter()

@@ -6,11 +6,11 @@ use crate::{Invalid, Overrides, StartError};
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED_LISTENERS: &str = "advertised.listeners";
-/// `port` where nobody gave one.
+/// The default of `port`.
 const DEFAULT_PORT: u16 = 9092;
 
-/// Puts the newer names in the place of the older ones, which then are gone. A newer name that is given wins. Returns lines
-/// that say so.
+/// Replaces the older names with the newer ones. An explicit newer name takes precedence. Returns messages that
+/// describe this.
 pub(crate) fn replace(settings: &mut Overrides) -> Result<Vec<String>, StartError> {
     let host = settings.remove("host.name");
     let port = take_port(settings, "port")?;

@@ -77,7 +77,7 @@ enum Source {
 
 struct Provider {
     source: Source,
-    /// Directories or files outside of which nothing is read; without them everything is.
+    /// The only directories or files that may be read; `None` allows all.
     paths: Option<Vec<PathBuf>>,
     /// What the name of a variable must contain, for the environment.
     names: Option<Regex>,
@@ -124,7 +124,7 @@ fn configured(settings: &Overrides, outside: &dyn Outside) -> Result<Providers, 
     Ok(providers)
 }
 
-/// The value with its variables replaced, and why the first that was not was left. Fails if a file cannot be read.
+/// The value with its variables replaced, and the reason for the first unresolved one. Fails if a file cannot be read.
 fn replace(
     value: &str,
     providers: &Providers,

@@ -1,7 +1,8 @@
 //! Which nodes agree on metadata and how they reach each other: `controller.quorum.voters`,
 //! `controller.quorum.bootstrap.servers`, `milena.peer.listener`, and Kafka's controller listener.
 //!
-//! Kafka's controllers have a listener of their own; files that name one say where our brokers meet.
+//! Kafka's controllers have a listener of their own. If the settings name one, Milena's nodes use it to reach each
+//! other.
 
 use crate::listeners::{Listener, Listeners};
 use crate::{BrokerConfig, Invalid, StartError};
@@ -28,9 +29,10 @@ pub struct Quorum {
     pub bootstrap_servers: Vec<String>,
     /// Host and port to listen on for other nodes. `None`: this node is and stays alone.
     pub listen: Option<(String, u16)>,
-    /// What other nodes are told instead of that, if somebody said.
+    /// The address advertised to other nodes instead, if configured.
     pub advertised: Option<String>,
-    /// Host of this node as other brokers know it, for one that listens everywhere and was told nothing more.
+    /// Host of this node as other brokers know it, used if it listens on all interfaces and has no advertised peer
+    /// address.
     pub host: Option<String>,
 }
 

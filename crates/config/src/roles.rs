@@ -16,7 +16,7 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// Of a node that is broker and, where it is told or asked to, voter: who gives no roles has both.
+    /// A broker that may also be a voter. This is the default without `process.roles`.
     pub(crate) const BOTH: Self = Self { broker: true, controller: true };
 
     pub(crate) fn of(config: &BrokerConfig) -> Self {
@@ -27,10 +27,10 @@ impl Roles {
         }
     }
 
-    /// What Kafka asks of a controller, in its words: to be one of the voters, if they are listed.
+    /// Checks, with Kafka's error message, that a controller is one of the voters, if they are listed.
     ///
-    /// Nodes that were given no roles, which may be any number, vote or not as the list says. So may one that is a broker,
-    /// too, once it belongs to a cluster: who votes there stands in the quorum's own log.
+    /// Nodes without explicit roles are exempt: the list decides whether they vote. So is a node with both roles once
+    /// it belongs to a cluster, because the quorum's log then defines the voters.
     pub fn check_new_node(self, config: &BrokerConfig) -> Result<(), StartError> {
         let (voters, id) = (&config.quorum().voters, config.node_id());
         let is_asked = self.controller && config.is_set("process.roles");
@@ -45,8 +45,8 @@ impl Roles {
         )))
     }
 
-    /// What Kafka asks of nodes with one role, in its words. Nodes with both are judged by their listeners, and by
-    /// [`Roles::check_new_node`].
+    /// Applies Kafka's checks and error messages to nodes with one role. Nodes with both are judged by their listeners,
+    /// and by [`Roles::check_new_node`].
     pub(crate) fn check(
         self,
         config: &BrokerConfig,

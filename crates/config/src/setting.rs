@@ -25,7 +25,7 @@ pub enum Scope {
     PerBroker,
     /// Changeable at run time for one broker or for all.
     ClusterWide,
-    /// Of a topic, group or client-metrics resource: the broker's settings behind it, most specific first.
+    /// Of a topic, group or client-metrics resource: the broker's settings that it falls back to, most specific first.
     Resource(&'static [Synonym]),
 }
 
@@ -108,7 +108,7 @@ impl Setting {
         self.kind == ConfigType::Password
     }
 
-    /// The settings behind this one, most specific first; empty for a broker's own.
+    /// The settings that this one falls back to, most specific first; empty for a broker's own.
     pub fn synonyms(&self) -> &'static [Synonym] {
         match self.scope {
             Scope::Resource(synonyms) => synonyms,

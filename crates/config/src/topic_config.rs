@@ -14,7 +14,7 @@ pub struct TopicConfig {
     values: Arc<[Value]>,
 }
 
-/// Who stamps a record's time: `message.timestamp.type`.
+/// The source of record timestamps: `message.timestamp.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
     /// The client.
@@ -48,8 +48,8 @@ impl TopicConfig {
         Self { values: resolve(TOPIC, overrides, broker) }
     }
 
-    /// Checks a topic's overrides as a whole, as they would be stored: names, values, and values against each other
-    ///. `broker` supplies the other side of a comparison when only one setting is overridden.
+    /// Checks a topic's overrides as a whole, as they would be stored: names, values, and values against each other.
+    /// `broker` supplies the other side of a comparison when only one setting is overridden.
     ///
     /// [`tables::RETIRED_TOPIC_SETTINGS`] pass unchecked; the caller warns of them.
     pub fn validate(overrides: &Overrides, broker: &BrokerConfig) -> Result<(), Invalid> {
@@ -77,7 +77,7 @@ impl TopicConfig {
         self.cleanup_policy().iter().any(|policy| policy == "compact")
     }
 
-    /// Who stamps a record's time.
+    /// The source of record timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         match self.message_timestamp_type_name() {
             "LogAppendTime" => TimestampType::LogAppendTime,

@@ -43,8 +43,8 @@ fn synonyms_go_from_most_to_least_specific_and_end_in_the_default() {
     assert_eq!(inherited.synonyms, tail);
 }
 
-/// Hours have a say about milliseconds, but neither a topic nor the broker calls them a synonym until milliseconds
-/// themselves are set somewhere.
+/// A setting in hours determines the milliseconds, but neither a topic nor the broker calls them a synonym until
+/// milliseconds themselves are set somewhere.
 #[test]
 fn a_coarser_unit_alone_is_no_synonym() {
     for (pairs, want) in [

@@ -120,7 +120,7 @@ fn one_port_may_serve_both_families() {
     assert_eq!(found.bind.len(), 2);
 }
 
-/// Better no listener than one in clear where somebody relies on TLS or passwords.
+/// Refusing a listener is safer than serving plaintext where the operator expects TLS or passwords.
 #[test]
 fn a_listener_that_asks_for_security_is_not_served_in_clear() {
     let (tls, outside) = (("listeners", "SSL://:9093"), ("listeners", "OUTSIDE://:9093"));

@@ -143,6 +143,6 @@ fn roles_that_contradict_other_settings_are_refused_in_kafkas_words() {
         let refusal = found.expect_err(want);
         assert!(refusal.contains(want), "{refusal}");
     }
-    // Without roles a node is both, whoever votes.
+    // Without roles a node has both, whether or not it is among the voters.
     assert!(resolve(&[("node.id", "7"), ("listeners", "PLAINTEXT://:9092"), VOTERS]).is_ok());
 }

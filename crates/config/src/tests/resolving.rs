@@ -88,7 +88,7 @@ fn a_broker_alone_needs_no_configuration() {
     assert_eq!(config.transaction_replication_factor(1), 1);
     assert_eq!(config.transaction_min_insync_replicas(1), 1);
     assert_eq!(config.offsets_replication_factor(5), 3);
-    // What somebody set is taken at its word, as a cluster that is not complete yet must not settle for less.
+    // A configured factor is used unchanged, so that an incomplete cluster does not create fewer replicas.
     assert_eq!(broker(&[("offsets.topic.replication.factor", "3")]).offsets_replication_factor(1), 3);
 }
 

@@ -151,7 +151,7 @@ fn a_setting_said_to_be_obeyed_is_read_somewhere() {
     assert_eq!(unread, Vec::<&str>::new());
 }
 
-/// The other way round: nobody is to leave out a setting that would help.
+/// The reverse check, so that users do not omit a working setting because of the documentation.
 #[test]
 fn a_setting_that_the_broker_reads_is_not_said_to_come_later() {
     let mut code = String::new();
