@@ -40,7 +40,7 @@ impl BatchBuilder {
         Self { header, codec, level: CompressionLevel::Default, records: BytesMut::new() }
     }
 
-    /// Sets how hard the codec tries.
+    /// Sets the compression level.
     pub fn level(mut self, level: CompressionLevel) -> Self {
         self.level = level;
         self

@@ -1,4 +1,4 @@
-//! `milena drill`: does something bad to a cluster under load, and shows what its clients noticed.
+//! `milena drill`: injects a fault into a cluster under load, and shows what its clients noticed.
 
 mod access;
 mod committer;
@@ -54,7 +54,7 @@ pub struct DrillArgs {
     /// How many times.
     #[arg(long, short = 'n', default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
-    /// Whom faults hit that can hit anybody (pause, partition, disk-full, slow-disk, power-loss-one).
+    /// The broker to hit, for faults that do not name one (pause, partition, disk-full, slow-disk, power-loss-one).
     #[arg(long, value_enum, default_value_t)]
     aim: Aim,
     /// How a broker is cut off (partition).
@@ -165,7 +165,7 @@ impl DrillArgs {
                 }
             }
         }
-        // Brokers before what they stand on.
+        // Stop the brokers before removing their mounts and networks.
         drop(nodes);
         drop(land);
         outcome
@@ -280,7 +280,7 @@ impl DrillArgs {
     }
 }
 
-/// Ready when somebody wants the drill to end: SIGINT, SIGTERM, or the end of its terminal.
+/// Completes on SIGINT, SIGTERM or SIGHUP.
 async fn interrupted() {
     use tokio::signal::unix::{SignalKind, signal};
     let signals = (signal(SignalKind::terminate()), signal(SignalKind::hangup()));
