@@ -10,7 +10,7 @@ const WORD: usize = 100_000;
 /// that contain `replica`. Returns how long it took.
 async fn copied_in(side: &str, replica: &str, isr: &[i32], batches: usize, rate: usize) -> Duration {
     let rate = [(format!("{side}.replication.throttled.rate"), rate.to_string())];
-    let mut cluster = Cluster::with(2, 1, rate.into()).await;
+    let mut cluster = TestCluster::with(2, 1, rate.into()).await;
     let list = [(format!("{side}.replication.throttled.replicas"), replica.to_owned())];
     let broker = BrokerConfig::new(Default::default()).unwrap();
     let config = Arc::new(TopicConfig::resolve(&list.into(), &broker));
