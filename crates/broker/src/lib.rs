@@ -7,6 +7,7 @@
 mod access;
 mod api;
 mod audit;
+mod client_traffic;
 mod clock;
 mod controller;
 mod coordinators;
@@ -23,7 +24,6 @@ mod quotas;
 mod random;
 mod recent;
 mod replicas;
-pub mod reports;
 mod settings;
 #[cfg(test)]
 mod testing;
@@ -33,8 +33,10 @@ pub use controller::MembersError;
 pub use events::log_lines::{is_event, note_log_line};
 /// For the threads of the control runtime.
 pub use milena_peer::liveness::urgent as urgent_thread;
+pub use milena_reports as reports;
 pub use network::listeners::ListenError;
 pub use node::formation::{CredentialsError, FormingError, NodeProof, Refusal as FormingRefusal};
 pub use node::formatting;
 pub use node::server::Server;
 pub use node::start::StartError;
+pub use operations::http::pages::{HttpPages, HttpPeer};

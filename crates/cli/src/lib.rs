@@ -9,25 +9,23 @@ mod broker_settings;
 mod commands;
 mod completion;
 mod connection;
+mod console;
 mod container;
-mod diagnosis;
 mod drill;
 mod exposure;
-mod failure;
 mod kafka;
 mod offset_file;
-mod offset_spec;
 mod output;
 mod outside;
-mod partitions;
 mod progress;
 mod record;
 mod security;
 mod serve;
-mod time;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+
+use milena_admin::{diagnosis, failure, offset_spec, partitions, time};
 
 /// Runs what the arguments of this process ask for.
 pub fn run() -> ExitCode {

@@ -83,7 +83,7 @@ fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {
 }
 
 /// The content of a file, without the end of its line.
-fn password(path: &Path) -> Outcome<String> {
+pub fn password(path: &Path) -> Outcome<String> {
     let name = path.display();
     let text = read_text(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
     match milena_config::text::secret(&text) {

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
-use crate::exposure;
+use crate::{console, exposure};
 
 /// Runs a broker in the foreground.
 ///
@@ -141,6 +141,7 @@ fn serve(loaded: Loaded) -> ExitCode {
     let code = data.block_on(async move {
         // One listener for both waits: a signal between two listeners would be lost.
         let mut stop = std::pin::pin!(stop_signal());
+        let config = loaded.broker.clone();
         // A node may wait for others before it has started.
         let started = tokio::select! {
             started = Server::start(loaded, &handle) => started,
@@ -156,6 +157,7 @@ fn serve(loaded: Loaded) -> ExitCode {
                 return ExitCode::FAILURE;
             }
         };
+        console::add_to(&running, config);
         announce(&running);
         let code = tokio::select! {
             name = stop => {

@@ -86,9 +86,7 @@ impl Connection {
 
     async fn connect(address: &Address, options: &ClientOptions, until: Instant) -> Result<Self, Error> {
         let late = |_| Err(unreachable(address, &std::io::ErrorKind::TimedOut.into()));
-        let transport = timeout_at(until, Transport::connect(address, options.security.tls.clone()))
-            .await
-            .unwrap_or_else(late)?;
+        let transport = timeout_at(until, Transport::connect(address, options)).await.unwrap_or_else(late)?;
         let shared = Arc::new(Shared {
             address: address.to_string(),
             client_id: options.client_id.clone(),

@@ -11,6 +11,8 @@ pub struct ClientOptions {
     pub client_id: String,
     /// Encryption and login.
     pub security: Security,
+    /// An advertised `host:port`, and the host and port that are used in its place. For a client inside of that broker.
+    pub own_broker: Option<(String, (String, u16))>,
     /// Longest that opening a connection may take, until the client is logged in.
     pub connect_timeout: Duration,
     /// Longest wait for one answer; the connection is given up afterwards, as its answers come in order.
@@ -36,6 +38,7 @@ impl Default for ClientOptions {
         Self {
             client_id: "milena".into(),
             security: Security::default(),
+            own_broker: None,
             connect_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(30),
             deadline: Duration::from_secs(60),

@@ -9,7 +9,7 @@ use milena_transport::{Stream, connect, resolve};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::address::Address;
-use crate::{Error, TlsFault};
+use crate::{ClientOptions, Error, TlsFault};
 
 /// Longest that a host may take to accept a connection, all its addresses together: where packets are dropped, as on the
 /// way to a container's own address, nothing else would end the attempt. Lost packets are sent again within it.
@@ -23,12 +23,16 @@ pub(crate) struct Transport {
 
 impl Transport {
     /// Opens a connection to the first address of the host that takes one, and encrypts it if there is a configuration.
-    pub(crate) async fn connect(address: &Address, tls: Option<Arc<ClientConfig>>) -> Result<Self, Error> {
-        let found = resolve((address.host.as_str(), address.port)).await;
+    pub(crate) async fn connect(address: &Address, options: &ClientOptions) -> Result<Self, Error> {
+        let place = match &options.own_broker {
+            Some((advertised, (host, port))) if *advertised == address.to_string() => (host.as_str(), *port),
+            _ => (address.host.as_str(), address.port),
+        };
+        let found = resolve(place).await;
         let found = found
             .map_err(|error| Error::Unresolved { address: address.to_string(), reason: error.to_string() })?;
         let stream = connect(&found, ACCEPTED_WITHIN).await.map_err(|error| unreachable(address, &error))?;
-        let stream = match tls {
+        let stream = match options.security.tls.clone() {
             Some(tls) => encrypt(stream, tls, address).await?,
             None => stream,
         };

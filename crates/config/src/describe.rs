@@ -61,6 +61,15 @@ pub fn topic(overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry> {
     resource(TOPIC, Source::Topic, overrides, broker)
 }
 
+/// The same for the settings whose names are `wanted`. The others are not computed.
+pub fn some_of_topic(
+    overrides: &Overrides,
+    broker: &BrokerConfig,
+    wanted: &dyn Fn(&str) -> bool,
+) -> Vec<Entry> {
+    resource(TOPIC.iter().filter(|row| wanted(row.name)), Source::Topic, overrides, broker)
+}
+
 /// All settings of a group with these overrides, by name.
 pub fn group(overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry> {
     resource(resources::group::GROUP, Source::Group, overrides, broker)
@@ -115,9 +124,14 @@ pub fn cluster_default(overrides: &Overrides) -> Vec<Entry> {
 }
 
 /// The settings of one kind of resource: the override, then the broker's settings that it falls back to.
-fn resource(rows: &[Setting], source: Source, overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry> {
+fn resource<'a>(
+    rows: impl IntoIterator<Item = &'a Setting>,
+    source: Source,
+    overrides: &Overrides,
+    broker: &BrokerConfig,
+) -> Vec<Entry> {
     let mut entries: Vec<Entry> = rows
-        .iter()
+        .into_iter()
         .map(|row| {
             let own = overrides.get(row.name).filter(|text| row.parse(text).is_ok()).map(|text| {
                 SynonymEntry { name: row.name.to_owned(), value: Some(text.trim().to_owned()), source }

@@ -38,6 +38,17 @@ impl Address {
             let path = path.strip_prefix("localhost").unwrap_or(path);
             return if path.starts_with('/') { Ok(Self::File(path.into())) } else { Err(invalid()) };
         }
+        let server = Server::parse(address, tls)?;
+        if server.tls.is_none() && !is_loopback(&server.host) {
+            return Err(InvalidAddress::Plain(address.to_owned()));
+        }
+        Ok(Self::Web(server))
+    }
+}
+
+impl Server {
+    pub fn parse(address: &str, tls: &Settings) -> Result<Self, InvalidAddress> {
+        let invalid = || InvalidAddress::Form(address.to_owned());
         let uri: Uri = address.parse().map_err(|_| invalid())?;
         let encrypted = match uri.scheme_str() {
             Some("https") => true,
@@ -46,16 +57,13 @@ impl Address {
         };
         let authority = uri.authority().filter(|it| !it.as_str().contains('@')).ok_or_else(invalid)?;
         let host = authority.host().trim_matches(['[', ']']);
-        if !encrypted && !is_loopback(host) {
-            return Err(InvalidAddress::Plain(address.to_owned()));
-        }
-        Ok(Self::Web(Server {
+        Ok(Self {
             host: host.to_owned(),
             port: authority.port_u16().unwrap_or(if encrypted { 443 } else { 80 }),
             authority: authority.to_string(),
             path: uri.path_and_query().map_or("/", |it| it.as_str()).to_owned(),
             tls: if encrypted { Some(tls.client()?.config) } else { None },
-        }))
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads small documents whose address stands in a setting: key sets, and tokens. They are files, or come over HTTP.
+//! Reads small documents whose address stands in a setting: key sets, tokens, schemas. They are files, or come over HTTP.
 //!
 //! Keys and tokens decide who is let in, so they come encrypted. Only this machine may answer without.
 //!
@@ -12,7 +12,7 @@ use std::time::Duration;
 use milena_tls::Settings;
 use thiserror::Error;
 
-use address::Address;
+use address::{Address, Server};
 
 /// Longest time that a document may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -92,9 +92,32 @@ impl Document {
                     let read = tokio::task::spawn_blocking(move || std::fs::read(path)).await;
                     Ok(read.map_err(std::io::Error::other)??)
                 }
-                Address::Web(server) => server.request(form).await,
+                Address::Web(server) => {
+                    let (authorization, form) = form.unzip();
+                    server.request(authorization, form).await
+                }
             }
         };
         tokio::time::timeout(PATIENCE, reading).await.unwrap_or(Err(FetchError::Slow))
+    }
+}
+
+/// Documents below one address that let no client in, such as schemas. They may come unencrypted.
+#[derive(Debug, Clone)]
+pub struct WebFolder(Server);
+
+impl WebFolder {
+    /// The folder at an address. An encrypted server must be one that the machine trusts.
+    pub fn new(address: &str) -> Result<Self, InvalidAddress> {
+        Server::parse(address.trim(), &Settings::default()).map(Self)
+    }
+
+    /// Reads the document at a relative path, with the value of the header `authorization`.
+    pub async fn get(&self, path: &str, authorization: Option<String>) -> Result<Vec<u8>, FetchError> {
+        let server =
+            Server { path: format!("{}/{path}", self.0.path.trim_end_matches('/')), ..self.0.clone() };
+        tokio::time::timeout(PATIENCE, server.request(authorization, None))
+            .await
+            .unwrap_or(Err(FetchError::Slow))
     }
 }

@@ -15,15 +15,21 @@ use crate::{FetchError, MAX_BYTES, PATIENCE};
 const QUOTED_LENGTH: usize = 200;
 
 impl Server {
-    /// Asks for the document, or sends a header `authorization` and a form.
-    pub async fn request(&self, form: Option<(String, String)>) -> Result<Vec<u8>, FetchError> {
+    /// Asks for the document, or sends a form.
+    pub async fn request(
+        &self,
+        authorization: Option<String>,
+        form: Option<String>,
+    ) -> Result<Vec<u8>, FetchError> {
         let request = Request::builder().uri(&self.path).header(HOST, &self.authority);
-        let request = request.header(ACCEPT, "application/json");
+        let mut request = request.header(ACCEPT, "application/json");
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
         let request = match form {
             None => request.body(Full::default()),
-            Some((authorization, form)) => request
+            Some(form) => request
                 .method("POST")
-                .header(AUTHORIZATION, authorization)
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(Full::new(Bytes::from(form))),
         };

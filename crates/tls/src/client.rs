@@ -24,11 +24,26 @@ impl Settings {
     /// Reads all files of a client and makes its configuration. Without a truststore it trusts the authorities that the
     /// machine trusts.
     pub fn client(&self) -> Result<Client, Error> {
+        self.client_with(false)
+    }
+
+    /// A client of the listener that has these settings. It trusts the listener's own chain too, and never shows that
+    /// certificate: it has no rights of the broker.
+    pub fn client_of_listener(&self) -> Result<Client, Error> {
+        self.client_with(true)
+    }
+
+    fn client_with(&self, is_of_listener: bool) -> Result<Client, Error> {
         let offer = self.offer()?;
-        let (key, trusted) = match self.truststore()? {
+        let (key, mut trusted) = match self.truststore()? {
             Some(found) => found,
             None => (TRUSTSTORE, rustls_native_certs::load_native_certs().certs),
         };
+        if is_of_listener && let Some((key, material)) = self.keystore()? {
+            let (own, _) =
+                identity(material, &offer.provider).map_err(|problem| self.store_error(key, problem))?;
+            trusted.extend(own.cert.iter().cloned());
+        }
         if trusted.is_empty() {
             return Err(self.error(key, Problem::NoAuthorities));
         }
@@ -40,7 +55,7 @@ impl Settings {
             .map_err(|error| self.error(key, error))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(ServerTrust { trust, checks_name }));
-        let Some((key, material)) = self.keystore()? else {
+        let Some((key, material)) = self.keystore()?.filter(|_| !is_of_listener) else {
             return Ok(Client { config: Arc::new(config.with_no_client_auth()), certificate: None });
         };
         let (certified, certificate) =

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use milena_metadata::decide::Decision;
 use milena_metadata::{Image, Refusal};
@@ -14,6 +14,7 @@ use crate::access::Access;
 use crate::api::response::Responder;
 use crate::api::services::{Part, Services};
 use crate::audit::{AccessRequest, Change};
+use crate::client_traffic::ClientCounters;
 use crate::controller::cluster::Cluster;
 use crate::error::Explained;
 use crate::quotas::mutations::MutationQuota;
@@ -36,6 +37,8 @@ pub(crate) struct Session {
     pub(crate) access: Arc<Access>,
     /// How fast it may do it.
     pub(crate) quotas: Arc<ClientQuotas>,
+    /// Its traffic; known from its first request after ApiVersions.
+    pub(crate) counters: OnceLock<Arc<ClientCounters>>,
 }
 
 impl Session {
@@ -53,6 +56,7 @@ impl Session {
             has_token: false,
             access: Arc::clone(&services.access),
             quotas: Arc::clone(&services.quotas),
+            counters: OnceLock::new(),
         }
     }
 

@@ -6,6 +6,7 @@ use milena_metadata::BrokerEpoch;
 use tracing::warn;
 
 use crate::access::Access;
+use crate::client_traffic::ClientTraffic;
 use crate::controller::cluster::Cluster;
 use crate::coordinators::groups::Coordination;
 use crate::coordinators::producer_ids::ProducerIds;
@@ -37,6 +38,7 @@ pub(crate) struct Services {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) data_dirs: Arc<DataDirs>,
     pub(crate) meters: Meters,
+    pub(crate) client_traffic: ClientTraffic,
     /// How long requests take.
     pub(crate) latencies: Arc<Latencies>,
     /// Certificates of the encrypted listeners.

@@ -32,7 +32,14 @@ impl RequestMeter {
 
     /// Takes note of the client's id and software (KIP-511).
     pub(super) fn received(&self, session: &Session, client_id: &str, request: &AnyRequest) {
-        self.client_id.get_or_init(|| client_id.chars().take(ID_LENGTH).collect());
+        let id = self.client_id.get_or_init(|| client_id.chars().take(ID_LENGTH).collect());
+        // ApiVersions may come before the login.
+        if !matches!(request, AnyRequest::ApiVersions(_)) {
+            session.counters.get_or_init(|| {
+                let (user, host) = (session.client.principal.name(), session.client.host.to_canonical());
+                self.services.client_traffic.of([id.clone(), user.to_owned(), host.to_string()])
+            });
+        }
         if let AnyRequest::ApiVersions(it) = request
             && !it.client_software_name.is_empty()
         {
@@ -44,6 +51,10 @@ impl RequestMeter {
     /// Counts the time of a request.
     pub(super) fn answered(&self, session: &Session, request: &AnsweredRequest) {
         self.services.latencies.of(request.api).add(&request.times);
+        if let Some(counters) = session.counters.get() {
+            counters.requests.add(1);
+            counters.request_bytes.add(request.bytes as u64);
+        }
         if request.times.total() > self.slow + request.intended_wait {
             self.services.meters.slow_requests.add(1);
             self.note_slow(session, request);

@@ -174,6 +174,7 @@ impl Broker {
             producer_ids: coordinators.producer_ids,
             data_dirs: Arc::clone(&data_dirs),
             meters: Meters::default(),
+            client_traffic: Default::default(),
             latencies: Arc::default(),
             certificates: certificates.clone(),
             group_lags: Arc::new(GroupLags::new(broker, groups.clone(), Arc::clone(&partitions))),

@@ -17,6 +17,7 @@ use crate::node::controller_role;
 use crate::node::first_users::{self, FirstUsers};
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
+use crate::operations::http::pages::HttpPages;
 
 /// A running node.
 pub struct Server {
@@ -91,6 +92,17 @@ impl Server {
     /// Address of metrics and probes, if they are enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.member.http
+    }
+
+    /// Adds pages to that address, once.
+    pub fn add_pages(&self, pages: Box<dyn HttpPages>) {
+        let _ = self.member.startup.pages.set(pages);
+    }
+
+    /// A function that tells whether the permissions of a user depend on the client's address.
+    pub fn acls_by_host(&self) -> Box<dyn Fn(&str) -> bool + Send + Sync> {
+        let node = Arc::downgrade(&self.member.startup);
+        Box::new(move |user| node.upgrade().is_none_or(|node| node.has_acls_by_host(user)))
     }
 
     /// The first data directory.

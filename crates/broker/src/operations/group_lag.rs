@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock;
 use crate::coordinators::groups::Coordination;
 use crate::replicas::partitions::Partitions;
-use crate::reports::{GroupLag, OffsetAge};
+use crate::reports::{GroupLag, OffsetAge, TopicLag};
 
 use trend::Trend;
 
@@ -148,6 +148,19 @@ impl GroupLags {
             }
         };
         lags.chunk_by(|one, other| one.group == other.group).map(of_group).collect()
+    }
+
+    /// The same by group and topic.
+    pub(crate) async fn by_topic(self: &Arc<Self>, shows: impl Fn(&PartitionLag) -> bool) -> Vec<TopicLag> {
+        let lags = self.measure(None).await;
+        let sum = |lags: &[PartitionLag]| TopicLag {
+            group: lags[0].group.to_string(),
+            topic: lags[0].topic.to_string(),
+            records: lags.iter().map(|it| it.records).sum(),
+            seconds: lags.iter().map(|it| it.seconds).fold(0.0, f64::max),
+        };
+        let topics = lags.chunk_by(|one, other| (&one.group, &one.topic) == (&other.group, &other.topic));
+        topics.filter(|lags| shows(&lags[0])).map(sum).collect()
     }
 
     /// Renews the report until `shutdown`.

@@ -1,8 +1,10 @@
 //! Answers the command line's queries for [reports](crate::reports).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_metadata::Resource;
 use milena_security::{CLUSTER_NAME, Operation, ResourceType};
 use milena_wire::ErrorCode;
 use milena_wire::describe_cluster::DescribeClusterResponse;
@@ -13,7 +15,7 @@ use super::http::exposition::Scrape;
 use super::http::metrics;
 use crate::api::context::Context;
 use crate::api::services::Services;
-use crate::reports::ReportQuery;
+use crate::reports::{ReportQuery, TrafficCounts, TrafficReport};
 
 /// Longest query that is read.
 const QUERY_BYTES: usize = 64 * 1024;
@@ -29,17 +31,27 @@ pub(crate) async fn answer(
     let Some(Ok(query)) = (query.len() <= QUERY_BYTES).then(|| serde_json::from_slice(&query)) else {
         return DescribeClusterResponse::default();
     };
+    let shows = |operation, kind, name: &str| {
+        context.session.access.shows(&context.session.client, operation, kind, name)
+    };
+    let describes = |kind, name: &str| shows(Operation::Describe, kind, name);
+    let shows_lag = |lag: &PartitionLag| {
+        describes(ResourceType::Group, &lag.group) && describes(ResourceType::Topic, &lag.topic)
+    };
     let report = match query {
         ReportQuery::Lag(group) => {
-            let session = &context.session;
-            let shows =
-                |kind, name: &str| session.access.shows(&session.client, Operation::Describe, kind, name);
-            let shows_all = shows(ResourceType::Cluster, CLUSTER_NAME);
-            let shows = |lag: &PartitionLag| {
-                shows_all
-                    || (shows(ResourceType::Group, &lag.group) && shows(ResourceType::Topic, &lag.topic))
-            };
-            serde_json::to_vec(&services.group_lags.now(group, shows).await)
+            let shows_all = describes(ResourceType::Cluster, CLUSTER_NAME);
+            serde_json::to_vec(&services.group_lags.now(group, |lag| shows_all || shows_lag(lag)).await)
+        }
+        ReportQuery::TopicLags => serde_json::to_vec(&services.group_lags.by_topic(shows_lag).await),
+        ReportQuery::ConfiguredTopics => {
+            let image = services.cluster.view.image();
+            let names = image.topics().map(|topic| &*topic.name).filter(|name| {
+                !image.overrides(&Resource::Topic((*name).to_owned())).is_empty()
+                    && describes(ResourceType::Topic, name)
+                    && shows(Operation::DescribeConfigs, ResourceType::Topic, name)
+            });
+            serde_json::to_vec(&names.collect::<Vec<_>>())
         }
         _ if !context.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) => {
             return DescribeClusterResponse {
@@ -49,6 +61,9 @@ pub(crate) async fn answer(
             };
         }
         ReportQuery::Events(filter) => serde_json::to_vec(&services.timeline.read(filter).await),
+        ReportQuery::Traffic => {
+            serde_json::to_vec(&traffic(&services, &|topic| describes(ResourceType::Topic, topic)))
+        }
         ReportQuery::Host => serde_json::to_vec(&host::report(&services)),
         ReportQuery::Metrics => serde_json::to_vec(&metrics::render(&services, Scrape::default())),
     };
@@ -56,4 +71,20 @@ pub(crate) async fn answer(
         report: report.expect("reports have only text as keys").into(),
         ..Default::default()
     }
+}
+
+fn traffic(services: &Services, shows: &dyn Fn(&str) -> bool) -> TrafficReport {
+    let mut topics = BTreeMap::<Arc<str>, TrafficCounts>::new();
+    for replica in services.partitions.all() {
+        let (bytes_in, bytes_out) = (replica.traffic.bytes_in.get(), replica.traffic.bytes_out.get());
+        if bytes_in + bytes_out > 0 {
+            let sum = topics.entry(Arc::clone(&replica.topic)).or_default();
+            sum.count += replica.traffic.messages_in.get();
+            sum.bytes_in += bytes_in;
+            sum.bytes_out += bytes_out;
+        }
+    }
+    let topics =
+        topics.into_iter().filter(|(name, _)| shows(name)).map(|(name, sum)| (name.to_string(), sum));
+    TrafficReport { topics: topics.collect(), clients: services.client_traffic.report() }
 }

@@ -11,8 +11,9 @@ use serde::Serialize;
 use super::cluster_members::say;
 use super::counted;
 use crate::admin::balance;
+use crate::admin::drain::{check_on, find_broker};
 use crate::connection::ConnectionArgs;
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::output::Align::{Left, Right};
 use crate::output::{self, Format, Table};
 use crate::time;
@@ -132,20 +133,6 @@ impl BalanceArgs {
             }
         }
     }
-}
-
-/// Fails if the balancer is off.
-pub(super) fn check_on(report: &BalanceReport) -> Outcome {
-    if &*report.state != "off" {
-        return Ok(());
-    }
-    let why = report.waiting.first().map_or("milena.balance.enable is false", |it| it);
-    Err(Failure::new(format!("the balancer is off: {why}")))
-}
-
-pub(super) fn find_broker(report: &BalanceReport, id: i32) -> Outcome<&BalanceBroker> {
-    let found = report.brokers.iter().find(|it| it.broker_id == id);
-    found.ok_or_else(|| Failure::new(format!("broker {id} is not in the cluster")))
 }
 
 pub(super) fn size(bytes: i64) -> String {

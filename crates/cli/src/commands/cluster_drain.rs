@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_client::Client;
-use milena_metadata::decide::broker_lists::BrokerList;
 use milena_wire::Uuid;
-use milena_wire::describe_cluster::{BalanceBroker, BalanceReport};
+use milena_wire::describe_cluster::BalanceReport;
 
-use super::cluster_balance::{check_on, find_broker, size};
+use super::cluster_balance::size;
 use super::cluster_members::say;
 use super::counted;
+use crate::admin::drain::{self, begin, check_on, find_broker, is_drained, stuck};
 use crate::admin::voters::{self, VoterKey};
 use crate::admin::{balance, cluster};
 use crate::connection::ConnectionArgs;
@@ -80,10 +80,9 @@ impl UndrainArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let (client, id) = (self.connection.open().await?, self.id);
-        if !is_drained(find_broker(&balance::report(&client, &[]).await?, id)?) {
+        if !drain::end(&client, id).await? {
             return say(format_args!("broker {id} is not being drained"));
         }
-        balance::put_on(&client, Some(BrokerList::Fill), &[id]).await?;
         say(format_args!("broker {id} takes its share again"))
     }
 }
@@ -106,25 +105,6 @@ impl ReplaceArgs {
         }
         say(format_args!("broker {id} is replaced and forgotten"))
     }
-}
-
-/// Starts a drain, unless it could not end.
-async fn begin(client: &Client, id: i32, as_far_as_possible: bool) -> Outcome {
-    let report = balance::report(client, &[id]).await?;
-    let broker = find_broker(&report, id)?;
-    check_on(&report)?;
-    if &*report.state == "paused" {
-        return Err(Failure::new("the balancer is paused").hint("run `milena cluster balance resume`"));
-    }
-    if report.brokers.iter().all(is_drained) {
-        return Err(
-            Failure::new(format!("no broker would be left without broker {id}")).hint("add a broker first")
-        );
-    }
-    if !broker.obstacles.is_empty() && !as_far_as_possible {
-        return Err(stuck(broker).hint("nothing was changed; --as-far-as-possible moves the other replicas"));
-    }
-    Ok(balance::put_on(client, Some(BrokerList::Drain), &[id]).await?)
 }
 
 /// Prints the progress, and returns the report in which the broker is empty.
@@ -188,13 +168,4 @@ async fn pass_vote_on(client: &Client, report: &BalanceReport, id: i32, timeout:
 
 async fn voter(client: &Client, id: i32) -> Outcome<VoterKey> {
     Ok(VoterKey { id, directory: voters::directory(client, id).await?.unwrap_or(Uuid::ZERO) })
-}
-
-fn is_drained(broker: &BalanceBroker) -> bool {
-    matches!(&*broker.state, "draining" | "drained")
-}
-
-fn stuck(broker: &BalanceBroker) -> Failure {
-    let obstacles: Vec<&str> = broker.obstacles.iter().map(|it| &**it).collect();
-    Failure::new(format!("broker {} cannot be emptied: {}", broker.broker_id, obstacles.join("; ")))
 }

@@ -1,24 +1,16 @@
 //! `milena cluster health`
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use milena_client::Client;
-use serde::Serialize;
 
-use crate::admin::cluster::{self, Ailing, Members, Quorum};
-use crate::admin::topics;
+use crate::admin::health::Health;
 use crate::connection::ConnectionArgs;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Align, Format, Table};
 
-use super::counted;
-
 /// Pause between two looks while it waits.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Live brokers from which on a single replica is worth a word: new topics get three there.
-const REPLICATED: usize = 3;
 /// Partitions named under each heading.
 const NAMED: usize = 10;
 
@@ -36,24 +28,6 @@ pub struct HealthArgs {
     format: Format,
     #[command(flatten)]
     connection: ConnectionArgs,
-}
-
-#[derive(Debug, Serialize)]
-struct Health {
-    healthy: bool,
-    brokers: usize,
-    controller: Option<i32>,
-    /// What is wrong, each a phrase.
-    reasons: Vec<String>,
-    silent_voters: Vec<i32>,
-    fenced_brokers: Vec<i32>,
-    /// Not reached from here where they say that they are.
-    misadvertised_brokers: Vec<i32>,
-    offline: Vec<String>,
-    under_min_isr: Vec<String>,
-    under_replicated: Vec<String>,
-    at_min_isr: Vec<String>,
-    single_replica: Vec<String>,
 }
 
 impl HealthArgs {
@@ -86,88 +60,6 @@ impl HealthArgs {
     }
 }
 
-impl Health {
-    async fn of(client: &Client, wanted: Option<u32>) -> Outcome<Self> {
-        let members = cluster::members(client).await?;
-        let misadvertised = cluster::misadvertised(client, &members).await;
-        let quorum = cluster::quorum(client).await?;
-        let topics = topics::list(client).await?;
-        let min_isr = cluster::min_isr(client, &topics).await?;
-        let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(client).await?);
-        let judged = Self::judge(&members, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
-        Ok(judged.with_misadvertised(misadvertised))
-    }
-
-    /// Clients are as unlucky as this command with brokers that it cannot reach.
-    fn with_misadvertised(mut self, brokers: BTreeMap<i32, String>) -> Self {
-        self.healthy &= brokers.is_empty();
-        let (ids, reasons): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
-        self.misadvertised_brokers = ids;
-        self.reasons.extend(reasons);
-        self
-    }
-
-    /// Partitions at their minimum are told but not held against the cluster: nothing fails yet, and they are under-replicated too.
-    /// So are those with a single replica where there could be more: somebody may have wanted that.
-    fn judge(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Self {
-        let fenced_brokers: Vec<i32> =
-            members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
-        let live = members.brokers.len() - fenced_brokers.len();
-        let mut reasons = match quorum {
-            Some(quorum) => of_quorum(quorum),
-            None if members.controller.is_none() => vec!["no controller is known".to_owned()],
-            None => Vec::new(),
-        };
-        if live < wanted {
-            reasons.push(format!("{} of {wanted} alive", counted(live, "broker")));
-        }
-        if !fenced_brokers.is_empty() {
-            reasons.push(format!("{} fenced", counted(fenced_brokers.len(), "broker")));
-        }
-        for (partitions, what) in [
-            (&ailing.offline, "without a leader"),
-            (&ailing.under_min_isr, "below min.insync.replicas"),
-            (&ailing.under_replicated, "under-replicated"),
-        ] {
-            if !partitions.is_empty() {
-                reasons.push(format!("{} {what}", counted(partitions.len(), "partition")));
-            }
-        }
-        Self {
-            healthy: reasons.is_empty(),
-            brokers: live,
-            // Any broker takes what is for the controller, and so names itself. The quorum knows better.
-            controller: quorum.map_or(members.controller, Quorum::controller),
-            reasons,
-            silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),
-            fenced_brokers,
-            misadvertised_brokers: Vec::new(),
-            offline: ailing.offline,
-            under_min_isr: ailing.under_min_isr,
-            under_replicated: ailing.under_replicated,
-            at_min_isr: ailing.at_min_isr,
-            single_replica: if live < REPLICATED { Vec::new() } else { ailing.single_replica },
-        }
-    }
-}
-
-/// What ails the metadata quorum.
-fn of_quorum(quorum: &Quorum) -> Vec<String> {
-    let silent: Vec<String> = quorum.silent_voters().iter().map(i32::to_string).collect();
-    let mut reasons = Vec::new();
-    if !silent.is_empty() {
-        let (count, all) = (silent.len(), quorum.voters.len());
-        let nodes = if count == 1 { "node" } else { "nodes" };
-        reasons.push(format!("{count} of {all} voters silent: {nodes} {}", silent.join(" and ")));
-    }
-    if quorum.leader.is_none() {
-        reasons.push("no leader of the voters answers: nothing is acknowledged".to_owned());
-    } else if quorum.controller().is_none() {
-        reasons.push("no majority of voters: nothing is acknowledged".to_owned());
-    }
-    reasons
-}
-
 fn tables(health: &Health) -> Vec<Table> {
     let mut summary = Table::new([("HEALTH", Align::Left), ("BROKERS", Align::Right), ("WHY", Align::Left)]);
     let verdict = if health.healthy { "healthy" } else { "unhealthy" };
@@ -190,71 +82,4 @@ fn tables(health: &Health) -> Vec<Table> {
         partitions.row([state.to_owned(), names[..names.len().min(NAMED)].join(",") + &rest]);
     }
     if is_empty { vec![summary] } else { vec![summary, partitions] }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::admin::cluster::{Broker, QuorumMember};
-
-    fn members(fenced: &[bool]) -> Members {
-        let broker = |(at, fenced): (usize, &bool)| Broker {
-            id: at as i32 + 1,
-            host: "h".to_owned(),
-            port: 9092,
-            rack: None,
-            fenced: *fenced,
-        };
-        Members {
-            cluster_id: None,
-            controller: Some(1),
-            brokers: fenced.iter().enumerate().map(broker).collect(),
-        }
-    }
-
-    #[test]
-    fn health_names_what_is_wrong() {
-        let all = members(&[false, false, false]);
-        assert!(Health::judge(&all, None, Ailing::default(), 3).healthy);
-        assert_eq!(Health::judge(&all, None, Ailing::default(), 4).reasons, ["3 brokers of 4 alive"]);
-        let ailing = Ailing {
-            under_replicated: vec!["t-0".to_owned(), "t-1".to_owned()],
-            at_min_isr: vec!["t-0".to_owned()],
-            ..Default::default()
-        };
-        let health = Health::judge(&members(&[false, true, false]), None, ailing, 1);
-        assert_eq!(health.reasons, ["1 broker fenced", "2 partitions under-replicated"]);
-        assert_eq!(health.fenced_brokers, [2]);
-        let nobody = Members { controller: None, ..members(&[false]) };
-        assert_eq!(Health::judge(&nobody, None, Ailing::default(), 1).reasons, ["no controller is known"]);
-    }
-
-    #[test]
-    fn single_replicas_are_told_where_there_could_be_more() {
-        for (fenced, want) in [(&[false, false, false][..], vec!["t-0"]), (&[false, false], vec![])] {
-            let ailing = Ailing { single_replica: vec!["t-0".to_owned()], ..Default::default() };
-            let health = Health::judge(&members(fenced), None, ailing, 1);
-            assert_eq!(
-                (health.healthy, health.single_replica),
-                (true, want.into_iter().map(str::to_owned).collect())
-            );
-        }
-    }
-
-    #[test]
-    fn voters_that_are_silent_are_unhealthy_though_every_broker_is_well() {
-        let judge = |leader, heard: [i64; 3]| {
-            let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
-            let voters = (1..).zip(heard).map(voter).collect();
-            let quorum = Quorum { leader, epoch: 1, high_watermark: 5, voters, observers: Vec::new() };
-            Health::judge(&members(&[false, false, false]), Some(&quorum), Ailing::default(), 1).reasons
-        };
-        assert_eq!(judge(Some(1), [90_000, 89_900, 89_900]), [""; 0]);
-        assert_eq!(judge(Some(1), [90_000, 80_000, 89_900]), ["1 of 3 voters silent: node 2"]);
-        assert_eq!(
-            judge(Some(1), [90_000, 80_000, 80_000]),
-            ["2 of 3 voters silent: nodes 2 and 3", "no majority of voters: nothing is acknowledged"]
-        );
-        assert_eq!(judge(None, [-1, -1, -1]), ["no leader of the voters answers: nothing is acknowledged"]);
-    }
 }

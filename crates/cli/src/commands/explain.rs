@@ -7,15 +7,14 @@ use clap::{Args, Subcommand};
 use milena_client::Client;
 use serde::Serialize;
 
-use crate::admin::cluster::{self, Members, Quorum};
-use crate::admin::topics::{self, PartitionDescription, Reassignment};
+use crate::admin::cluster;
+use crate::admin::explained::{Explained, Facts};
+use crate::admin::topics::{self, PartitionDescription};
 use crate::admin::{TopicPartition, offsets};
 use crate::completion;
 use crate::connection::ConnectionArgs;
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format};
-
-use super::explained::{Explained, Facts};
 
 /// Partitions asked for at once.
 const PAGE: i32 = 2000;
@@ -89,7 +88,7 @@ impl PartitionArgs {
         let needed = min_isr.get(&self.topic).copied().unwrap_or(1);
         // Who may not ask about the quorum is told the rest.
         let quorum = cluster::quorum(&client).await.ok().flatten();
-        let facts = facts(&partition, &members, quorum, needed, moving);
+        let facts = Facts::new(&partition, &members, quorum, needed, moving);
         let report = Report {
             start_offset: offset(&client, &partition, &at, offsets::at::EARLIEST).await,
             end_offset: offset(&client, &partition, &at, offsets::at::LATEST).await,
@@ -109,29 +108,6 @@ impl PartitionArgs {
             Format::Json => output::print(Format::Json, &report, |_| Vec::new()),
             Format::Table => print(&report),
         }
-    }
-}
-
-fn facts(
-    partition: &PartitionDescription,
-    members: &Members,
-    quorum: Option<Quorum>,
-    min_isr: usize,
-    moving: Option<Reassignment>,
-) -> Facts {
-    let moving = moving.unwrap_or_default();
-    Facts {
-        leader: partition.leader,
-        replicas: partition.replicas.clone(),
-        isr: partition.isr.clone(),
-        elr: partition.elr.clone().unwrap_or_default(),
-        last_known_elr: partition.last_known_elr.clone().unwrap_or_default(),
-        min_isr,
-        quorum,
-        live: members.brokers.iter().filter(|it| !it.fenced).map(|it| it.id).collect(),
-        known: members.brokers.iter().map(|it| it.id).collect(),
-        adding: moving.adding,
-        removing: moving.removing,
     }
 }
 

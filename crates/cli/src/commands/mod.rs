@@ -9,12 +9,12 @@ mod cluster_health;
 mod cluster_members;
 mod cluster_upgrade;
 mod config;
+mod console;
 mod consume;
 mod debug;
 mod doctor;
 mod each;
 mod explain;
-mod explained;
 mod group;
 mod group_offsets;
 mod group_reset;
@@ -30,6 +30,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
+use milena_admin::counted;
 use regex::Regex;
 
 use each::Each;
@@ -59,6 +60,7 @@ pub enum Milena {
     Security(security::SecurityCommand),
     #[command(subcommand)]
     Explain(explain::ExplainCommand),
+    Console(console::ConsoleArgs),
     Health(health::HealthArgs),
     Doctor(doctor::DoctorArgs),
     #[command(subcommand)]
@@ -105,6 +107,7 @@ impl Milena {
             Milena::Config(it) => it.run().await,
             Milena::Security(it) => it.run().await,
             Milena::Explain(it) => it.run().await,
+            Milena::Console(it) => it.run().await,
             Milena::Health(it) => it.run().await,
             Milena::Doctor(it) => it.run().await,
             Milena::Debug(it) => it.run().await,
@@ -125,11 +128,6 @@ fn key_value(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
         _ => Err(format!("'{text}' is not KEY=VALUE")),
     }
-}
-
-/// `1 record`, `2 records`.
-fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A regular expression that a whole name has to match.

@@ -92,8 +92,9 @@ fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
 /// Clients without a login may do too much, or those with one.
 fn strangers(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let open = |wanted: Stranger| {
-        let found =
-            ports.iter().filter(|port| !port.local && port.stranger == wanted && port.name != "nodes");
+        let found = ports.iter().filter(|port| {
+            !port.local && port.stranger == wanted && !["nodes", "http"].contains(&&*port.name)
+        });
         let names: Vec<&str> = found.map(|port| port.name.as_str()).collect();
         (!names.is_empty()).then(|| names.join(", "))
     };
@@ -156,6 +157,12 @@ fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
 fn metrics(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "http" && !port.local)?;
     let address = &port.address;
+    if matches!(port.stranger, Stranger::ReadRecords | Stranger::Everything) {
+        let finding = Finding::open(format!(
+            "everyone who reaches {address} can use the console, which shows all records"
+        ));
+        return Some(finding.add("milena.console.trust=loopback"));
+    }
     if port.stranger == Stranger::ReadMetrics {
         let finding = Finding::warning(format!(
             "everyone who reaches {address} can read metrics, which name topics and groups"

@@ -19,6 +19,8 @@ pub enum Stranger {
     Probe,
     /// It can read metrics, which name topics and groups.
     ReadMetrics,
+    /// It can read all records in the console.
+    ReadRecords,
     /// What access control lists allow to `User:ANONYMOUS` or `User:*`.
     WhatListsAllow,
     /// Everything with topics and groups that have no entry in access control lists.
@@ -34,6 +36,7 @@ impl Stranger {
             Self::Nothing => "nothing",
             Self::Probe => "ask whether the node is ready",
             Self::ReadMetrics => "read metrics",
+            Self::ReadRecords => "read all records",
             Self::WhatListsAllow => "what access control lists allow to User:ANONYMOUS",
             Self::WhatHasNoEntry => "everything that no access control list is for",
             Self::Everything => "everything",
@@ -98,9 +101,12 @@ impl Port {
 
     fn for_http(config: &BrokerConfig) -> Option<Self> {
         let (host, port) = split_address(config.http_listener())?;
+        let is_console_open = config.console_trust() == "all" && !crate::console::needs_login(config);
         let (admits, stranger) = match config.http_auth() {
             Some("basic") => ("users who may describe the cluster", Stranger::Probe),
             None if has_authorizer(config) => ("programs on this machine", Stranger::Probe),
+            _ if is_console_open && config.console() == "full" => ("everyone", Stranger::Everything),
+            _ if is_console_open && config.console() == "read" => ("everyone", Stranger::ReadRecords),
             _ => ("everyone", Stranger::ReadMetrics),
         };
         let encrypted = config.http_security().eq_ignore_ascii_case("SSL");

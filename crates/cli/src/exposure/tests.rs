@@ -251,3 +251,17 @@ fn gravest_findings_come_first() {
     use Severity::{Open, Warning};
     assert_eq!(levels, [Open, Open, Open, Warning, Warning]);
 }
+
+#[test]
+fn a_console_that_trusts_all_is_open_unless_it_needs_logins() {
+    for (setting, want) in [
+        ("milena.console=full", true),
+        ("milena.console=read", true),
+        ("milena.console=off", false),
+        (AUTHORIZER, false),
+    ] {
+        let loaded = load(&["milena.http.listener=0.0.0.0:9644", "milena.console.trust=all", setting]);
+        let is_open = |it: &String| it.starts_with("open") && it.ends_with("milena.console.trust=loopback");
+        assert_eq!(found(&node(&loaded)).iter().any(is_open), want, "{setting}");
+    }
+}

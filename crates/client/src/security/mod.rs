@@ -72,6 +72,11 @@ impl Login {
         Self::by(Proof::Password { user, password }, scram.into_iter().chain(plain).collect())
     }
 
+    /// The mechanism that a broker has accepted, or else the first that is tried.
+    pub fn mechanism(&self) -> Mechanism {
+        self.candidates()[0]
+    }
+
     /// The mechanisms to try on a new connection, in this order.
     pub(crate) fn candidates(&self) -> &[Mechanism] {
         self.accepted.get().map_or(&self.mechanisms, std::slice::from_ref)

@@ -88,6 +88,20 @@ settings! { BrokerConfig part 9 MILENA:
     /// Whether metrics and probes are encrypted: `SSL` or `PLAINTEXT`. Key and certificate are those of
     /// `listener.name.http.ssl.keystore.location`, or else the general ones.
     http_security: "milena.http.security", Text = "PLAINTEXT", OneOfAnyCase(&["PLAINTEXT", "SSL"]), ReadOnly, Now;
+    /// The console on the HTTP port: `full` has pages and actions, `read` only pages, `off` nothing.
+    console: "milena.console", Text = "full", OneOf(&["full", "read", "off"]), ReadOnly, Now;
+    /// Who may read records and act in the console of a cluster without security: browsers on `loopback`, or `all`.
+    /// Others see only names and figures.
+    console_trust: "milena.console.trust", Text = "loopback", OneOf(&["loopback", "all"]), ReadOnly, Now;
+    /// Host names by which browsers reach the console, besides localhost, IP addresses and the advertised hosts.
+    console_hosts: "milena.console.hosts", List = "", Any, ReadOnly, Now;
+    /// Name of the listener through which the console reaches the cluster. Unset, it is one with SASL if there is one,
+    /// and preferably the one between brokers.
+    console_listener_name: "milena.console.listener.name", MaybeText = null, Any, ReadOnly, Now;
+    /// Address of the schema registry with which the console decodes Avro, JSON Schema and Protobuf.
+    console_schema_registry_url: "milena.console.schema.registry.url", MaybeText = null, Any, ReadOnly, Now;
+    /// Login at that registry, as name:password.
+    console_schema_registry_user: "milena.console.schema.registry.user", Password = null, Any, ReadOnly, Now;
     /// A request that takes longer becomes an event, with the parts of its time. The time that Fetch waits for records,
     /// and JoinGroup and SyncGroup for other members, does not count.
     slow_request_ms: "milena.slow.request.ms", Long = 500, AtLeast(0), ReadOnly, Now;

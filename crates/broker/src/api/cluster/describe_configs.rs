@@ -58,7 +58,7 @@ fn entries(
                 return Err(Explained::new(ErrorCode::InvalidTopicException, fault));
             }
             match image.topic(name) {
-                Some(_) => Ok(describe::topic(&overrides, &config)),
+                Some(_) => Ok(describe::some_of_topic(&overrides, &config, &|key| is_wanted(asked, key))),
                 None => Err(Explained::from(&Refusal::UnknownTopic)),
             }
         }
@@ -91,19 +91,28 @@ fn own_id(cluster: &Cluster, name: &str) -> Result<(), Explained> {
     }
 }
 
+/// Null requests all settings, and so does an empty list from older clients.
+fn is_wanted(asked: &DescribeConfigsResource, name: &str) -> bool {
+    asked
+        .configuration_keys
+        .as_ref()
+        .is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| **key == *name))
+}
+
 fn found(
     request: &DescribeConfigsRequest,
     asked: &DescribeConfigsResource,
     entries: Vec<Entry>,
 ) -> DescribeConfigsResult {
-    // Null requests all settings, and so does an empty list from older clients.
-    let keys = asked.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
-    let wanted = |entry: &Entry| keys.is_none_or(|keys| keys.iter().any(|key| **key == *entry.name));
     DescribeConfigsResult {
         error_message: Some("".into()),
         resource_type: asked.resource_type,
         resource_name: asked.resource_name.clone(),
-        configs: entries.into_iter().filter(wanted).map(|entry| config(request, entry)).collect(),
+        configs: entries
+            .into_iter()
+            .filter(|it| is_wanted(asked, &it.name))
+            .map(|entry| config(request, entry))
+            .collect(),
         ..Default::default()
     }
 }

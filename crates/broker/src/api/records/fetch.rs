@@ -21,7 +21,7 @@ use milena_wire::fetch::{
 };
 use milena_wire::{ErrorCode, Records, Text, Uuid};
 
-use crate::api::context::{Caller, Context};
+use crate::api::context::{Caller, Context, Session};
 use crate::api::parked::Parked;
 use crate::api::response::{Responder, Started};
 use crate::quotas::Quota;
@@ -47,7 +47,7 @@ struct FetchPlan {
     /// Brokers in the client's rack, if the client may read from followers (KIP-392).
     nearby: Vec<i32>,
     partitions: Arc<Partitions>,
-    listener: Arc<str>,
+    session: Arc<Session>,
     /// The client's quota, if it has one.
     quota: Option<Quota>,
 }
@@ -192,7 +192,7 @@ impl FetchPlan {
             knows_storage_errors: context.version >= 6,
             nearby,
             partitions: Arc::clone(partitions),
-            listener: Arc::clone(&context.session.listener),
+            session: Arc::clone(&context.session),
             quota,
         }
     }
@@ -214,6 +214,9 @@ impl FetchPlan {
                     replica.traffic.fetched(bytes);
                 }
             }
+        }
+        if let Some(counters) = self.session.counters.get() {
+            counters.fetched_bytes.add(sum);
         }
         match &self.quota {
             Some(quota) if sum > 0 => respond.throttled(quota.spend(sum as f64)),
@@ -276,7 +279,7 @@ impl FetchPlan {
         leaders.dedup();
         let view = self.partitions.view();
         let endpoint = |id| {
-            let endpoint = view.endpoint(BrokerId(id), &self.listener)?;
+            let endpoint = view.endpoint(BrokerId(id), &self.session.listener)?;
             Some(NodeEndpoint {
                 node_id: id,
                 host: endpoint.host.into(),

@@ -10,6 +10,7 @@ mod disks;
 pub(super) mod exposition;
 mod groups;
 pub(super) mod metrics;
+pub(crate) mod pages;
 mod peers;
 mod probe;
 pub(crate) mod progress;
@@ -46,7 +47,7 @@ pub(crate) use probe::ControllerProbe;
 pub(crate) use startup::Startup;
 
 use answers::answer;
-use probe::Probed;
+use pages::HttpPeer;
 use viewers::{Viewer, Viewers};
 
 /// Name of the listener in settings: `listener.name.http.ssl.keystore.location`.
@@ -124,7 +125,7 @@ fn encryption(config: &BrokerConfig) -> Result<Option<Arc<ListenerTls>>, milena_
 
 /// What all connections have in common.
 struct HttpServer {
-    node: Arc<dyn Probed>,
+    node: Arc<Startup>,
     viewers: Viewers,
     tls: Option<Arc<ListenerTls>>,
 }
@@ -163,9 +164,13 @@ impl HttpServer {
             Ok(stream) => stream,
             Err(error) => return debug!(%error, "HTTP connection ended"),
         };
+        let peer = HttpPeer { address, is_encrypted: tls.is_some() };
         let answering = service_fn(|request: Request<Incoming>| {
             let server = Arc::clone(&self);
             async move {
+                if let Some(pages) = server.node.pages.get().filter(|pages| pages.serves(&request)) {
+                    return Ok(pages.answer(request, peer).await);
+                }
                 let viewer = Viewer { address, is_local, headers: request.headers() };
                 let (method, uri) = (request.method(), request.uri());
                 Ok::<_, Infallible>(answer(&*server.node, &server.viewers, &viewer, method, uri).await)

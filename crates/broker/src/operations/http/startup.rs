@@ -5,8 +5,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use milena_security::Acl;
+
 use super::exposition::{Page, Scrape};
 use super::metrics;
+use super::pages::HttpPages;
 use super::probe::Probed;
 use super::readiness::Readiness;
 use crate::controller::Committed;
@@ -17,17 +20,29 @@ use crate::operations::http::progress::Progress;
 pub(crate) struct Startup {
     /// The current step of the start.
     pub(crate) progress: Progress,
+    /// Further pages, added after the start.
+    pub(crate) pages: OnceLock<Box<dyn HttpPages>>,
     node: OnceLock<Arc<dyn Probed>>,
 }
 
 impl Startup {
     pub(crate) fn new() -> Self {
-        Self { progress: Progress::new("opening data directories"), node: OnceLock::new() }
+        Self {
+            progress: Progress::new("opening data directories"),
+            pages: OnceLock::new(),
+            node: OnceLock::new(),
+        }
     }
 
     /// Reports the next step of the start.
     pub(crate) fn enter(&self, step: impl Into<String>) {
         self.progress.enter(step);
+    }
+
+    /// Whether an ACL that may apply to a user names a host; also while the ACLs are not known.
+    pub(crate) fn has_acls_by_host(&self, user: &str) -> bool {
+        let applies = |acl: &Acl| acl.host.as_str() != "*" && [user, "*"].contains(&acl.principal.name());
+        self.committed().is_none_or(|it| it.image().acls().iter().any(applies))
     }
 
     /// Passes further requests to the started node.

@@ -1,0 +1,222 @@
+//! Checks of the cluster as a whole: members, partitions, settings, and its last hour.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::examination::{Examination, UNCLEAN_ELECTION, value_of};
+use super::findings::Area::{Cluster, Network, Settings};
+use super::findings::Diagnosis;
+use crate::topics::{PartitionDescription, TopicDescription};
+
+/// Settings with which clients would be treated differently after a change of the leader.
+const SAME_EVERYWHERE: [&str; 13] = [
+    "allow.everyone.if.no.acl.found",
+    "authorizer.class.name",
+    "auto.create.topics.enable",
+    "default.replication.factor",
+    "log.cleanup.policy",
+    "log.retention.bytes",
+    "log.retention.hours",
+    "log.retention.ms",
+    "message.max.bytes",
+    "min.insync.replicas",
+    "num.partitions",
+    "offsets.retention.minutes",
+    "unclean.leader.election.enable",
+];
+/// Brokers from which on a cluster should survive the loss of one.
+const REDUNDANT: usize = 3;
+/// Times in an hour that one broker finds another one dead; restarts explain fewer.
+const DEATHS: usize = 3;
+/// Slow requests of a broker in an hour; one pause causes fewer events.
+const SLOW_REQUESTS: usize = 30;
+/// Topics or partitions that a finding names.
+const NAMED: usize = 5;
+
+pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
+    members(found, out);
+    partitions(found, out);
+    topics(found, out);
+    racks(found, out);
+    differences(found, out);
+    last_hour(found, out);
+}
+
+fn some_of(names: &[String]) -> String {
+    match names.len().saturating_sub(NAMED) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names[..NAMED].join(", ")),
+    }
+}
+
+/// Names of the users' topics that have such a partition.
+fn topics_with(
+    found: &Examination,
+    matches: &dyn Fn(&TopicDescription, &PartitionDescription) -> bool,
+) -> Vec<String> {
+    let topics = found
+        .topics
+        .iter()
+        .filter(|topic| !topic.internal && topic.partitions.iter().any(|it| matches(topic, it)));
+    topics.map(|it| it.name.clone()).collect()
+}
+
+fn members(found: &Examination, out: &mut Diagnosis) {
+    let fenced: Vec<_> = found.members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
+    for id in &fenced {
+        let fix = "start it; milena cluster events --kind fencing says why it was fenced";
+        out.add(Cluster, "fenced-broker", format!("broker {id} is fenced and leads nothing"), fix);
+    }
+    let releases: BTreeSet<_> = found.hosts.values().map(|it| it.report.release.clone()).collect();
+    if releases.len() > 1 {
+        let problem = format!("brokers run different releases: {}", some_of(&Vec::from_iter(releases)));
+        out.add(Cluster, "releases", problem, "finish the upgrade: milena cluster upgrade status");
+    }
+    let Some(quorum) = &found.quorum else { return };
+    if quorum.controller().is_none() {
+        let problem = "no majority of voters follows a controller; nothing is acknowledged".to_owned();
+        out.add(Cluster, "no-controller", problem, "start the voters that milena cluster describe lists");
+    }
+    for id in quorum.silent_voters().iter().filter(|id| !fenced.contains(id)) {
+        let fix = "start it, or open its port in controller.quorum.voters to the other nodes";
+        out.add(Network, "silent-voter", format!("voter {id} does not answer the controller"), fix);
+    }
+    let voters = quorum.voters.len();
+    if voters + quorum.observers.len() >= REDUNDANT && (voters == 1 || voters % 2 == 0) {
+        let problem =
+            format!("a quorum of {voters} survives the loss of {} voters", voters.saturating_sub(1) / 2);
+        out.add(
+            Cluster,
+            "voters",
+            problem,
+            "have 3 or 5 voters: milena cluster add-voter ID, or remove-voter ID",
+        );
+    }
+}
+
+fn partitions(found: &Examination, out: &mut Diagnosis) {
+    let unhealthy = found.unhealthy();
+    for (check, names, what) in [
+        ("offline", unhealthy.offline, "have no leader"),
+        ("under-min-isr", unhealthy.under_min_isr, "are below min.insync.replicas and refuse acks=all"),
+        ("under-replicated", unhealthy.under_replicated, "have replicas out of sync"),
+    ] {
+        if let Some((topic, index)) = names.first().and_then(|name| name.rsplit_once('-')) {
+            let fix = format!("milena explain partition {topic} {index}");
+            out.add(Cluster, check, format!("partitions {what}: {}", some_of(&names)), &fix);
+        }
+    }
+}
+
+fn topics(found: &Examination, out: &mut Diagnosis) {
+    let single = topics_with(found, &|_, it| it.replicas.len() == 1);
+    if !single.is_empty() && found.members.brokers.len() >= REDUNDANT {
+        let problem = format!("topics have one replica and are lost with one disk: {}", some_of(&single));
+        out.add(Settings, "single-replica", problem, "add replicas with kafka-reassign-partitions --execute");
+    }
+    let strict = topics_with(found, &|topic, it| (2..=found.min_isr(topic)).contains(&it.replicas.len()));
+    if let Some(topic) = found.topics.iter().find(|it| Some(&it.name) == strict.first()) {
+        let problem = format!(
+            "topics need all replicas in sync, so every restart stops acks=all: {}",
+            some_of(&strict)
+        );
+        let fewer = topic.partitions[0].replicas.len().max(2) - 1;
+        let fix = format!(
+            "add a replica, or milena config alter topic {} --set min.insync.replicas={fewer}",
+            topic.name
+        );
+        out.add(Settings, "min-isr", problem, &fix);
+    }
+    let name = UNCLEAN_ELECTION;
+    let unclean = topics_with(found, &|topic, it| {
+        it.replicas.len() > 1 && value_of(found.topic_settings.get(&topic.name), name) == Some("true")
+    });
+    if let Some(first) = unclean.first() {
+        let problem =
+            format!("topics may lose acknowledged records in an unclean election: {}", some_of(&unclean));
+        out.add(
+            Settings,
+            "unclean-election",
+            problem,
+            &format!("milena config alter topic {first} --set {name}=false"),
+        );
+    }
+}
+
+fn racks(found: &Examination, out: &mut Diagnosis) {
+    let brokers = &found.members.brokers;
+    let racks: BTreeMap<_, _> = brokers.iter().filter_map(|it| Some((it.id, it.rack.as_ref()?))).collect();
+    if racks.is_empty() {
+        return;
+    }
+    for id in brokers.iter().map(|it| it.id).filter(|id| !racks.contains_key(id)) {
+        out.add(
+            Settings,
+            "missing-rack",
+            format!("broker {id} has no rack, but others have"),
+            "broker.rack=NAME",
+        );
+    }
+    let in_one_rack = topics_with(found, &|_, it| {
+        it.replicas.len() > 1 && it.replicas.iter().all(|id| racks.get(id) == racks.get(&it.replicas[0]))
+    });
+    if !in_one_rack.is_empty() && racks.values().min() != racks.values().max() {
+        let problem =
+            format!("topics have partitions with all replicas in one rack: {}", some_of(&in_one_rack));
+        out.add(Cluster, "one-rack", problem, "kafka-reassign-partitions --generate, then --execute");
+    }
+}
+
+fn differences(found: &Examination, out: &mut Diagnosis) {
+    for name in SAME_EVERYWHERE {
+        let mut values = BTreeMap::<_, Vec<String>>::new();
+        for (id, entries) in &found.broker_settings {
+            values.entry(value_of(Some(entries), name)).or_default().push(id.to_string());
+        }
+        let Some((usual, _)) = values.iter().max_by_key(|(_, ids)| ids.len()).filter(|_| values.len() > 1)
+        else {
+            continue;
+        };
+        let each: Vec<_> = values
+            .iter()
+            .map(|(value, ids)| format!("{} on {}", value.unwrap_or("unset"), some_of(ids)))
+            .collect();
+        let fix =
+            usual.map_or(format!("remove {name}"), |usual| format!("{name}={usual}")) + " on every broker";
+        out.add(
+            Settings,
+            "different-settings",
+            format!("{name} differs between brokers: {}", each.join("; ")),
+            &fix,
+        );
+    }
+}
+
+fn last_hour(found: &Examination, out: &mut Diagnosis) {
+    let (mut deaths, mut slow) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
+    for event in &found.events {
+        match (event.kind.as_str(), event.details.get("node")) {
+            ("fencing", Some(dead)) => *deaths.entry((dead, event.node)).or_default() += 1,
+            ("slow-request", _) => *slow.entry(event.node).or_default() += 1,
+            _ => {}
+        }
+    }
+    let unsteady: BTreeMap<_, _> = deaths
+        .into_iter()
+        .filter(|(_, count)| *count >= DEATHS)
+        .map(|((id, _), count)| (id, count))
+        .collect();
+    for (id, count) in unsteady {
+        let problem = format!("node {id} was found dead {count} times in the last hour");
+        let fix = "milena cluster events --kind fencing,node; if its machine pauses, broker.session.timeout.ms=3000";
+        out.add(Network, "unsteady-node", problem, fix);
+    }
+    for (id, count) in slow.into_iter().filter(|(_, count)| *count >= SLOW_REQUESTS) {
+        let problem = format!("broker {id} had at least {count} slow requests in the last hour");
+        out.add(
+            Cluster,
+            "slow-requests",
+            problem,
+            "milena cluster events --kind slow-request shows where the time went",
+        );
+    }
+}

@@ -1,0 +1,147 @@
+//! Asks a cluster for everything that the checks need. A question that fails is noted, and the others are still asked.
+
+use std::collections::BTreeMap;
+
+use milena_client::{Client, Error};
+use milena_reports::{EventFilter, HostReport, ReportQuery, TimelineEvent};
+
+use crate::cluster::{self, Ailing, MIN_ISR, Members, Quorum};
+use crate::configs::{self, Entry, Kind};
+use crate::reports;
+use crate::time;
+use crate::topics::{self, Moves, TopicDescription};
+
+pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+const HOUR_MS: i64 = 3_600_000;
+
+/// What a cluster has answered.
+#[derive(Debug, Default)]
+pub struct Examination {
+    /// The brokers.
+    pub members: Members,
+    /// The metadata quorum, if the brokers tell.
+    pub quorum: Option<Quorum>,
+    /// Brokers that are not reached at their advertised address, with the error.
+    pub misadvertised: BTreeMap<i32, String>,
+    /// All topics.
+    pub topics: Vec<TopicDescription>,
+    /// Reassignments under way.
+    pub moves: Moves,
+    /// Settings by topic.
+    pub topic_settings: BTreeMap<String, Vec<Entry>>,
+    /// Settings by broker.
+    pub broker_settings: BTreeMap<i32, Vec<Entry>>,
+    /// Reports by broker.
+    pub hosts: BTreeMap<i32, ExaminedHost>,
+    /// Fencing and slow requests of the last hour.
+    pub events: Vec<TimelineEvent>,
+    /// What could not be asked, and why.
+    pub unchecked: Vec<String>,
+}
+
+/// The report of a broker, and when it was made by the clock of this machine.
+#[derive(Debug, Default)]
+pub struct ExaminedHost {
+    pub report: HostReport,
+    pub asked_ms: i64,
+    pub answered_ms: i64,
+}
+
+impl Examination {
+    /// Fails only if the brokers are not known.
+    pub async fn of(client: &Client) -> Result<Self, Error> {
+        Ok(Self::ask(client, cluster::members(client).await?, None).await)
+    }
+
+    /// The same, quickly: only of the brokers that are `live`, and of topics only the settings that the checks read.
+    pub async fn brief(client: &Client, members: Members, live: &[i32]) -> Self {
+        Self::ask(client, members, Some(live)).await
+    }
+
+    pub(super) fn min_isr(&self, topic: &TopicDescription) -> usize {
+        value_of(self.topic_settings.get(&topic.name), MIN_ISR).and_then(|it| it.parse().ok()).unwrap_or(1)
+    }
+
+    pub(crate) fn unhealthy(&self) -> Ailing {
+        let minimums = self.topics.iter().map(|it| (it.name.clone(), self.min_isr(it))).collect();
+        Ailing::of(&self.topics, &minimums, &self.moves)
+    }
+
+    async fn ask(client: &Client, members: Members, only: Option<&[i32]>) -> Self {
+        let keys = only.is_some().then_some(&[MIN_ISR, UNCLEAN_ELECTION][..]);
+        let mut found = Self::default();
+        let addresses = async { Ok(cluster::misadvertised(client, &members).await) };
+        found.misadvertised = found.in_time("advertised addresses", addresses).await.unwrap_or_default();
+        found.quorum = found.in_time("the quorum", cluster::quorum(client)).await.flatten();
+        found.topics = found.in_time("topics", topics::describe_all(client)).await.unwrap_or_default();
+        found.moves = found.in_time("reassignments", topics::reassignments(client)).await.unwrap_or_default();
+        let names: Vec<_> = found.topics.iter().map(|it| it.name.clone()).collect();
+        found.topic_settings = found.settings(client, "settings of topics", Kind::Topic, names, keys).await;
+        for broker in members.brokers.iter().filter(|it| only.is_none_or(|only| only.contains(&it.id))) {
+            found.examine_broker(client, broker.id).await;
+        }
+        let brokers: Vec<_> = found.hosts.keys().copied().collect();
+        if !brokers.is_empty() {
+            let kinds = ["fencing", "slow-request"].map(String::from).into();
+            let filter = EventFilter { since_ms: time::now_ms() - HOUR_MS, kinds, ..EventFilter::default() };
+            let list =
+                found.known("events", reports::events(client, &brokers, filter).await).unwrap_or_default();
+            found.events = list.events;
+            found.unchecked.extend(list.warnings);
+        }
+        Self { members, ..found }
+    }
+
+    /// The answer, or a note that `what` is unchecked.
+    pub fn known<T>(&mut self, what: &str, answer: Result<T, String>) -> Option<T> {
+        answer.map_err(|why| self.unchecked.push(format!("{what}: {why}"))).ok()
+    }
+
+    /// The same for an answer that may never come.
+    pub async fn in_time<T>(
+        &mut self,
+        what: &str,
+        answer: impl Future<Output = Result<T, Error>>,
+    ) -> Option<T> {
+        let answer = tokio::time::timeout(reports::PATIENCE, answer).await;
+        self.known(
+            what,
+            answer.map_or(Err("no answer in time".to_owned()), |it| it.map_err(|error| error.to_string())),
+        )
+    }
+
+    async fn examine_broker(&mut self, client: &Client, id: i32) {
+        let asked_ms = time::now_ms();
+        let report = reports::ask(client, &[id], &ReportQuery::Host).await.remove(&id);
+        let Some(report) = report.and_then(|report| self.known(&format!("broker {id}"), report)) else {
+            return;
+        };
+        self.hosts.insert(id, ExaminedHost { report, asked_ms, answered_ms: time::now_ms() });
+        let what = format!("settings of broker {id}");
+        let settings = self.settings(client, &what, Kind::Broker, vec![id.to_string()], None).await;
+        self.broker_settings.extend(settings.into_values().map(|entries| (id, entries)));
+    }
+
+    /// Of several refusals only one is noted.
+    async fn settings(
+        &mut self,
+        client: &Client,
+        what: &str,
+        kind: Kind,
+        names: Vec<String>,
+        keys: Option<&[&str]>,
+    ) -> BTreeMap<String, Vec<Entry>> {
+        let described = self
+            .in_time(what, configs::describe_keys(client, kind, &names, keys, false))
+            .await
+            .unwrap_or_default();
+        self.unchecked
+            .extend(described.iter().find_map(|it| it.as_ref().err()).map(|why| format!("{what}: {why}")));
+        names.into_iter().zip(described).filter_map(|(name, entries)| Some((name, entries.ok()?))).collect()
+    }
+}
+
+/// The value of one among some settings.
+pub(super) fn value_of<'a>(entries: Option<&'a Vec<Entry>>, name: &str) -> Option<&'a str> {
+    entries?.iter().find(|it| it.name == name)?.value.as_deref()
+}

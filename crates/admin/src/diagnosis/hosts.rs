@@ -1,0 +1,140 @@
+//! Checks of each broker's process, disks and connections.
+
+use milena_reports::{DirReport, HostReport};
+
+use super::examination::{Examination, value_of};
+use super::findings::Area::{Disk, Host, Network};
+use super::findings::Diagnosis;
+
+/// Fewest open files that leave room for connections beside the segments.
+const OPEN_FILES: u64 = 4_096;
+/// Share of a limit from which on it is nearly reached.
+const NEARLY_PERCENT: u64 = 90;
+/// Swapped memory beyond some pages that are never used.
+const SWAPPED_BYTES: u64 = 16 << 20;
+const CLOCK_DIFFERENCE_MS: i64 = 1_000;
+const STANDSTILL_MS: u64 = 5_000;
+const CERTIFICATE_DAYS: i64 = 14;
+
+pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
+    for (id, host) in &found.hosts {
+        process(*id, &host.report, out);
+        host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
+        let most = value_of(found.broker_settings.get(id), "max.connections").and_then(|it| it.parse().ok());
+        listeners(*id, &host.report, most, out);
+    }
+    clocks(found, out);
+    for problem in found.misadvertised.values() {
+        out.add(Network, "advertised-address", problem.clone(), "advertised.listeners=NAME://HOST:PORT");
+    }
+}
+
+/// Both numbers, if the first has nearly reached the second.
+fn nearly(used: Option<u64>, limit: Option<u64>) -> Option<(u64, u64)> {
+    used.zip(limit).filter(|(used, limit)| used.saturating_mul(100) > limit.saturating_mul(NEARLY_PERCENT))
+}
+
+fn process(id: i32, host: &HostReport, out: &mut Diagnosis) {
+    let is_scarce = |limit: &u64| *limit < OPEN_FILES || nearly(host.open_files, Some(*limit)).is_some();
+    if let Some(limit) = host.open_files_limit.filter(is_scarce) {
+        let (open, more) = (host.open_files.unwrap_or(0), limit.saturating_mul(2).max(65_536));
+        let problem =
+            format!("broker {id} may open {limit} files and has {open} open; clients wait at the limit");
+        out.add(
+            Host,
+            "open-files",
+            problem,
+            &format!("LimitNOFILE={more} in its unit, or docker run --ulimit nofile={more}"),
+        );
+    }
+    if let Some((used, limit)) = nearly(host.resident_bytes, host.memory_limit_bytes) {
+        let problem =
+            format!("broker {id} uses {} of {} MiB of memory and may be killed", used >> 20, limit >> 20);
+        let fix = format!(
+            "more memory, or milena.request.memory.bytes={0} and milena.answer.memory.bytes={0}",
+            limit / 16
+        );
+        out.add(Host, "memory", problem, &fix);
+    }
+    if let Some(bytes) = host.swapped_bytes.filter(|bytes| *bytes > SWAPPED_BYTES) {
+        let problem =
+            format!("{} MiB of broker {id} are swapped out; its pauses cause elections", bytes >> 20);
+        out.add(Host, "swap", problem, "MemorySwapMax=0 in its unit, or sysctl vm.swappiness=1");
+    }
+    if host.binary_replaced {
+        let problem =
+            format!("the binary of broker {id} was replaced; it still runs release {}", host.release);
+        out.add(Host, "old-process", problem, "systemctl restart milena, on one broker after the other");
+    }
+}
+
+fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
+    let name = format!("{} of broker {id}", dir.path);
+    if dir.failed {
+        let fix = "repair the disk or take it out of log.dirs, then restart the broker";
+        return out.add(
+            Disk,
+            "failed-directory",
+            format!("{name} has failed; its replicas are offline"),
+            fix,
+        );
+    }
+    let (total, free) = (dir.total_bytes.unwrap_or(0), dir.free_bytes.unwrap_or(0));
+    if dir.level > 0 || nearly(Some(total.saturating_sub(free)), dir.total_bytes).is_some() {
+        let problem =
+            format!("{name} has {} of {} MiB free; a full disk refuses producers", free >> 20, total >> 20);
+        let fix = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES";
+        out.add(Disk, "disk-space", problem, fix);
+    }
+    if dir.standstill_ms > STANDSTILL_MS {
+        let problem = format!("{name} has finished no write for {} s", dir.standstill_ms / 1000);
+        out.add(Disk, "disk-standstill", problem, "check the device with dmesg and iostat -x 1");
+    }
+    let (kind, danger) = match dir.file_system.as_deref() {
+        Some(kind @ ("tmpfs" | "ramfs")) => (kind, "is lost when the machine restarts"),
+        Some(kind @ ("nfs" | "nfs4" | "cifs" | "smb3")) => (kind, "stalls whenever the network does"),
+        _ => return,
+    };
+    out.add(Disk, "file-system", format!("{name} is on {kind} and {danger}"), "log.dirs=DIR on XFS or ext4");
+}
+
+fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut Diagnosis) {
+    if let Some((open, most)) = nearly(Some(host.connections), max_connections) {
+        let problem = format!("broker {id} has {open} of {most} connections; further clients wait");
+        out.add(
+            Network,
+            "connections",
+            problem,
+            &format!("milena config alter broker {id} --set max.connections={}", most * 2),
+        );
+    }
+    for (listener, seconds) in &host.certificate_seconds {
+        let when = match seconds.div_euclid(86_400) {
+            ..0 => "has expired".to_owned(),
+            days @ 0..CERTIFICATE_DAYS => format!("expires within {} days", days + 1),
+            _ => continue,
+        };
+        let problem = format!("the certificate of listener {listener} on broker {id} {when}");
+        out.add(
+            Network,
+            "certificate",
+            problem,
+            "replace the file of ssl.keystore.location; no restart is needed",
+        );
+    }
+}
+
+/// Reports only a difference that the time of the requests cannot explain.
+fn clocks(found: &Examination, out: &mut Diagnosis) {
+    let ahead = found.hosts.iter().map(|(id, it)| (it.report.time_ms - it.answered_ms, id)).max();
+    let behind = found.hosts.iter().map(|(id, it)| (it.report.time_ms - it.asked_ms, id)).min();
+    if let Some(((most_ms, ahead), (least_ms, behind))) = ahead.zip(behind)
+        && most_ms - least_ms > CLOCK_DIFFERENCE_MS
+    {
+        let ms = most_ms - least_ms;
+        let problem = format!(
+            "the clock of broker {ahead} is {ms} ms ahead of broker {behind}; retention depends on it"
+        );
+        out.add(Host, "clocks", problem, "timedatectl set-ntp true, on both machines");
+    }
+}

@@ -1,0 +1,114 @@
+use milena_reports::{DirReport, HostReport, TimelineEvent};
+use milena_wire::Uuid;
+
+use super::examination::{Examination, ExaminedHost};
+use crate::cluster::{Broker, Quorum, QuorumMember};
+use crate::configs::{Entry, Source};
+use crate::topics::{PartitionDescription, TopicDescription};
+
+/// Three brokers and the topic `t`.
+fn healthy() -> Examination {
+    let mut found = Examination::default();
+    for id in 1..=3 {
+        found.members.brokers.push(Broker { id, host: "h".to_owned(), port: 1, rack: None, fenced: false });
+        let dirs = vec![DirReport { total_bytes: Some(100), free_bytes: Some(10), ..Default::default() }];
+        let report = HostReport {
+            open_files_limit: Some(4_096),
+            memory_limit_bytes: Some(100),
+            dirs,
+            ..Default::default()
+        };
+        found.hosts.insert(id, ExaminedHost { report, asked_ms: 0, answered_ms: 500 });
+        found.broker_settings.insert(id, setting("max.connections", "10"));
+    }
+    let voters = (1..=3).map(|id| QuorumMember { id, log_end: 1, last_fetch_ms: 9_000 }).collect();
+    found.quorum =
+        Some(Quorum { leader: Some(1), epoch: 1, high_watermark: 1, voters, observers: Vec::new() });
+    let (replicas, isr) = (vec![1, 2], vec![1, 2]);
+    let partitions = vec![PartitionDescription {
+        index: 0,
+        leader: Some(1),
+        leader_epoch: None,
+        replicas,
+        isr,
+        elr: None,
+        last_known_elr: None,
+    }];
+    found.topics.push(TopicDescription { name: "t".to_owned(), id: Uuid::ZERO, internal: false, partitions });
+    found
+}
+
+fn setting(name: &str, value: &str) -> Vec<Entry> {
+    let (name, value) = (name.to_owned(), Some(value.to_owned()));
+    vec![Entry {
+        name,
+        value,
+        source: Source::TOPIC,
+        read_only: false,
+        sensitive: false,
+        synonyms: Vec::new(),
+        documentation: None,
+    }]
+}
+
+fn host(found: &mut Examination) -> &mut HostReport {
+    &mut found.hosts.get_mut(&2).unwrap().report
+}
+
+fn racks(found: &mut Examination, racks: &str) {
+    found.members.brokers.iter_mut().zip(racks.chars()).for_each(|(it, rack)| it.rack = Some(rack.into()));
+}
+
+fn events(kind: &str, count: usize) -> Vec<TimelineEvent> {
+    let details = [("node".to_owned(), "2".to_owned())].into();
+    vec![TimelineEvent { kind: kind.to_owned(), details, ..Default::default() }; count]
+}
+
+#[test]
+fn each_fault_has_its_finding_and_no_other() {
+    type Harm = fn(&mut Examination);
+    let cases: &[(&str, Harm)] = &[
+        ("", |_| ()),
+        ("open-files", |it| host(it).open_files_limit = Some(1_024)),
+        ("open-files", |it| host(it).open_files = Some(4_000)),
+        ("memory", |it| host(it).resident_bytes = Some(91)),
+        ("swap", |it| host(it).swapped_bytes = Some(1 << 30)),
+        ("old-process", |it| host(it).binary_replaced = true),
+        ("", |it| host(it).time_ms = 1_500),
+        ("clocks", |it| host(it).time_ms = 1_501),
+        ("releases", |it| host(it).release = "9".to_owned()),
+        ("failed-directory", |it| host(it).dirs[0].failed = true),
+        ("disk-space", |it| host(it).dirs[0].free_bytes = Some(9)),
+        ("disk-space", |it| host(it).dirs[0].level = 1),
+        ("disk-standstill", |it| host(it).dirs[0].standstill_ms = 6_000),
+        ("file-system", |it| host(it).dirs[0].file_system = Some("tmpfs".to_owned())),
+        ("connections", |it| host(it).connections = 10),
+        ("certificate", |it| host(it).certificate_seconds = [("SSL".to_owned(), -1)].into()),
+        ("", |it| host(it).certificate_seconds = [("SSL".to_owned(), 14 * 86_400)].into()),
+        ("advertised-address", |it| it.misadvertised = [(1, String::new())].into()),
+        ("fenced-broker", |it| it.members.brokers[2].fenced = true),
+        ("no-controller", |it| it.quorum.as_mut().unwrap().leader = None),
+        ("silent-voter", |it| it.quorum.as_mut().unwrap().voters[2].last_fetch_ms = 0),
+        ("voters", |it| it.quorum.iter_mut().for_each(|it| it.observers = it.voters.split_off(1))),
+        ("offline", |it| it.topics[0].partitions[0].leader = None),
+        ("under-replicated", |it| it.topics[0].partitions[0].isr = vec![1]),
+        ("single-replica", |it| it.topics[0].partitions[0].replicas = vec![1]),
+        ("min-isr", |it| _ = it.topic_settings.insert("t".into(), setting("min.insync.replicas", "2"))),
+        ("unclean-election", |it| {
+            _ = it.topic_settings.insert("t".into(), setting("unclean.leader.election.enable", "true"))
+        }),
+        ("different-settings", |it| _ = it.broker_settings.insert(1, setting("num.partitions", "2"))),
+        ("", |it| racks(it, "abb")),
+        ("one-rack", |it| racks(it, "aab")),
+        ("missing-rack", |it| racks(it, "ab")),
+        ("", |it| it.events = events("fencing", 2)),
+        ("unsteady-node", |it| it.events = events("fencing", 3)),
+        ("slow-requests", |it| it.events = events("slow-request", 30)),
+    ];
+    for (at, (want, harm)) in cases.iter().enumerate() {
+        let mut found = healthy();
+        harm(&mut found);
+        let checks: Vec<_> = super::of(&found).findings.iter().map(|it| it.check).collect();
+        assert_eq!(checks.join(","), *want, "case {at}");
+    }
+}

@@ -1,0 +1,199 @@
+//! Whether a cluster is healthy, and why not.
+
+use std::collections::BTreeMap;
+
+use milena_client::Client;
+use serde::Serialize;
+
+use crate::cluster::{self, Ailing, Members, Quorum};
+use crate::diagnosis::Examination;
+use crate::failure::Outcome;
+use crate::{counted, topics};
+
+/// Live brokers from which on a single replica is worth a word: new topics get three there.
+const REPLICATED: usize = 3;
+
+/// The verdict on a cluster.
+#[derive(Debug, Serialize)]
+pub struct Health {
+    /// Whether there are no `reasons`.
+    pub healthy: bool,
+    /// Live brokers.
+    pub brokers: usize,
+    /// The active controller.
+    pub controller: Option<i32>,
+    /// What is wrong, each a phrase.
+    pub reasons: Vec<String>,
+    /// Voters that do not answer it.
+    pub silent_voters: Vec<i32>,
+    /// Brokers that are fenced.
+    pub fenced_brokers: Vec<i32>,
+    /// Not reached from here where they say that they are.
+    pub misadvertised_brokers: Vec<i32>,
+    /// See [`Ailing::offline`].
+    pub offline: Vec<String>,
+    /// See [`Ailing::under_min_isr`].
+    pub under_min_isr: Vec<String>,
+    /// See [`Ailing::under_replicated`].
+    pub under_replicated: Vec<String>,
+    /// See [`Ailing::at_min_isr`].
+    pub at_min_isr: Vec<String>,
+    /// See [`Ailing::single_replica`].
+    pub single_replica: Vec<String>,
+}
+
+impl Health {
+    /// Asks a cluster that must have `wanted` brokers.
+    pub async fn of(client: &Client, wanted: Option<u32>) -> Outcome<Self> {
+        let members = cluster::members(client).await?;
+        let misadvertised = cluster::misadvertised(client, &members).await;
+        let quorum = cluster::quorum(client).await?;
+        let topics = topics::list(client).await?;
+        let min_isr = cluster::min_isr(client, &topics).await?;
+        let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(client).await?);
+        let judged = Self::judge(&members, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
+        Ok(judged.with_misadvertised(misadvertised))
+    }
+
+    /// The same from the answers for a diagnosis.
+    pub fn of_examined(found: &Examination) -> Self {
+        Self::judge(&found.members, found.quorum.as_ref(), found.unhealthy(), 1)
+            .with_misadvertised(found.misadvertised.clone())
+    }
+
+    /// Clients are as unlucky as this command with brokers that it cannot reach.
+    fn with_misadvertised(mut self, brokers: BTreeMap<i32, String>) -> Self {
+        self.healthy &= brokers.is_empty();
+        let (ids, reasons): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
+        self.misadvertised_brokers = ids;
+        self.reasons.extend(reasons);
+        self
+    }
+
+    /// Partitions at their minimum are told but not held against the cluster: nothing fails yet, and they are under-replicated too.
+    /// So are those with a single replica where there could be more: somebody may have wanted that.
+    fn judge(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Self {
+        let fenced_brokers: Vec<i32> =
+            members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
+        let live = members.brokers.len() - fenced_brokers.len();
+        let mut reasons = match quorum {
+            Some(quorum) => of_quorum(quorum),
+            None if members.controller.is_none() => vec!["no controller is known".to_owned()],
+            None => Vec::new(),
+        };
+        if live < wanted {
+            reasons.push(format!("{} of {wanted} alive", counted(live, "broker")));
+        }
+        if !fenced_brokers.is_empty() {
+            reasons.push(format!("{} fenced", counted(fenced_brokers.len(), "broker")));
+        }
+        for (partitions, what) in [
+            (&ailing.offline, "without a leader"),
+            (&ailing.under_min_isr, "below min.insync.replicas"),
+            (&ailing.under_replicated, "under-replicated"),
+        ] {
+            if !partitions.is_empty() {
+                reasons.push(format!("{} {what}", counted(partitions.len(), "partition")));
+            }
+        }
+        Self {
+            healthy: reasons.is_empty(),
+            brokers: live,
+            // Any broker takes what is for the controller, and so names itself. The quorum knows better.
+            controller: quorum.map_or(members.controller, Quorum::controller),
+            reasons,
+            silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),
+            fenced_brokers,
+            misadvertised_brokers: Vec::new(),
+            offline: ailing.offline,
+            under_min_isr: ailing.under_min_isr,
+            under_replicated: ailing.under_replicated,
+            at_min_isr: ailing.at_min_isr,
+            single_replica: if live < REPLICATED { Vec::new() } else { ailing.single_replica },
+        }
+    }
+}
+
+/// What ails the metadata quorum.
+fn of_quorum(quorum: &Quorum) -> Vec<String> {
+    let silent: Vec<String> = quorum.silent_voters().iter().map(i32::to_string).collect();
+    let mut reasons = Vec::new();
+    if !silent.is_empty() {
+        let (count, all) = (silent.len(), quorum.voters.len());
+        let nodes = if count == 1 { "node" } else { "nodes" };
+        reasons.push(format!("{count} of {all} voters silent: {nodes} {}", silent.join(" and ")));
+    }
+    if quorum.leader.is_none() {
+        reasons.push("no leader of the voters answers: nothing is acknowledged".to_owned());
+    } else if quorum.controller().is_none() {
+        reasons.push("no majority of voters: nothing is acknowledged".to_owned());
+    }
+    reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{Broker, QuorumMember};
+
+    fn members(fenced: &[bool]) -> Members {
+        let broker = |(at, fenced): (usize, &bool)| Broker {
+            id: at as i32 + 1,
+            host: "h".to_owned(),
+            port: 9092,
+            rack: None,
+            fenced: *fenced,
+        };
+        Members {
+            cluster_id: None,
+            controller: Some(1),
+            brokers: fenced.iter().enumerate().map(broker).collect(),
+        }
+    }
+
+    #[test]
+    fn health_names_what_is_wrong() {
+        let all = members(&[false, false, false]);
+        assert!(Health::judge(&all, None, Ailing::default(), 3).healthy);
+        assert_eq!(Health::judge(&all, None, Ailing::default(), 4).reasons, ["3 brokers of 4 alive"]);
+        let ailing = Ailing {
+            under_replicated: vec!["t-0".to_owned(), "t-1".to_owned()],
+            at_min_isr: vec!["t-0".to_owned()],
+            ..Default::default()
+        };
+        let health = Health::judge(&members(&[false, true, false]), None, ailing, 1);
+        assert_eq!(health.reasons, ["1 broker fenced", "2 partitions under-replicated"]);
+        assert_eq!(health.fenced_brokers, [2]);
+        let nobody = Members { controller: None, ..members(&[false]) };
+        assert_eq!(Health::judge(&nobody, None, Ailing::default(), 1).reasons, ["no controller is known"]);
+    }
+
+    #[test]
+    fn single_replicas_are_told_where_there_could_be_more() {
+        for (fenced, want) in [(&[false, false, false][..], vec!["t-0"]), (&[false, false], vec![])] {
+            let ailing = Ailing { single_replica: vec!["t-0".to_owned()], ..Default::default() };
+            let health = Health::judge(&members(fenced), None, ailing, 1);
+            assert_eq!(
+                (health.healthy, health.single_replica),
+                (true, want.into_iter().map(str::to_owned).collect())
+            );
+        }
+    }
+
+    #[test]
+    fn voters_that_are_silent_are_unhealthy_though_every_broker_is_well() {
+        let judge = |leader, heard: [i64; 3]| {
+            let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
+            let voters = (1..).zip(heard).map(voter).collect();
+            let quorum = Quorum { leader, epoch: 1, high_watermark: 5, voters, observers: Vec::new() };
+            Health::judge(&members(&[false, false, false]), Some(&quorum), Ailing::default(), 1).reasons
+        };
+        assert_eq!(judge(Some(1), [90_000, 89_900, 89_900]), [""; 0]);
+        assert_eq!(judge(Some(1), [90_000, 80_000, 89_900]), ["1 of 3 voters silent: node 2"]);
+        assert_eq!(
+            judge(Some(1), [90_000, 80_000, 80_000]),
+            ["2 of 3 voters silent: nodes 2 and 3", "no majority of voters: nothing is acknowledged"]
+        );
+        assert_eq!(judge(None, [-1, -1, -1]), ["no leader of the voters answers: nothing is acknowledged"]);
+    }
+}

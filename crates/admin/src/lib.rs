@@ -1,0 +1,93 @@
+//! What the tools ask of a cluster, in plain values: shared by `milena`, Apache's tools and the console.
+
+pub mod acls;
+pub mod balance;
+pub mod cluster;
+pub mod configs;
+pub mod delegation_tokens;
+pub mod diagnosis;
+pub mod drain;
+pub mod elections;
+pub mod explained;
+pub mod failure;
+pub mod group_offsets;
+pub mod health;
+pub mod lag;
+pub mod log_dirs;
+pub mod offset_spec;
+pub mod offsets;
+pub mod partitions;
+pub mod quotas;
+pub mod reassignments;
+pub mod record;
+pub mod reports;
+pub mod time;
+pub mod topics;
+pub mod transactions;
+pub mod upgrade;
+pub mod users;
+pub mod voters;
+
+use std::collections::HashMap;
+use std::fmt;
+
+use milena_client::{Client, Error};
+
+/// Longest that a broker may take over a change, in milliseconds.
+const CHANGE_TIMEOUT_MS: i32 = 30_000;
+
+/// A partition by its topic's name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TopicPartition {
+    /// Topic.
+    pub topic: String,
+    /// Partition.
+    pub partition: i32,
+}
+
+impl TopicPartition {
+    /// Partition `partition` of `topic`.
+    pub fn new(topic: impl Into<String>, partition: i32) -> Self {
+        TopicPartition { topic: topic.into(), partition }
+    }
+}
+
+impl fmt::Display for TopicPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.partition)
+    }
+}
+
+/// `Err` if `code` is one; `what` says what was to be done.
+pub fn check(what: impl FnOnce() -> String, code: i16, message: Option<&str>) -> Result<(), Error> {
+    match code {
+        0 => Ok(()),
+        code => Err(Error::refused(what(), code, message.map(str::to_owned))),
+    }
+}
+
+/// Groups partitions by topic, for requests that nest them; keeps the order of first appearance.
+pub fn by_topic<T>(
+    partitions: impl IntoIterator<Item = (TopicPartition, T)>,
+) -> Vec<(String, Vec<(i32, T)>)> {
+    let mut topics: Vec<(String, Vec<(i32, T)>)> = Vec::new();
+    let mut places = HashMap::new();
+    for (TopicPartition { topic, partition }, value) in partitions {
+        let place = *places.entry(topic.clone()).or_insert(topics.len());
+        match topics.get_mut(place) {
+            Some((_, partitions)) => partitions.push((partition, value)),
+            None => topics.push((topic, vec![(partition, value)])),
+        }
+    }
+    topics
+}
+
+/// The brokers that are alive, ascending.
+pub fn live_brokers(client: &Client) -> Vec<i32> {
+    client.metadata().brokers.keys().copied().collect()
+}
+
+/// `1 record`, `2 records`.
+pub fn counted(count: usize, what: &str) -> String {
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}

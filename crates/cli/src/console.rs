@@ -1,0 +1,185 @@
+//! Adds the console to a broker's HTTP port, and decides from the broker's settings who is let in.
+
+use std::pin::Pin;
+
+use milena_broker::{HttpPages, HttpPeer, Server};
+use milena_client::{Client, ClientOptions, Security};
+use milena_config::BrokerConfig;
+use milena_config::listeners::{Listener, is_any};
+use milena_config::quorum::join_address;
+use milena_console::{
+    Admission, ClientEndpoint, Console, ConsoleOptions, GroupFacts, GroupReply, GroupSource, HttpRequest,
+    HttpResponse, MemberFacts, ROOT, SchemaRegistry,
+};
+use milena_metadata::Endpoint;
+use tracing::{info, warn};
+
+use crate::admin::groups;
+use crate::failure::{Failure, Outcome};
+
+/// SASL mechanisms with passwords, the best first.
+const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
+const NO_LOGINS: &str = "this cluster is protected, but the console has no SASL listener at which it could log you in with a \
+                         password; run `milena console -b HOST:PORT --command-config FILE` with your own credentials";
+
+/// Adds the console, unless it is off. A wrong setting of the console does not stop a broker.
+pub fn add_to(server: &Server, config: BrokerConfig) {
+    let Some(address) = server.http_address().filter(|_| server.is_broker() && config.console() != "off")
+    else {
+        return;
+    };
+    match options(server, &config) {
+        Ok(options) => {
+            server.add_pages(Box::new(ConsolePages(Console::new(options))));
+            let scheme = if config.http_security().eq_ignore_ascii_case("SSL") { "https" } else { "http" };
+            info!(url = %format!("{scheme}://{address}{ROOT}"), "browsers find the console here");
+        }
+        Err(reason) => warn!(reason, "the console is off"),
+    }
+}
+
+/// Whether the settings protect anything. Then the console shows nothing without a login: the broker may reach an open
+/// listener that the viewer cannot.
+pub fn needs_login(config: &BrokerConfig) -> bool {
+    let asks_for_certificates = |it: &Listener| {
+        config
+            .of_listener(&it.name, "ssl.client.auth")
+            .is_some_and(|it| !it.1.trim().eq_ignore_ascii_case("none"))
+    };
+    !config.authorizer_class_name().trim().is_empty()
+        || config.http_auth() == Some("basic")
+        || config
+            .listeners()
+            .bind
+            .iter()
+            .any(|it| it.protocol.is_sasl() || (it.protocol.is_tls() && asks_for_certificates(it)))
+}
+
+fn options(server: &Server, config: &BrokerConfig) -> Result<ConsoleOptions, &'static str> {
+    let bound = |endpoint: &Endpoint| config.listeners().bind.iter().find(|it| it.name == endpoint.listener);
+    let mut listeners: Vec<_> = server.endpoints().iter().filter_map(|it| Some((bound(it)?, it))).collect();
+    let is_allowed =
+        |it: &Listener| config.console_listener_name().is_none_or(|name| name.eq_ignore_ascii_case(&it.name));
+    listeners.sort_by_key(|(it, _)| {
+        (!is_allowed(it), mechanisms(config, it).is_empty(), it.name != config.listeners().inter_broker)
+    });
+    let &(listener, endpoint) = listeners
+        .first()
+        .filter(|it| is_allowed(it.0))
+        .ok_or("milena.console.listener.name names no listener of this broker")?;
+    let admission = match &mechanisms(config, listener)[..] {
+        [] if needs_login(config) => Admission::Closed(NO_LOGINS.to_owned()),
+        [] => Admission::Anonymous { trusts_all: config.console_trust() == "all" },
+        all => {
+            Admission::Users { allows_plain: all.contains(&"PLAIN"), has_acls_by_host: server.acls_by_host() }
+        }
+    };
+    let for_programs = |(listener, endpoint): &(&Listener, &Endpoint)| ClientEndpoint {
+        name: listener.name.clone(),
+        address: join_address(&endpoint.host, endpoint.port),
+        is_encrypted: listener.protocol.is_tls(),
+        mechanism: listener
+            .protocol
+            .is_sasl()
+            .then(|| mechanisms(config, listener).first().unwrap_or(&"OAUTHBEARER").to_string()),
+    };
+    let registry = config.console_schema_registry_url().filter(|it| !it.is_empty());
+    Ok(ConsoleOptions {
+        bootstrap: join_address(&endpoint.host, endpoint.port),
+        client: Box::new(client_options(config, listener, endpoint)),
+        admission,
+        is_read_only: config.console() == "read",
+        hosts: server.endpoints().iter().map(|it| &it.host).chain(config.console_hosts()).cloned().collect(),
+        endpoints: listeners.iter().map(for_programs).collect(),
+        registry: registry
+            .map(|url| SchemaRegistry::new(url, config.console_schema_registry_user()))
+            .transpose()?,
+        groups: &AdminGroups,
+    })
+}
+
+/// Those of [`MECHANISMS`] that a listener accepts.
+fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<&'static str> {
+    let enabled = config
+        .of_listener(&listener.name, "sasl.enabled.mechanisms")
+        .filter(|_| listener.protocol.is_sasl())
+        .unwrap_or_default()
+        .1;
+    MECHANISMS
+        .into_iter()
+        .filter(|name| enabled.split(',').any(|it| it.trim().eq_ignore_ascii_case(name)))
+        .collect()
+}
+
+fn client_options(
+    config: &BrokerConfig,
+    listener: &Listener,
+    endpoint: &Endpoint,
+) -> impl Fn() -> Outcome<ClientOptions> + use<> {
+    let setting =
+        |key: &str| config.of_listener(&listener.name, key).map(|(name, value)| (name, value.to_owned()));
+    let tls = listener.protocol.is_tls().then(|| milena_tls::Settings::collect(setting));
+    // The advertised port of a container often exists only outside of it.
+    let host = if listener.host.is_empty() || is_any(&listener.host) { "localhost" } else { &listener.host };
+    let own_broker = (listener.port != 0)
+        .then(|| (join_address(&endpoint.host, endpoint.port), (host.to_owned(), listener.port)));
+    move || {
+        let tls = tls
+            .as_ref()
+            .map(milena_tls::Settings::client_of_listener)
+            .transpose()
+            .map_err(|error| Failure::new(error.to_string()))?;
+        let security = Security { tls: tls.map(|it| it.config), login: None };
+        Ok(ClientOptions { security, own_broker: own_broker.clone(), ..ClientOptions::default() })
+    }
+}
+
+struct ConsolePages(Console);
+
+impl HttpPages for ConsolePages {
+    fn serves(&self, request: &HttpRequest) -> bool {
+        Console::serves(request)
+    }
+
+    fn answer(
+        &self,
+        request: HttpRequest,
+        peer: HttpPeer,
+    ) -> Pin<Box<dyn Future<Output = HttpResponse> + Send + '_>> {
+        self.0.answer(request, peer.address, peer.is_encrypted)
+    }
+}
+
+/// Groups as `milena group` sees them.
+pub struct AdminGroups;
+
+impl GroupSource for AdminGroups {
+    fn list<'a>(&self, client: &'a Client) -> GroupReply<'a, Vec<GroupFacts>> {
+        let facts = |it: groups::Listing| GroupFacts {
+            id: it.id,
+            state: it.state,
+            kind: it.kind.to_lowercase(),
+            members: Vec::new(),
+        };
+        Box::pin(async move { Ok(groups::list(client, &[], &[]).await?.into_iter().map(facts).collect()) })
+    }
+
+    fn describe<'a>(&self, client: &'a Client, group: &'a str) -> GroupReply<'a, GroupFacts> {
+        let member = |it: groups::Member| MemberFacts {
+            id: it.id,
+            client: it.client,
+            host: it.host.trim_start_matches('/').to_owned(),
+            assignment: it.assignment,
+        };
+        Box::pin(async move {
+            let it = groups::describe(client, group).await?;
+            let kind = if it.epochs.is_some() { "consumer" } else { "classic" }.to_owned();
+            Ok(GroupFacts {
+                id: it.id,
+                state: it.state,
+                kind,
+                members: it.members.into_iter().map(member).collect(),
+            })
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! The Kafka clients of the viewers. A request has a client to itself, and a client serves only one session.
+
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use milena_admin::cluster::Members;
+use milena_client::{Client, ClientOptions, Error, Target};
+use milena_wire::describe_cluster::DescribeClusterRequest;
+use tokio::time::timeout;
+
+use crate::http::PageResult;
+use crate::options::ConsoleOptions;
+use crate::sessions::SignedIn;
+
+/// The console's name at the brokers.
+const CLIENT_ID: &str = "milena-console";
+/// Most clients that wait for a further request.
+const KEPT: usize = 16;
+/// Age at which a client is replaced. Apache Kafka checks a password only on a new connection.
+const MAX_AGE: Duration = Duration::from_secs(60);
+/// Time in which a kept client must get an answer from every broker. A new one asks no broker that hangs.
+const CHECK_PATIENCE: Duration = Duration::from_millis(500);
+/// Time after which a page goes on without a broker that takes no connection.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+
+pub(crate) struct SessionClient {
+    pub client: Client,
+    session: String,
+    opened: Instant,
+}
+
+#[derive(Default)]
+pub(crate) struct ClientPool {
+    idle: RefCell<Vec<SessionClient>>,
+    /// Addresses of the brokers, for the time when the first ones are down.
+    known: RefCell<Vec<String>>,
+}
+
+impl ClientPool {
+    /// A client of this session that knows the present brokers.
+    pub async fn take(&self, options: &ConsoleOptions, session: &SignedIn) -> PageResult<SessionClient> {
+        self.idle.borrow_mut().retain(|it| it.opened.elapsed() < MAX_AGE);
+        let kept = self.idle.borrow_mut().extract_if(.., |it| it.session == session.id).next();
+        if let Some(kept) = kept
+            && timeout(CHECK_PATIENCE, check(&kept.client)).await.is_ok_and(|it| it.is_ok())
+        {
+            return Ok(kept);
+        }
+        Ok(SessionClient {
+            client: self.connect(options, session, CONNECT_PATIENCE).await?,
+            session: session.id.clone(),
+            opened: Instant::now(),
+        })
+    }
+
+    pub fn put_back(&self, client: SessionClient) {
+        let mut idle = self.idle.borrow_mut();
+        if idle.len() >= KEPT {
+            idle.remove(0);
+        }
+        idle.push(client);
+    }
+
+    /// A new client.
+    pub async fn connect(
+        &self,
+        console: &ConsoleOptions,
+        session: &SignedIn,
+        connect_timeout: Duration,
+    ) -> PageResult<Client> {
+        let mut options = ClientOptions {
+            client_id: CLIENT_ID.to_owned(),
+            connect_timeout,
+            request_timeout: Duration::from_secs(15),
+            deadline: Duration::from_secs(3),
+            ..(console.client)()?
+        };
+        options.security.login = session.login.clone().or(options.security.login);
+        let others = self.known.borrow().clone();
+        let client = match Client::connect(std::slice::from_ref(&console.bootstrap), options.clone()).await {
+            Err(error) if error.is_retriable() && !others.is_empty() => {
+                Client::connect(&others, options).await?
+            }
+            connected => connected?,
+        };
+        self.known.replace(
+            client.metadata().brokers.values().map(|it| address(&it.host, it.port.into())).collect(),
+        );
+        Ok(client)
+    }
+}
+
+async fn check(client: &Client) -> Result<(), Error> {
+    let metadata = client.refresh(&[]).await?;
+    // A failure is quick, and leaves no connection that a page could wait on.
+    join_all(
+        metadata
+            .brokers
+            .keys()
+            .map(|id| client.send_once(Target::Broker(*id), DescribeClusterRequest::default(), i16::MAX)),
+    )
+    .await;
+    Ok(())
+}
+
+/// Connects to the brokers that are not fenced, side by side, and returns those that answer.
+pub(crate) async fn live(client: &Client, members: &Members) -> Vec<i32> {
+    let ids = members.brokers.iter().filter(|it| !it.fenced).map(|it| it.id);
+    let answers = join_all(ids.clone().map(|id| client.versions(Target::Broker(id)))).await;
+    ids.zip(answers).filter(|it| it.1.is_ok()).map(|it| it.0).collect()
+}
+
+pub(crate) fn address(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}

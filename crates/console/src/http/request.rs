@@ -1,0 +1,180 @@
+//! A request that has been read, and where it comes from.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Limited};
+use hyper::http::uri::Authority;
+use hyper::{HeaderMap, Method, StatusCode};
+
+use super::{HttpRequest, Params, ROOT};
+
+/// Longest form, as it is encoded.
+const FORM_BYTES: usize = 1 << 20;
+/// Longest wait for it.
+const FORM_PATIENCE: Duration = Duration::from_secs(10);
+/// Headers that proxies add.
+const FORWARDED: [&str; 6] =
+    ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"];
+
+pub(crate) struct PageRequest {
+    /// The path below the root; `None` outside of it.
+    pub path: Option<String>,
+    pub is_post: bool,
+    /// The form of a POST, or else the query.
+    pub params: Params,
+    pub address: IpAddr,
+    is_encrypted: bool,
+    headers: HeaderMap,
+}
+
+impl PageRequest {
+    pub async fn read(
+        request: HttpRequest,
+        address: IpAddr,
+        is_encrypted: bool,
+    ) -> Result<Self, (StatusCode, &'static str)> {
+        let (head, body) = request.into_parts();
+        let params = match head.method {
+            Method::GET | Method::HEAD => Params::parse(head.uri.query().unwrap_or_default().as_bytes()),
+            Method::POST => {
+                match tokio::time::timeout(FORM_PATIENCE, Limited::new(body, FORM_BYTES).collect()).await {
+                    Ok(Ok(form)) => Params::parse(&form.to_bytes()),
+                    Ok(Err(_)) => {
+                        return Err((
+                            StatusCode::PAYLOAD_TOO_LARGE,
+                            "a form may have 1 MiB; use the command line\n",
+                        ));
+                    }
+                    Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the form did not arrive in time\n")),
+                }
+            }
+            _ => return Err((StatusCode::METHOD_NOT_ALLOWED, "only GET and POST\n")),
+        };
+        let (path, is_post) =
+            (head.uri.path().strip_prefix(ROOT).map(str::to_owned), head.method == Method::POST);
+        Ok(Self {
+            path,
+            is_post,
+            params,
+            address: address.to_canonical(),
+            is_encrypted,
+            headers: head.headers,
+        })
+    }
+
+    pub fn page(&self) -> &str {
+        self.path.as_deref().unwrap_or_default()
+    }
+
+    /// The address of this page with some fields changed.
+    pub fn with(&self, changes: &[(&str, &str)]) -> String {
+        self.params.url(self.page(), changes)
+    }
+
+    pub fn cookie(&self, name: &str) -> Option<&str> {
+        self.header("cookie")?.split(';').find_map(|it| it.trim().strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// Host, without brackets, and port that the browser has asked for.
+    pub fn host(&self) -> (String, u16) {
+        let authority =
+            self.header("host").filter(|it| !it.contains('@')).and_then(|it| it.parse::<Authority>().ok());
+        let parts = |it: Authority| {
+            (it.host().trim_matches(['[', ']']).to_ascii_lowercase(), it.port_u16().unwrap_or(0))
+        };
+        authority.map(parts).unwrap_or_default()
+    }
+
+    /// The owner of any other name could point it at this port, and read the answers with a page of that name (DNS
+    /// rebinding).
+    pub fn is_for(&self, hosts: &[String]) -> bool {
+        let (host, _) = self.host();
+        host == "localhost"
+            || host.parse::<IpAddr>().is_ok()
+            || (!host.is_empty() && hosts.iter().any(|it| it.eq_ignore_ascii_case(&host)))
+    }
+
+    /// Whether the browser runs on this machine. A proxy on this machine does not count.
+    pub fn is_loopback(&self) -> bool {
+        let (host, _) = self.host();
+        self.address.is_loopback()
+            && (host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback()))
+            && !FORWARDED.iter().any(|name| self.headers.contains_key(*name))
+    }
+
+    /// Whether a page of another origin has sent the request. It may only link here.
+    pub fn is_cross_origin(&self) -> bool {
+        match self.header("sec-fetch-site") {
+            Some("same-origin" | "none") => false,
+            Some(_) => self.is_post || self.header("sec-fetch-dest") != Some("document"),
+            // Browsers send that header only by HTTPS and to loopback.
+            None => self
+                .header("origin")
+                .is_some_and(|it| it.split_once("://").map(|it| it.1) != self.header("host")),
+        }
+    }
+
+    pub fn is_https(&self) -> bool {
+        self.is_encrypted || self.header("x-forwarded-proto") == Some("https")
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).map(|it| str::from_utf8(it.as_bytes()).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(address: &str, is_post: bool, headers: &[(&str, &str)]) -> PageRequest {
+        let headers =
+            headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        PageRequest {
+            path: None,
+            is_post,
+            params: Params::default(),
+            address: address.parse().unwrap(),
+            is_encrypted: false,
+            headers,
+        }
+    }
+
+    #[test]
+    fn only_known_hosts_are_served_and_only_loopback_is_trusted() {
+        for (address, host, other, want) in [
+            ("127.0.0.1", "localhost:9644", "accept", (true, true)),
+            ("::1", "[::1]:9644", "accept", (true, true)),
+            ("127.0.0.1", "localhost", "x-forwarded-for", (true, false)),
+            ("127.0.0.1", "Kafka.example", "accept", (true, false)),
+            ("192.0.2.1", "localhost", "accept", (true, false)),
+            ("127.0.0.1", "localhost.example", "accept", (false, false)),
+            ("127.0.0.1", "a@localhost", "accept", (false, false)),
+            ("127.0.0.1", "", "accept", (false, false)),
+        ] {
+            let asked = asked(address, false, &[("host", host), (other, "x")]);
+            assert_eq!(
+                (asked.is_for(&["kafka.example".into()]), asked.is_loopback()),
+                want,
+                "{address} {host} {other}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_origins_may_only_link() {
+        for (is_post, header, destination, want) in [
+            (true, ("sec-fetch-site", "same-origin"), "document", false),
+            (true, ("sec-fetch-site", "same-site"), "document", true),
+            (false, ("sec-fetch-site", "cross-site"), "document", false),
+            (false, ("sec-fetch-site", "cross-site"), "image", true),
+            (true, ("origin", "http://a:1"), "", false),
+            (true, ("origin", "http://a:2"), "", true),
+            (true, ("origin", "null"), "", true),
+        ] {
+            let asked = asked("::1", is_post, &[("host", "a:1"), header, ("sec-fetch-dest", destination)]);
+            assert_eq!(asked.is_cross_origin(), want, "{is_post} {header:?} {destination}");
+        }
+    }
+}

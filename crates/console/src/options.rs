@@ -1,0 +1,98 @@
+//! What the program around the console tells it.
+
+use futures_util::future::LocalBoxFuture;
+use milena_admin::TopicPartition;
+use milena_admin::failure::Outcome;
+use milena_client::{Client, ClientOptions, Error};
+
+use crate::schemas::SchemaRegistry;
+
+/// Which cluster the console shows, and to whom.
+pub struct ConsoleOptions {
+    /// Brokers to ask first, separated by commas.
+    pub bootstrap: String,
+    /// Makes the options of a new client. Certificates may have been renewed since the last call.
+    pub client: Box<dyn Fn() -> Outcome<ClientOptions> + Send + Sync>,
+    /// Who is let in.
+    pub admission: Admission,
+    /// Whether all actions are refused.
+    pub is_read_only: bool,
+    /// Names by which browsers may reach the console, besides localhost and IP addresses.
+    pub hosts: Vec<String>,
+    /// Where programs connect; the listener of `bootstrap` first.
+    pub endpoints: Vec<ClientEndpoint>,
+    /// Where schemas of records come from.
+    pub registry: Option<SchemaRegistry>,
+    /// Lists and describes groups.
+    pub groups: &'static dyn GroupSource,
+}
+
+/// Who is let in.
+pub enum Admission {
+    /// Every browser sees names and figures. Records and actions are for loopback, or for all.
+    Anonymous {
+        /// Whether they are for all.
+        trusts_all: bool,
+    },
+    /// Users of the cluster, with their passwords.
+    Users {
+        /// Whether PLAIN may be tried after SCRAM.
+        allows_plain: bool,
+        /// Whether ACLs of a user name a host. Brokers see the console's address, so such a user must be on loopback.
+        has_acls_by_host: Box<dyn Fn(&str) -> bool + Send + Sync>,
+    },
+    /// Browsers that know this token. They act with the console's own credentials.
+    Token(String),
+    /// No browser, for this reason.
+    Closed(String),
+}
+
+/// A listener for programs.
+#[derive(Debug, Clone)]
+pub struct ClientEndpoint {
+    /// Name of the listener.
+    pub name: String,
+    /// As `host:port`.
+    pub address: String,
+    /// Whether it uses TLS.
+    pub is_encrypted: bool,
+    /// A SASL mechanism that it accepts, if it asks for a login.
+    pub mechanism: Option<String>,
+}
+
+/// An answer of the cluster.
+pub type GroupReply<'a, T> = LocalBoxFuture<'a, Result<T, Error>>;
+
+/// Knows the protocols of groups.
+pub trait GroupSource: Sync {
+    /// All groups, without their members.
+    fn list<'a>(&self, client: &'a Client) -> GroupReply<'a, Vec<GroupFacts>>;
+    /// One group with its members.
+    fn describe<'a>(&self, client: &'a Client, group: &'a str) -> GroupReply<'a, GroupFacts>;
+}
+
+/// What the console shows of a group.
+#[derive(Debug, Default)]
+pub struct GroupFacts {
+    /// Group id.
+    pub id: String,
+    /// Kafka's name of the state.
+    pub state: String,
+    /// The type, such as `classic` or `consumer`.
+    pub kind: String,
+    /// The members.
+    pub members: Vec<MemberFacts>,
+}
+
+/// What it shows of a member.
+#[derive(Debug)]
+pub struct MemberFacts {
+    /// Member id.
+    pub id: String,
+    /// Client id.
+    pub client: String,
+    /// The client's address.
+    pub host: String,
+    /// Its partitions.
+    pub assignment: Vec<TopicPartition>,
+}

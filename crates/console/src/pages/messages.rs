@@ -1,0 +1,163 @@
+//! What is in this topic right now? Where is the record with this key, from that hour?
+
+use std::time::Duration;
+
+use hyper::StatusCode;
+use maud::{Markup, PreEscaped, html};
+use milena_admin::record::{Consumed, json};
+use milena_admin::topics::TopicDescription;
+
+use super::topic_frame::topic_screen;
+use crate::html::units::count;
+use crate::html::{Screen, Tone, hidden, input, notice, select};
+use crate::http::{self, HttpResponse, PageResult, Params};
+use crate::records::decode::FORMATS;
+use crate::records::query::RecordQuery;
+use crate::records::scan::{LONGEST, Scanned, scan};
+use crate::records::{export, view};
+use crate::visit::Visit;
+
+/// Records of a page.
+const PAGE: usize = 50;
+/// Records of one poll of the live view. Older ones are counted.
+const TAIL: usize = 200;
+/// Records of a download.
+const DOWNLOAD: usize = 10_000;
+/// Time after which a search shows what it has found so far.
+const SEARCH: Duration = Duration::from_millis(600);
+
+pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
+    let topic = visit.topic().await?;
+    let (status, list) = match list(visit, &topic).await {
+        Ok(list) => (StatusCode::OK, list),
+        Err(error) => (error.status, notice(Tone::Bad, &error.message)),
+    };
+    let body = html! { @if status != StatusCode::FORBIDDEN { (form(visit.params)) } (list) };
+    let command = visit.command("consume", &[&topic.name, "--tail", &PAGE.to_string()]);
+    Ok(Screen { status, command, ..topic_screen(visit, "Messages", body) })
+}
+
+/// The newest records after the cursor. The browser keeps the cursor, so a failover loses nothing.
+pub(crate) async fn tail(visit: &Visit<'_>) -> PageResult<HttpResponse> {
+    let topic = visit.topic().await?;
+    let mut query = RecordQuery::new(visit, &topic).await?;
+    query.is_backwards = true;
+    query.cut_at_cursor(false);
+    let mut found = rows(visit, &query, TAIL).await?;
+    let mut ends = query.ends();
+    for (partition, _) in &found.failed {
+        // A partition is tried again, unless that would repeat records.
+        match found.positions[partition] {
+            at if at == ends[partition] => _ = ends.remove(partition),
+            at => found.left += at - query.ranges[partition].start,
+        }
+    }
+    let body = html! {
+        (warnings(&query, &found))
+        div id="records" data-tail=(visit.asked.with(&[("cursor", &query.cursor_at(ends))])) data-skipped=(found.left) {
+            (PreEscaped(found.rows.concat()))
+        }
+    };
+    Ok(http::response(StatusCode::OK, http::HTML, body.into_string()))
+}
+
+pub(crate) async fn download(visit: &Visit<'_>) -> PageResult<HttpResponse> {
+    let (topic, is_csv) = (visit.topic().await?, visit.params.text("as") == "csv");
+    let mut query = RecordQuery::new(visit, &topic).await?;
+    query.cut_at_cursor(query.is_backwards);
+    let line = |it: &Consumed<'_>| {
+        if is_csv { export::csv_line(it, &query.decoder) } else { json::to_line(it) + "\n" }
+    };
+    let mut found = scan(visit, &query, DOWNLOAD, LONGEST, &line).await?;
+    // Oldest first, so that producing the file again keeps the order.
+    if query.is_backwards {
+        found.rows.reverse();
+    }
+    let (head, ending, kind) = if is_csv {
+        (export::CSV_HEAD, "csv", "text/csv; charset=utf-8")
+    } else {
+        ("", "jsonl", "application/jsonl")
+    };
+    found.rows.insert(0, head.to_owned());
+    let is_whole = found.left == 0 && found.failed.is_empty() && query.warnings.is_empty();
+    let name = format!("{}{}.{ending}", topic.name, if is_whole { "" } else { "-partial" });
+    Ok(http::download(&name, kind, found.rows.concat().into_bytes()))
+}
+
+/// Its rows are HTML.
+async fn rows(visit: &Visit<'_>, query: &RecordQuery<'_>, limit: usize) -> PageResult<Scanned> {
+    let patience = if query.is_search() { SEARCH } else { LONGEST };
+    Box::pin(scan(visit, query, limit, patience, &|it| view::row(it, &query.decoder).into_string())).await
+}
+
+async fn list(visit: &Visit<'_>, topic: &TopicDescription) -> PageResult<Markup> {
+    let mut query = RecordQuery::new(visit, topic).await?;
+    let total: i64 = query.ranges.values().map(|it| it.end - it.start).sum();
+    let tail = visit.params.url("topic/tail", &[("cursor", &query.cursor_at(query.ends()))]);
+    query.cut_at_cursor(query.is_backwards);
+    let found = rows(visit, &query, PAGE).await?;
+    let next = visit.asked.with(&[("cursor", &query.cursor_at(found.positions.clone()))]);
+    Ok(html! {
+        (warnings(&query, &found))
+        div.title {
+            p.muted id="progress" role="status" {
+                @if query.is_search() { "Searched " (count(total - found.left)) " of " }
+                (count(total)) " offsets, " @if query.is_backwards { "newest first" } @else { "oldest first" }
+            }
+            div.buttons {
+                @if query.is_backwards && query.cursor.is_none() { button.scripted id="live" aria-pressed="false" { "Live" } }
+                @for (format, label) in [("jsonl", "JSON lines"), ("csv", "CSV")] {
+                    a.button href=(visit.params.url("topic/download", &[("as", format)]))
+                        title={ "Download up to " (count(DOWNLOAD)) " of these records" } { "↓ " (label) }
+                }
+            }
+        }
+        div.records {
+            div.heading aria-hidden="true" { span { "Time" } span { "Partition · offset" } span { "Key" } span { "Value" } }
+            div id="records" data-tail=(tail) { (PreEscaped(found.rows.concat())) }
+            p.empty { "No records found." }
+        }
+        @if found.left > 0 {
+            p.buttons.pages {
+                a.button id="more" href=(next) data-page=(PAGE) { @if query.is_search() { "Search further" } @else { "More" } }
+            }
+        }
+    })
+}
+
+fn warnings(query: &RecordQuery<'_>, found: &Scanned) -> Markup {
+    html! {
+        div id="warnings" {
+            @for it in &query.warnings { (notice(Tone::Warning, it)) }
+            @if let Some((first, why)) = found.failed.first() {
+                (notice(Tone::Warning, &format!("partitions that cannot be read: {}; partition {first}: {why}", found.failed.len())))
+            }
+        }
+    }
+}
+
+fn form(params: &Params) -> Markup {
+    let has_options = ["partition", "offset", "order", "key_as", "value_as"].iter().any(|it| params.has(it));
+    html! {
+        form.card role="search" {
+            (hidden("topic", params.text("topic")))
+            div.row {
+                (input(params, "Contains", "text", "in key, value or headers"))
+                (input(params, "Key", "key", "exactly"))
+                (input(params, "From time", "since", "2h, 14:00, 2026-01-31 14:00"))
+                (input(params, "Until", "until", "now"))
+                button.primary { "Search" }
+            }
+            details open[has_options] {
+                summary { "Partition, offset and formats" }
+                div.row {
+                    (input(params, "Partition", "partition", "all; 3 or 0-9"))
+                    (input(params, "From offset", "offset", ""))
+                    (select(params, "Order", "order", &[("", "automatic"), ("newest", "newest first"), ("oldest", "oldest first")]))
+                    (select(params, "Keys as", "key_as", &FORMATS))
+                    (select(params, "Values as", "value_as", &FORMATS))
+                }
+            }
+        }
+    }
+}

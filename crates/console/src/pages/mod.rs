@@ -1,0 +1,14 @@
+//! The pages that only read; a file for each question.
+
+pub(crate) mod brokers;
+pub(crate) mod connect;
+pub(crate) mod events;
+pub(crate) mod groups;
+pub(crate) mod load;
+pub(crate) mod messages;
+pub(crate) mod overview;
+pub(crate) mod partitions;
+pub(crate) mod record;
+pub(crate) mod settings;
+mod topic_frame;
+pub(crate) mod topics;

@@ -1,0 +1,9 @@
+//! Finds, decodes and shows records.
+
+pub(crate) mod decode;
+pub(crate) mod export;
+pub(crate) mod fetch;
+pub(crate) mod query;
+mod range;
+pub(crate) mod scan;
+pub(crate) mod view;

@@ -1,0 +1,118 @@
+//! A record as HTML.
+
+use maud::{Markup, html};
+use milena_admin::record::Consumed;
+use milena_formats::json::{self, JsonPiece};
+use milena_records::Record;
+
+use super::decode::{Decoded, RecordDecoder};
+use crate::html::units::size;
+use crate::html::{Tone, badge, notice, time};
+use crate::http::url;
+
+/// Bytes of a key or value in its line of the list.
+const LINE_BYTES: usize = 160;
+/// Bytes of it when that line is opened.
+const OPENED_BYTES: usize = 1_024;
+/// Longest JSON that gets colours.
+const COLOURED_BYTES: usize = 64 << 10;
+
+/// A line of the list, which opens.
+pub(crate) fn row(consumed: &Consumed<'_>, decoder: &RecordDecoder<'_>) -> Markup {
+    let record = &consumed.record;
+    let (key, value) = (decoder.key(record), decoder.value(record));
+    let (partition, offset) = (consumed.partition.to_string(), record.offset.0.to_string());
+    let place = [("topic", consumed.topic), ("partition", &partition), ("offset", &offset)];
+    html! {
+        details.record {
+            summary {
+                span.when { (time(record.timestamp)) }
+                span.place { span.spoken { "partition and offset " } (partition) " · " (offset) }
+                span.key { (line(&key)) }
+                span.value { (line(&value)) }
+            }
+            div {
+                (content(record, [&key, &value], OPENED_BYTES))
+                a.button href=(url("topic/record", &[&place[..], &decoder.fields()].concat())) { "Whole record" }
+            }
+        }
+    }
+}
+
+/// Key, value and headers, each cut at `limit` bytes.
+pub(crate) fn content(record: &Record<'_>, [key, value]: [&Decoded<'_>; 2], limit: usize) -> Markup {
+    let mut headers = String::new();
+    for it in record.headers {
+        if headers.len() > limit {
+            break;
+        }
+        let value = Decoded::guess(it.value);
+        let mark = if value.format == "text" { String::new() } else { format!("({}) ", value.format) };
+        headers += &format!("{}: {mark}{}\n", it.key_text(), value.whole());
+    }
+    html! {
+        (part("Key", key, record.key, limit))
+        (part("Value", value, record.value, limit))
+        @if !headers.is_empty() {
+            p.part { b { "Headers" } @if headers.len() > limit { (cut_mark()) } }
+            pre { (cut(&headers, limit)) }
+        }
+    }
+}
+
+fn line(decoded: &Decoded<'_>) -> Markup {
+    html! { @if decoded.format != "text" { (badge(Tone::Plain, decoded.format)) " " } (cut(&decoded.text, LINE_BYTES)) }
+}
+
+fn part(name: &str, decoded: &Decoded<'_>, bytes: Option<&[u8]>, limit: usize) -> Markup {
+    let (text, is_json) = (cut(&decoded.text, limit), json::is_document(&decoded.text));
+    html! {
+        p.part {
+            b { (name) }
+            @if is_json && decoded.schema.is_none() { "JSON" } @else { (decoded.format) }
+            @if let Some(id) = decoded.schema { ", schema " (id) }
+            @if let Some(bytes) = bytes { ", " (size(bytes.len() as i64)) }
+            @if decoded.binary.map_or(text.len() < decoded.text.len(), |it| it.len() > limit / 4) { (cut_mark()) }
+        }
+        @if let Some(why) = &decoded.failure { (notice(Tone::Warning, why)) }
+        @if let Some(bytes) = bytes.filter(|it| !it.is_empty()) {
+            pre {
+                @if decoded.binary.is_some() { (dump(&bytes[..bytes.len().min(limit / 4)])) }
+                @else if is_json { (formatted(text)) } @else { "\n" (text) }
+            }
+        }
+    }
+}
+
+fn cut(text: &str, limit: usize) -> &str {
+    &text[..text.floor_char_boundary(limit)]
+}
+
+fn cut_mark() -> Markup {
+    badge(Tone::Warning, "only the beginning")
+}
+
+fn formatted(text: &str) -> Markup {
+    let mut out = Markup::default();
+    json::format(text, &mut |piece, token| {
+        let marked = match if text.len() > COLOURED_BYTES { JsonPiece::Layout } else { piece } {
+            JsonPiece::Name => html! { b { (token) } },
+            JsonPiece::Text => html! { i { (token) } },
+            JsonPiece::Literal => html! { u { (token) } },
+            JsonPiece::Layout => html! { (token) },
+        };
+        out.0.push_str(&marked.0);
+    });
+    out
+}
+
+/// Position, 16 bytes as hex, and the same as characters.
+fn dump(bytes: &[u8]) -> String {
+    let line = |(at, bytes): (usize, &[u8])| {
+        let hex: Vec<_> = bytes.chunks(1).map(milena_formats::hex).collect();
+        let text: String =
+            bytes.iter().map(|it| if it.is_ascii_graphic() { *it as char } else { '.' }).collect();
+        format!("{:06x}  {:47}  {text}\n", at * 16, hex.join(" "))
+    };
+    bytes.chunks(16).enumerate().map(line).collect()
+}

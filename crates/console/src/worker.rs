@@ -1,0 +1,154 @@
+//! Runs the console on one thread of its own. A search so takes no thread from a broker's clients. The first request
+//! starts the thread, and it ends with all its connections and caches when no further one comes.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use hyper::StatusCode;
+use hyper::header::{ACCEPT, CONNECTION, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use milena_transport::{Accepted, Listener};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use crate::http::{self, HttpRequest, HttpResponse, PageRequest, ROOT};
+use crate::options::ConsoleOptions;
+use crate::routes;
+use crate::sessions::Sessions;
+use crate::visit::Site;
+
+/// Requests in progress. A broker's HTTP port has more connections, so that probes are answered meanwhile.
+const REQUESTS: usize = 40;
+/// Time without a request after which the thread ends. No request takes as long.
+const IDLE: Duration = routes::PATIENCE.saturating_add(Duration::from_secs(10));
+
+type PageJob = (PageRequest, oneshot::Sender<HttpResponse>, OwnedSemaphorePermit);
+
+/// The console of one cluster.
+#[derive(Clone)]
+pub struct Console {
+    options: Arc<ConsoleOptions>,
+    sessions: Arc<Sessions>,
+    requests: Arc<Semaphore>,
+    /// The queue of the thread, while that runs. Bounded by `requests`.
+    queue: Arc<Mutex<Option<mpsc::UnboundedSender<PageJob>>>>,
+}
+
+impl Console {
+    /// Starts nothing and connects nowhere.
+    pub fn new(options: ConsoleOptions) -> Self {
+        Self {
+            options: Arc::new(options),
+            sessions: Arc::new(Sessions::new()),
+            requests: Arc::new(Semaphore::new(REQUESTS)),
+            queue: Arc::default(),
+        }
+    }
+
+    /// Whether a request is for the console: one below its root, or that of a browser for `/`.
+    pub fn serves(request: &HttpRequest) -> bool {
+        let is_browser =
+            request.headers().get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        let path = request.uri().path();
+        path.starts_with(ROOT.trim_end_matches('/')) || (path == "/" && is_browser)
+    }
+
+    /// Answers a request from `address`.
+    pub fn answer(
+        &self,
+        request: HttpRequest,
+        address: IpAddr,
+        is_encrypted: bool,
+    ) -> BoxFuture<'_, HttpResponse> {
+        Box::pin(async move {
+            let answered = self.pass_on(request, address, is_encrypted).await;
+            let mut response =
+                answered.unwrap_or_else(|(status, why)| http::response(status, http::TEXT, why));
+            // Browsers keep six connections each; ten viewers would leave none for probes.
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            response
+        })
+    }
+
+    /// Serves a port of its own, for ever.
+    pub fn listen(self, listener: Listener) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let connections = Arc::new(Semaphore::new(4 * REQUESTS));
+            while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
+                match listener.accept().await {
+                    Ok(accepted) => drop(tokio::spawn(self.clone().serve(accepted, permit))),
+                    Err(_) => sleep(Duration::from_millis(100)).await,
+                }
+            }
+        })
+    }
+
+    async fn serve(self, accepted: Accepted, _permit: OwnedSemaphorePermit) {
+        let address = accepted.peer().ip();
+        let Ok(stream) = accepted.open().await else { return };
+        let answering =
+            service_fn(|request| async { Ok::<_, Infallible>(self.answer(request, address, false).await) });
+        let _ = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .serve_connection(TokioIo::new(stream), answering)
+            .await;
+    }
+
+    async fn pass_on(
+        &self,
+        request: HttpRequest,
+        address: IpAddr,
+        is_encrypted: bool,
+    ) -> Result<HttpResponse, (StatusCode, &'static str)> {
+        let busy = (StatusCode::SERVICE_UNAVAILABLE, "the console is busy; try again in a moment\n");
+        let permit = Arc::clone(&self.requests).try_acquire_owned().map_err(|_| busy)?;
+        let asked = PageRequest::read(request, address, is_encrypted).await?;
+        let (answer, answered) = oneshot::channel();
+        self.enqueue((asked, answer, permit));
+        answered
+            .await
+            .map_err(|_| (StatusCode::INTERNAL_SERVER_ERROR, "the console could not make this page\n"))
+    }
+
+    /// If no thread can be started, the job is dropped, which its sender notices.
+    fn enqueue(&self, job: PageJob) {
+        let mut queue = self.queue.lock().unwrap();
+        queue.take_if(|it| it.is_closed());
+        let queue = queue.get_or_insert_with(|| {
+            let ((sender, jobs), console) = (mpsc::unbounded_channel(), self.clone());
+            let _ = std::thread::Builder::new().name("console".to_owned()).spawn(move || {
+                if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                    LocalSet::new().block_on(&runtime, console.work(jobs));
+                }
+            });
+            sender
+        });
+        let _ = queue.send(job);
+    }
+
+    async fn work(self, mut jobs: mpsc::UnboundedReceiver<PageJob>) {
+        let site = Rc::new(Site::new(self.options, self.sessions));
+        loop {
+            if let Ok(Some((asked, answer, permit))) = timeout(IDLE, jobs.recv()).await {
+                let site = Rc::clone(&site);
+                spawn_local(async move {
+                    let _ = answer.send(routes::answer(&site, &asked).await);
+                    drop(permit);
+                });
+                continue;
+            }
+            let mut queue = self.queue.lock().unwrap();
+            if jobs.is_empty() {
+                *queue = None;
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Formats JSON as text, so that the order of fields and the digits of numbers stay as they were written.
+
+use crate::MAX_DEPTH;
+
+/// What a piece of formatted JSON is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JsonPiece {
+    /// The name of a field.
+    Name,
+    /// A string.
+    Text,
+    /// A number, `true`, `false` or `null`.
+    Literal,
+    /// Brackets, separators and white space.
+    Layout,
+}
+
+/// Whether a text is a JSON object or array.
+pub fn is_document(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+}
+
+/// Passes on the pieces of a document, or of its beginning, with a line for each value.
+pub fn format(text: &str, each: &mut dyn FnMut(JsonPiece, &str)) {
+    let line = format!("\n{}", "  ".repeat(MAX_DEPTH / 4));
+    let (mut rest, mut depth, mut last) = (text.trim_start(), 0_usize, b' ');
+    while let Some(&first) = rest.as_bytes().first() {
+        let (token, after) = rest.split_at(token_length(rest));
+        rest = after.trim_start();
+        let (opened, closes) = (matches!(last, b'{' | b'['), matches!(first, b'}' | b']'));
+        depth = (depth + usize::from(opened)).saturating_sub(closes.into());
+        if last == b',' || opened != closes {
+            each(JsonPiece::Layout, &line[..line.len().min(1 + 2 * depth)]);
+        }
+        match first {
+            b'"' if rest.starts_with(':') => each(JsonPiece::Name, token),
+            b'"' => each(JsonPiece::Text, token),
+            b':' => each(JsonPiece::Layout, ": "),
+            b'{' | b'}' | b'[' | b']' | b',' => each(JsonPiece::Layout, token),
+            _ => each(JsonPiece::Literal, token),
+        }
+        last = first;
+    }
+}
+
+fn token_length(text: &str) -> usize {
+    match text.starts_with('"') {
+        true => quoted_length(text),
+        false => text.find(|it| "{}[],: \t\r\n".contains(it)).unwrap_or(text.len()).max(1),
+    }
+}
+
+/// Length of the string with which `text` begins, with both quotes.
+pub(crate) fn quoted_length(text: &str) -> usize {
+    let (bytes, mut at) = (text.as_bytes(), 1);
+    while at < bytes.len() && bytes[at] != bytes[0] {
+        at += if bytes[at] == b'\\' { 2 } else { 1 };
+    }
+    bytes.len().min(at + 1)
+}
+
+pub(crate) fn string(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// JSON has no numbers for infinity and NaN.
+pub(crate) fn float(number: impl Into<f64> + std::fmt::Debug + Copy) -> String {
+    if number.into().is_finite() { format!("{number:?}") } else { format!("\"{number:?}\"") }
+}
+
+/// Begins the next element of an array, or with a name that of an object.
+pub(crate) fn next(json: &mut String, name: Option<&str>) {
+    if !json.ends_with(['{', '[']) {
+        json.push(',');
+    }
+    if let Some(name) = name {
+        json.push_str(&string(name));
+        json.push(':');
+    }
+}

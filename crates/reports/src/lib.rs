@@ -1,0 +1,216 @@
+//! What a broker reports about itself to the command line and the console, as JSON in tagged fields of DescribeCluster.
+//!
+//! Releases differ during an upgrade, so fields are only added, and a missing one has its default.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The report that a client asks for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReportQuery {
+    /// A list of [`GroupLag`]: of one group with its partitions, or of all groups without.
+    Lag(Option<String>),
+    /// An [`EventList`].
+    Events(EventFilter),
+    /// A [`HostReport`].
+    Host,
+    /// The text of `/metrics`.
+    Metrics,
+    /// A list of [`TopicLag`].
+    TopicLags,
+    /// A [`TrafficReport`].
+    Traffic,
+    /// The names of the topics that have settings of their own.
+    ConfiguredTopics,
+}
+
+/// The lag of a group in the partitions of one topic that a broker leads.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicLag {
+    /// Group id.
+    pub group: String,
+    /// Topic.
+    pub topic: String,
+    /// Records that the group has not consumed.
+    pub records: i64,
+    /// Age of the oldest of them.
+    pub seconds: f64,
+}
+
+/// What clients have sent to a broker and read from it. Two reports give rates.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TrafficReport {
+    /// By name; without topics that had no traffic.
+    pub topics: Vec<(String, TrafficCounts)>,
+    /// By client id, user and address.
+    pub clients: Vec<([String; 3], TrafficCounts)>,
+}
+
+/// Counters of a topic or a client.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TrafficCounts {
+    /// Records written to a topic, or requests of a client.
+    pub count: u64,
+    /// Bytes of those.
+    pub bytes_in: u64,
+    /// Bytes of the records that were read.
+    pub bytes_out: u64,
+}
+
+/// The lag of a group in the partitions that a broker leads.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupLag {
+    /// Group id.
+    pub group: String,
+    /// Records that it has not consumed.
+    pub records: i64,
+    /// Age of the oldest of them.
+    pub seconds: f64,
+    /// Time until it has no lag; `None` if its lag does not shrink.
+    pub catch_up_seconds: Option<f64>,
+    /// Its committed offsets.
+    pub partitions: Vec<OffsetAge>,
+}
+
+/// The age of the record at a committed offset.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OffsetAge {
+    /// Topic.
+    pub topic: String,
+    /// Partition.
+    pub partition: i32,
+    /// The committed offset.
+    pub offset: i64,
+    /// 0 if there is no record.
+    pub seconds: f64,
+}
+
+/// One entry of the timeline; also one line of its files.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimelineEvent {
+    /// Milliseconds since 1970, by the clock of the node.
+    pub time_ms: i64,
+    /// The node that noted it.
+    pub node: i32,
+    /// One word, such as `election`.
+    pub kind: String,
+    /// What happened.
+    pub message: String,
+    /// Why, if the node knows.
+    pub cause: Option<String>,
+    /// Position in the metadata log, for a change of the metadata. Every node notes those.
+    pub metadata_index: Option<u64>,
+    /// Further facts by name.
+    pub details: BTreeMap<String, String>,
+}
+
+/// Selects events.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EventFilter {
+    /// Earliest time, inclusive.
+    pub since_ms: i64,
+    /// Latest time, inclusive.
+    pub until_ms: i64,
+    /// Empty for all kinds.
+    pub kinds: Vec<String>,
+    /// Most events; the newest are returned.
+    pub limit: usize,
+}
+
+impl EventFilter {
+    /// Highest limit that a node grants.
+    pub const MOST: usize = 10_000;
+
+    /// Whether the filter selects an event.
+    pub fn matches(&self, event: &TimelineEvent) -> bool {
+        (self.since_ms..=self.until_ms).contains(&event.time_ms)
+            && (self.kinds.is_empty() || self.kinds.contains(&event.kind))
+    }
+}
+
+impl Default for EventFilter {
+    fn default() -> Self {
+        Self { since_ms: 0, until_ms: i64::MAX, kinds: Vec::new(), limit: 1_000 }
+    }
+}
+
+/// The events that a filter selects.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EventList {
+    /// Oldest first.
+    pub events: Vec<TimelineEvent>,
+    /// Whether the limit has left out older ones.
+    pub truncated: bool,
+    /// Why others may be missing.
+    pub warnings: Vec<String>,
+}
+
+impl EventList {
+    /// Sorts the events by time, and keeps the newest `limit`.
+    pub fn keep_newest(&mut self, limit: usize) {
+        self.events.sort_by_key(|event| event.time_ms);
+        self.truncated |= self.events.drain(..self.events.len().saturating_sub(limit)).len() > 0;
+    }
+}
+
+/// Facts about the process of a broker and its machine. `None` where the system does not tell.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostReport {
+    /// Release of Milena.
+    pub release: String,
+    /// Release of the kernel.
+    pub kernel: String,
+    /// Its clock, in milliseconds since 1970.
+    pub time_ms: i64,
+    /// Milliseconds since its start.
+    pub up_ms: i64,
+    /// Whether the file of the program was replaced or deleted since then.
+    pub binary_replaced: bool,
+    /// Open descriptors.
+    pub open_files: Option<u64>,
+    /// Their limit.
+    pub open_files_limit: Option<u64>,
+    /// Resident memory.
+    pub resident_bytes: Option<u64>,
+    /// Memory of the process that is swapped out.
+    pub swapped_bytes: Option<u64>,
+    /// Memory that machine and container allow.
+    pub memory_limit_bytes: Option<u64>,
+    /// Connections of clients.
+    pub connections: u64,
+    /// Seconds until the certificate of each encrypted listener expires.
+    pub certificate_seconds: BTreeMap<String, i64>,
+    /// The data directories.
+    pub dirs: Vec<DirReport>,
+}
+
+/// Facts about a data directory.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DirReport {
+    /// As it is configured.
+    pub path: String,
+    /// Type of its file system, such as `xfs`.
+    pub file_system: Option<String>,
+    /// Size of its volume.
+    pub total_bytes: Option<u64>,
+    /// Space left there.
+    pub free_bytes: Option<u64>,
+    /// As the metric `milena_disk_level`.
+    pub level: u8,
+    /// For how long the disk has finished no write.
+    pub standstill_ms: u64,
+    /// Whether it cannot be used.
+    pub failed: bool,
+}
