@@ -33,6 +33,13 @@ prepare_kcat() {
     { apt-get install -y -q kcat || { apt-get update -q && apt-get install -y -q kcat; }; } </dev/null >&2
 }
 
+# The browser for the console's tests. Playwright, which drives it, comes with prepare_python.
+prepare_chromium() {
+    command -v "${MILENA_TEST_CHROMIUM:-chromium-headless-shell}" >/dev/null || command -v chromium >/dev/null && return 0
+    echo "Chromium is not installed (Debian: apt-get install chromium-headless-shell); MILENA_TEST_CHROMIUM may name another one"
+    return 2
+}
+
 npm_install() {
     mkdir -p "$cache/kafkajs" && cp "$repo/tests/clients/kafkajs/package.json" "$cache/kafkajs/" &&
         npm install --prefix "$cache/kafkajs" --no-audit --no-fund --ignore-scripts --loglevel=error
