@@ -12,7 +12,7 @@ import subprocess
 import time
 import uuid
 
-from harness import wire
+from harness import probe_consumer_groups, wire
 from harness.drivers import BY_NAME
 from harness.probe_transactions import transactions
 from harness.wire import Peer, Refused, batch, produce_fields
@@ -99,7 +99,7 @@ def without(answer, names):
 
 def observe(address):
     observer = Observer(address)
-    for part in (versions, topics, produce, fetch, list_offsets, configs, groups, offsets, admin, quotas, clients, transactions):
+    for part in (versions, topics, produce, fetch, list_offsets, configs, groups, offsets, admin, quotas, clients, transactions, consumer_groups):
         part(observer)
     return observer.seen
 
@@ -112,6 +112,13 @@ def make(observer, name, partitions=1, configs=None):
     fields = {"max_wait_ms": 0, "min_bytes": 0, "max_bytes": 1, "session_id": 0, "session_epoch": -1, "topics": [{"topic": name, "partitions": asked}]}
     observer.until_ok("Fetch", 11, lambda a: max(p["error_code"] for p in a["responses"][0]["partitions"]), **fields)
     observer.ids[name] = answer["topic_id"]
+
+
+def consumer_groups(o):
+    make(o, probe_consumer_groups.TOPIC, 4)
+    for name in probe_consumer_groups.MATCHED:
+        make(o, name)
+    probe_consumer_groups.consumer_groups(o)
 
 
 def versions(o):

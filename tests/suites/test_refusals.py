@@ -78,6 +78,7 @@ def of_topic(topic):
     yield "OffsetCommit", 8, {"group_id": "group-all", "generation_id_or_member_epoch": -1, "member_id": "", "topics": [{"name": topic, "partitions": [committed]}]}
     yield "OffsetFetch", 7, {"group_id": "group-all", "topics": [{"name": topic, "partition_indexes": [0]}], "require_stable": False}
     yield "OffsetDelete", 0, {"group_id": "group-all", "topics": [{"name": topic, "partitions": [partition]}]}
+    yield "ConsumerGroupHeartbeat", 1, {"group_id": "group-all", "member_id": "m", "member_epoch": -1, "subscribed_topic_names": [topic]}
     yield "Fetch", 11, {**reading, "replica_id": 7, "topics": [{"topic": topic, "partitions": [fetched]}]}
 
 
@@ -90,6 +91,8 @@ def of_group(group):
     joined = {"session_timeout_ms": 10_000, "rebalance_timeout_ms": 10_000, "group_instance_id": None, "protocol_type": "consumer"}
     yield "JoinGroup", 5, {"group_id": group, "member_id": "m", **joined, "protocols": [{"name": "range", "metadata": b""}]}
     yield "DescribeGroups", 5, {"groups": [group], "include_authorized_operations": True}
+    yield "ConsumerGroupHeartbeat", 1, {"group_id": group, "member_id": "m", "member_epoch": -1}
+    yield "ConsumerGroupDescribe", 1, {"group_ids": [group], "include_authorized_operations": True}
     yield "DeleteGroups", 2, {"groups_names": [group]}
     yield "OffsetFetch", 7, {"group_id": group, "topics": None, "require_stable": False}
     yield "OffsetDelete", 0, {"group_id": group, "topics": [{"name": "topic-all", "partitions": [{"partition_index": 0}]}]}

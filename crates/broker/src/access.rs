@@ -122,8 +122,20 @@ impl Access {
         kind: ResourceType,
         name: &str,
     ) -> bool {
+        !self.has_rules() || self.shows_by(&self.view.image(), client, operation, kind, name)
+    }
+
+    /// The same by the lists in `image`.
+    pub(crate) fn shows_by(
+        &self,
+        image: &Image,
+        client: &Client,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
-        authorizer.decide(self.view.image().acls(), client, operation, kind, name).allows()
+        authorizer.decide(image.acls(), client, operation, kind, name).allows()
     }
 
     /// One bit for the code of each operation that the client may do. None for a client that may not describe the resource,

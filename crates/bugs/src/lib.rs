@@ -96,6 +96,24 @@ bugs! {
     G4;
     /// Offsets expire by their age alone, whatever the group's members do (KAFKA-13636).
     G6;
+    /// A member of a consumer group gets a partition of its target that another member still owns.
+    C1;
+    /// A heartbeat without a list of partitions acknowledges a revocation.
+    C2;
+    /// A commit with an earlier member epoch is taken for any partition (KIP-1251).
+    C3;
+    /// A member hears of its epoch and partitions before they are committed.
+    C4;
+    /// A static member that joins again under its own member id is refused.
+    C5;
+    /// A change of a consumer group is applied to another state than it was decided on (KAFKA-20845).
+    C6;
+    /// A new coordinator computes a target from older metadata than its predecessor had.
+    C7;
+    /// A member that has missed an answer is fenced.
+    C8;
+    /// Classic members own nothing after their group has become a consumer group.
+    C9;
     /// The end of a transaction does not bump the epoch, so a late EndTxn ends the next one (KIP-890, KAFKA-17754).
     T1;
     /// Written markers are told by the transactional id alone, whatever transaction they ended (KAFKA-16352).

@@ -1,6 +1,6 @@
 //! A change to the groups, as it travels through Raft.
 
-use milena_levels::{NotWhole, whole};
+use milena_levels::{Ability, NotWhole, whole};
 
 use crate::stored::{self, command::Kind};
 
@@ -20,6 +20,23 @@ pub enum DecodeError {
 }
 
 impl Command {
+    /// What the cluster's level must allow before this is proposed; `None` if every release reads it.
+    pub fn ability(&self) -> Option<Ability> {
+        match self.0 {
+            Kind::ChangeConsumerGroup(_) | Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
+            Kind::FormGeneration(_)
+            | Kind::StoreAssignment(_)
+            | Kind::ReplaceMember(_)
+            | Kind::EmptyGroup(_)
+            | Kind::DeleteGroup(_)
+            | Kind::CommitBatch(_)
+            | Kind::DeleteOffsets(_)
+            | Kind::ExpireOffsets(_)
+            | Kind::DeleteTopics(_)
+            | Kind::TxnCommitOffsets(_) => None,
+        }
+    }
+
     /// Bytes for the Raft log.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.encoded_len());

@@ -1,32 +1,91 @@
-//! The one thing a broker reads of the consumers' own protocol: which topics a member subscribes to.
+//! The bytes that classic consumers send each other through the broker: subscriptions and assignments.
 //!
-//! Versions 1 to 3 of the subscription only append to version 0, so version 0 is all that is read.
+//! Later versions of both only append fields. Readers borrow from the bytes and allocate no more than those can hold.
 
-/// The topics in a subscription's bytes (`ConsumerProtocolSubscription` v0 to v3); `None` if they are none.
-///
-/// Borrows from the bytes and allocates no more than they can hold.
+/// Newest version of both that this release knows.
+const NEWEST_VERSION: i16 = 3;
+
+/// Partition indexes by topic name.
+pub type NamedPartitions<'a> = Vec<(&'a str, Vec<i32>)>;
+
+/// The topics in a subscription's bytes, whatever follows them; `None` if they are no subscription.
 pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<&str>> {
-    let mut reader = Reader(metadata);
-    let version = reader.i16()?;
-    if version < 0 {
-        return None;
+    Reader(metadata).version_and_topics().map(|(_, topics)| topics)
+}
+
+/// A `ConsumerProtocolSubscription`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClassicSubscription<'a> {
+    /// Version of the format.
+    pub version: i16,
+    /// Subscribed names.
+    pub topics: Vec<&'a str>,
+    /// From version 1 on: the partitions that a cooperative member keeps while it joins.
+    pub owned: NamedPartitions<'a>,
+    /// From version 3 on.
+    pub rack: Option<&'a str>,
+}
+
+impl<'a> ClassicSubscription<'a> {
+    /// `None` if the bytes are no subscription.
+    pub fn read(metadata: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader(metadata);
+        let (version, topics) = reader.version_and_topics()?;
+        // Some clients name version 1 and write version 0.
+        let owned = if version >= 1 && !reader.0.is_empty() { reader.partitions()? } else { Vec::new() };
+        let generation = reader.i32().filter(|_| version >= 3);
+        let rack = generation.and_then(|_| reader.string()).filter(|it| !it.is_empty());
+        Some(Self { version, topics, owned, rack })
     }
-    let count = usize::try_from(reader.i32()?).ok()?;
-    // Each topic takes two bytes at least.
-    if count > reader.0.len() / 2 {
-        return None;
+}
+
+/// The partitions in a `ConsumerProtocolAssignment`, which may be empty. `None` if it cannot be read or has user data,
+/// which only the clients' own assignor can make.
+pub fn read_assignment(bytes: &[u8]) -> Option<NamedPartitions<'_>> {
+    if bytes.is_empty() {
+        return Some(Vec::new());
     }
-    let mut topics = Vec::with_capacity(count);
-    for _ in 0..count {
-        topics.push(reader.string()?);
+    let mut reader = Reader(bytes);
+    reader.i16().filter(|version| *version >= 0)?;
+    let partitions = reader.partitions()?;
+    matches!(reader.i32()?, -1 | 0).then_some(partitions)
+}
+
+/// A `ConsumerProtocolAssignment` without user data, for a member whose subscription has this version.
+pub fn write_assignment(version: i16, partitions: &NamedPartitions<'_>) -> Vec<u8> {
+    let mut bytes = version.min(NEWEST_VERSION).to_be_bytes().to_vec();
+    bytes.extend((partitions.len() as i32).to_be_bytes());
+    for (topic, indexes) in partitions {
+        bytes.extend((topic.len() as i16).to_be_bytes());
+        bytes.extend(topic.as_bytes());
+        bytes.extend((indexes.len() as i32).to_be_bytes());
+        bytes.extend(indexes.iter().flat_map(|it| it.to_be_bytes()));
     }
-    reader.skip_user_data()?;
-    Some(topics)
+    bytes.extend((-1_i32).to_be_bytes());
+    bytes
 }
 
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
+    /// The fields that a subscription has in every version.
+    fn version_and_topics(&mut self) -> Option<(i16, Vec<&'a str>)> {
+        let version = self.i16().filter(|version| *version >= 0)?;
+        let topics = self.array(Self::string)?;
+        self.skip_user_data()?;
+        Some((version, topics))
+    }
+
+    fn partitions(&mut self) -> Option<NamedPartitions<'a>> {
+        self.array(|reader| Some((reader.string()?, reader.array(Self::i32)?)))
+    }
+
+    fn array<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        // Each item takes two bytes at least.
+        let count = usize::try_from(self.i32()?).ok().filter(|count| *count <= self.0.len() / 2)?;
+        (0..count).map(|_| item(self)).collect()
+    }
+
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (head, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
@@ -57,7 +116,30 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(848), ..ProptestConfig::default() })]
+
+        #[test]
+        fn assignment_is_read_as_written_and_not_when_cut_short(topics in vec(("[a-z]{1,5}", vec(0..9, 0..4)), 0..4)) {
+            let partitions: NamedPartitions<'_> = topics.iter().map(|(name, it)| (&**name, it.clone())).collect();
+            let bytes = write_assignment(9, &partitions);
+            prop_assert_eq!(read_assignment(&bytes), Some(partitions));
+            prop_assert!((1..bytes.len()).all(|end| read_assignment(&bytes[..end]).is_none()));
+        }
+
+        #[test]
+        fn both_readers_of_subscriptions_agree(bytes in vec(prop_oneof![8 => Just(0), 2 => 1..4_u8, 1 => Just(255)], 0..40)) {
+            if let Some(subscription) = ClassicSubscription::read(&bytes) {
+                prop_assert_eq!(Some(subscription.topics), subscribed_topics(&bytes));
+            }
+        }
+    }
 
     #[test]
     fn subscriptions_of_all_versions_are_read_and_garbage_is_not() {

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
+use crate::GroupType;
 use crate::command::Command;
+use crate::consumer::{HeartbeatRefused, MemberUpdate};
 use crate::event::{ProposalId, RequestId};
 use crate::refusal::Refusal;
 
@@ -15,6 +17,35 @@ pub enum Effect {
     Propose(ProposalId, Command),
     /// Answer this request.
     Reply(RequestId, Reply),
+    /// Tell operators of a committed change of this group.
+    Report(String, GroupChange),
+}
+
+/// What has happened to a consumer group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GroupChange {
+    /// It has a new target assignment.
+    Assigned {
+        /// The assignment epoch.
+        epoch: i32,
+        /// Number of members.
+        members: usize,
+        /// Number of members whose target has changed.
+        changed_members: usize,
+        /// The latest reason for it.
+        cause: &'static str,
+    },
+    /// A member was removed that had not asked for it.
+    MemberExpired {
+        /// Its member id.
+        member_id: String,
+        /// Its client id.
+        client_id: String,
+        /// Which time ran out.
+        cause: &'static str,
+    },
+    /// It is of this type now.
+    Converted(GroupType),
 }
 
 impl Effect {
@@ -32,6 +63,8 @@ pub enum Reply {
     Sync(Result<Synced, Refusal>),
     /// Heartbeat.
     Heartbeat(Result<(), Refusal>),
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(Result<MemberUpdate, HeartbeatRefused>),
     /// LeaveGroup; members in the request's order.
     Leave(Result<Vec<LeftMember>, Refusal>),
     /// OffsetCommit: for the whole request, or per offset in the request's order.

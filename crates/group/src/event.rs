@@ -4,7 +4,10 @@
 
 use bytes::Bytes;
 
+use crate::catalog::SharedCatalog;
+use crate::consumer::ConsumerHeartbeat;
 use crate::groups::Answer;
+use crate::topic::TopicId;
 
 /// The two clocks at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -29,11 +32,6 @@ pub struct ProposalId {
     pub number: u64,
 }
 
-/// A topic for ever, also when another of the same name follows (KIP-516). Offsets belong to it, not to the
-/// name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct TopicId(pub [u8; 16]);
-
 /// One event. Those with a [`RequestId`] are answered with one [`Reply`](crate::Reply).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
@@ -43,6 +41,10 @@ pub enum Event {
     Sync(RequestId, Sync),
     /// Heartbeat.
     Heartbeat(RequestId, Heartbeat),
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(RequestId, Box<ConsumerHeartbeat>),
+    /// The cluster's metadata is this from now on. A new coordinator knows no topic until it gets the first.
+    CatalogChanged(SharedCatalog),
     /// LeaveGroup.
     Leave(RequestId, Leave),
     /// OffsetCommit, of the partitions that exist.
@@ -123,6 +125,13 @@ pub struct Join {
     pub supports_skip_assignment: bool,
     /// A fresh random uuid as text; a member id made from it is `<client or instance id>-<uuid>`.
     pub fresh_uuid: String,
+}
+
+impl Join {
+    /// The id for a member that has none.
+    pub(crate) fn fresh_member_id(&self) -> String {
+        format!("{}-{}", self.instance_id.as_deref().unwrap_or(&self.client_id), self.fresh_uuid)
+    }
 }
 
 /// SyncGroup.

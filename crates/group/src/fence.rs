@@ -2,7 +2,7 @@
 
 use milena_bugs::{Bug, is_on};
 
-use crate::GroupState;
+use crate::ClassicState;
 use crate::refusal::Refusal;
 
 /// Members of one group, live or applied.
@@ -42,16 +42,22 @@ pub(crate) struct Claim<'a> {
     pub generation: i32,
 }
 
+impl Claim<'_> {
+    /// Whether the client commits as a member. Tools and consumers that choose their partitions themselves do not.
+    pub fn names_member(&self) -> bool {
+        self.generation >= 0 || !self.member_id.is_empty() || self.instance_id.is_some()
+    }
+}
+
 /// Whether an existing group takes offsets from this claim into a transaction (T12). Unlike a plain commit,
 /// from a client that names nobody, as versions before 3 must, and while the assignment is not yet known.
 pub(crate) fn check_txn_commit(
     roster: &impl Roster,
-    state: GroupState,
+    state: ClassicState,
     generation: i32,
     claim: &Claim<'_>,
 ) -> Result<(), Refusal> {
-    let names_someone = claim.generation >= 0 || !claim.member_id.is_empty() || claim.instance_id.is_some();
-    if !names_someone || (claim.generation < 0 && state == GroupState::Empty) || is_on(Bug::T12) {
+    if !claim.names_member() || (claim.generation < 0 && state == ClassicState::Empty) || is_on(Bug::T12) {
         return Ok(());
     }
     check_member(roster, claim.member_id, claim.instance_id)?;
@@ -61,24 +67,23 @@ pub(crate) fn check_txn_commit(
 /// Whether an existing group takes offsets from this claim.
 pub(crate) fn check_commit(
     roster: &impl Roster,
-    state: GroupState,
+    state: ClassicState,
     generation: i32,
     claim: &Claim<'_>,
 ) -> Result<(), Refusal> {
-    if claim.generation < 0 && state == GroupState::Empty {
+    if claim.generation < 0 && state == ClassicState::Empty {
         // An administrator, or a consumer that assigns its partitions itself. On a group with members this
         // would overwrite what its owners committed.
         return Ok(());
     }
-    let names_someone = claim.generation >= 0 || !claim.member_id.is_empty() || claim.instance_id.is_some();
-    if !names_someone {
+    if !claim.names_member() {
         return Err(Refusal::UnknownMemberId);
     }
     check_member(roster, claim.member_id, claim.instance_id)?;
     if claim.generation != generation {
         return Err(Refusal::IllegalGeneration);
     }
-    if state == GroupState::CompletingRebalance {
+    if state == ClassicState::CompletingRebalance {
         // The member knows the generation but cannot own anything in it yet.
         return Err(Refusal::RebalanceInProgress);
     }

@@ -1,4 +1,4 @@
-//! Classic consumer groups and committed offsets. No I/O, no clock, no random source.
+//! Classic groups, consumer groups (KIP-848) and committed offsets. No I/O, no clock, no random source.
 //!
 //! Two halves, after Kafka's `GroupCoordinator`:
 //!
@@ -13,13 +13,17 @@
 //! Invariants:
 //!
 //! - A generation is in the log before any member hears of it, so no generation number is used twice.
+//! - A partition of a consumer group has at most one owner, and is in the log as its own before that member hears of it.
 //! - A commit is fenced when it is *applied*: what was valid when proposed may not be when it lands.
 //! - Every membership command names the revision it builds on; on another revision it changes nothing.
 //! - At most one membership proposal of a group is in flight; what arrives meanwhile waits its turn.
 //! - Each request is answered at most once, and within its time-outs always, unless its connection is gone.
 #![warn(missing_docs)]
 
+mod assign;
+mod catalog;
 mod command;
+mod consumer;
 mod consumer_protocol;
 mod coordinator;
 mod effect;
@@ -28,25 +32,36 @@ mod fence;
 mod groups;
 mod in_transaction;
 mod offsets_topic;
+mod pattern;
 mod refusal;
 mod settings;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod topic;
 
+pub use assign::Assignor;
+pub use catalog::{Catalog, CatalogTopic, FixedCatalog, SharedCatalog};
 pub use command::{Command, DecodeError};
-pub use consumer_protocol::subscribed_topics;
-pub use coordinator::{Coordinator, DescribedMember, Description, ListedGroup};
-pub use effect::{Effect, JoinRefused, Joined, JoinedMember, LeftMember, Reply, Synced};
+pub use consumer::{ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH};
+pub use consumer_protocol::{
+    ClassicSubscription, NamedPartitions, read_assignment, subscribed_topics, write_assignment,
+};
+pub use coordinator::{
+    ConsumerDescription, Coordinator, DescribedConsumer, DescribedMember, Description, ListedGroup,
+};
+pub use effect::{Effect, GroupChange, JoinRefused, Joined, JoinedMember, LeftMember, Reply, Synced};
 pub use event::{
     CommitOffsets, DeleteGroup, DeleteOffsets, Event, Failure, Heartbeat, Join, Leave, LeavingMember, Now,
-    OffsetToCommit, ProposalId, Protocol, RequestId, Sync, TopicId,
+    OffsetToCommit, ProposalId, Protocol, RequestId, Sync,
 };
 pub use groups::{Answer, Committed, Groups, Record, RestoreError, group_of_offset};
 pub use in_transaction::CommitInTransaction;
 pub use offsets_topic::{OffsetRecord, OffsetRecords, java_hash, offsets_partition};
+pub use pattern::{InvalidPattern, TopicPattern};
 pub use refusal::Refusal;
-pub use settings::Settings;
+pub use settings::{GroupTimings, Migration, Settings};
+pub use topic::{PartitionSet, TopicId, by_topic};
 
 /// What a group is doing, under Kafka's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,6 +72,10 @@ pub enum GroupState {
     PreparingRebalance,
     /// Generation formed; waiting for its leader's assignment.
     CompletingRebalance,
+    /// A consumer group waits for its next target assignment.
+    Assigning,
+    /// Members of a consumer group are on their way to the target assignment.
+    Reconciling,
     /// Every member has its assignment.
     Stable,
 }
@@ -68,13 +87,51 @@ impl GroupState {
             Self::Empty => "Empty",
             Self::PreparingRebalance => "PreparingRebalance",
             Self::CompletingRebalance => "CompletingRebalance",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
             Self::Stable => "Stable",
         }
     }
 }
 
-/// Name of the group type on the wire (ListGroups v5).
-pub const GROUP_TYPE: &str = "classic";
+/// The states that a classic group can be in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ClassicState {
+    Empty,
+    PreparingRebalance,
+    CompletingRebalance,
+    Stable,
+}
+
+impl From<ClassicState> for GroupState {
+    fn from(state: ClassicState) -> Self {
+        match state {
+            ClassicState::Empty => Self::Empty,
+            ClassicState::PreparingRebalance => Self::PreparingRebalance,
+            ClassicState::CompletingRebalance => Self::CompletingRebalance,
+            ClassicState::Stable => Self::Stable,
+        }
+    }
+}
+
+/// The protocol by which a group is coordinated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup: one member assigns.
+    Classic,
+    /// ConsumerGroupHeartbeat: the coordinator assigns (KIP-848).
+    Consumer,
+}
+
+impl GroupType {
+    /// The name on the wire (ListGroups v5).
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+}
 
 /// Protocol type of consumers; others (Connect, Schema Registry) have their own.
 pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";

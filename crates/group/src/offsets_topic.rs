@@ -63,7 +63,7 @@ impl OffsetRecords {
 
     /// The same of all groups that belong in the partition.
     pub fn missing_of_all(&self, groups: &Groups, belongs: impl Fn(&str) -> bool) -> Vec<OffsetRecord> {
-        let known = groups.records().map(|(group, _)| group).filter(|group| belongs(group));
+        let known = groups.memberships().map(|(group, _)| group).filter(|group| belongs(group));
         let written = self.0.keys().filter_map(|key| group_of(key));
         let names: BTreeSet<&str> = known.chain(written).collect();
         names.into_iter().flat_map(|group| self.missing(groups, group)).collect()

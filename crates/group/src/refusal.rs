@@ -33,6 +33,27 @@ pub enum Refusal {
     /// REBALANCE_IN_PROGRESS (27): join again.
     #[error("group is rebalancing")]
     RebalanceInProgress,
+    /// INVALID_REQUEST (42): the fields of a ConsumerGroupHeartbeat do not fit together.
+    #[error("request is invalid")]
+    InvalidRequest,
+    /// UNSUPPORTED_VERSION (35): a member of the consumer protocol commits with a version before 9.
+    #[error("request version has no member epoch")]
+    UnsupportedVersion,
+    /// FENCED_MEMBER_EPOCH (110): give up all partitions and join again.
+    #[error("member epoch is fenced")]
+    FencedMemberEpoch,
+    /// UNRELEASED_INSTANCE_ID (111): the member with this group instance id has not left.
+    #[error("group instance id is still in use")]
+    UnreleasedInstanceId,
+    /// UNSUPPORTED_ASSIGNOR (112): not one of `group.consumer.assignors`.
+    #[error("assignor is not supported")]
+    UnsupportedAssignor,
+    /// STALE_MEMBER_EPOCH (113): commit or fetch again after the next heartbeat.
+    #[error("member epoch is stale")]
+    StaleMemberEpoch,
+    /// INVALID_REGULAR_EXPRESSION (128).
+    #[error("regular expression is invalid")]
+    InvalidRegularExpression,
     /// GROUP_ID_NOT_FOUND (69).
     #[error("group does not exist")]
     GroupIdNotFound,

@@ -1,5 +1,7 @@
 //! What of the broker's configuration the coordinator goes by.
 
+use crate::assign::Assignor;
+
 /// Bounds and delays; the defaults are Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
@@ -11,6 +13,12 @@ pub struct Settings {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: most members of one group.
     pub max_group_size: usize,
+    /// `group.consumer.max.size`: most members of one consumer group.
+    pub max_consumer_group_size: usize,
+    /// `group.consumer.assignors`; the first is the default.
+    pub consumer_assignors: Vec<Assignor>,
+    /// `group.consumer.migration.policy`.
+    pub migration: Migration,
     /// `offset.metadata.max.bytes`: in UTF-16 units, as Kafka counts.
     pub max_offset_metadata: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -45,6 +53,9 @@ impl Default for Settings {
             max_session_timeout_ms: 1_800_000,
             initial_rebalance_delay_ms: 3_000,
             max_group_size: i32::MAX as usize,
+            max_consumer_group_size: i32::MAX as usize,
+            consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
+            migration: Migration { upgrades: true, downgrades: true },
             max_offset_metadata: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,
@@ -56,6 +67,46 @@ impl Default for Settings {
             max_batch_commits: 4_096,
             max_batches_in_flight: 8,
             max_batch_bytes: 512 * 1024,
+        }
+    }
+}
+
+/// How a group with members may change its type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Migration {
+    /// From classic to consumer.
+    pub upgrades: bool,
+    /// From consumer to classic.
+    pub downgrades: bool,
+}
+
+impl Migration {
+    /// Whether a classic member may join a consumer group.
+    pub(crate) fn mixes_protocols(self) -> bool {
+        self.upgrades || self.downgrades
+    }
+}
+
+/// The settings of one consumer group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupTimings {
+    /// `consumer.session.timeout.ms`.
+    pub session_timeout_ms: i32,
+    /// `consumer.heartbeat.interval.ms`: the longest interval that a member is told.
+    pub heartbeat_interval_ms: i32,
+    /// Whether an operator has chosen that interval. Members at rest are then told no shorter one.
+    pub is_interval_set: bool,
+    /// `consumer.assignment.interval.ms`: shortest time between two targets.
+    pub assignment_interval_ms: i32,
+}
+
+impl Default for GroupTimings {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            is_interval_set: false,
+            assignment_interval_ms: 1_000,
         }
     }
 }

@@ -35,6 +35,8 @@ pub enum Ability {
     Balancing,
     /// Delegation tokens are part of the cluster's metadata.
     DelegationTokens,
+    /// Groups of the consumer protocol (KIP-848): their commands and records, and the feature `group.version`.
+    ConsumerGroups,
 }
 
 /// What a level is made of.
@@ -71,13 +73,21 @@ pub static LEVELS: &[Row] = &[
             (Ability::DelegationTokens, "delegation tokens, which an earlier release would refuse"),
         ],
     },
+    Row {
+        level: Level(4),
+        release: "0.4.0",
+        unlocks: &[(
+            Ability::ConsumerGroups,
+            "groups of the consumer protocol, which an earlier release could not read",
+        )],
+    },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(3);
+    pub const NEWEST: Level = Level(4);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -164,9 +174,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(4), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(5), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 4, this release ({RELEASE}) knows levels up to 3: start a later release here, \
+            "the cluster writes at level 5, this release ({RELEASE}) knows levels up to 4: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);

@@ -36,7 +36,8 @@ impl Command {
     /// # Errors
     /// If the cluster's level does not allow one of the records.
     pub fn on(image: &Image, records: Vec<Record>) -> Result<Self, TooEarly> {
-        let level = image.level();
+        // A node that does not know the new level stops before it applies any record of the command.
+        let level = records.iter().filter_map(Record::raises_to).fold(image.level(), Level::max);
         let locked = records.iter().filter_map(Record::ability).find(|ability| !level.allows(*ability));
         match locked {
             Some(ability) => Err(TooEarly { needs: ability.level(), cluster: level }),

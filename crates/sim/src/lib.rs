@@ -6,7 +6,8 @@
 //! faults healed, for what must have become of everything.
 //!
 //! Transactions have a simulation of their own, [`transactions`], with simpler replication and a rougher network; so have
-//! consumer groups and their offsets, [`groups`], and clusters of brokers of different releases, [`levels`].
+//! classic groups and their offsets, [`groups`], groups of the consumer protocol, [`consumers`],
+//! and clusters of brokers of different releases, [`levels`].
 //!
 //! Both modes of Raft are here: a model that is always right and fast, and, with the feature `openraft`, the product's own
 //! nodes ([`Mode::Openraft`], and `quorum` for themselves alone).
@@ -16,6 +17,7 @@
 
 mod client;
 mod consensus;
+pub mod consumers;
 mod control;
 mod disk;
 mod faults;

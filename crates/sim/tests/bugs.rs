@@ -11,7 +11,7 @@ use milena_partition::{
 };
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionResult};
 use milena_sim::Mode;
-use milena_sim::hunt::{hunt, hunt_in_groups, hunt_in_transactions};
+use milena_sim::hunt::{hunt, hunt_in_consumers, hunt_in_groups, hunt_in_transactions};
 
 /// Seeds that a mistake may take to be noticed.
 const LIMIT: u64 = 150;
@@ -52,6 +52,15 @@ fn the_simulation_of_transactions_notices_mistakes_that_lost_transactions_elsewh
     let noticed = [Bug::T1, Bug::T2, Bug::T4, Bug::T5, Bug::T6, Bug::T7, Bug::T8, Bug::T10, Bug::T13];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_transactions(*bug, LIMIT).is_none()).collect();
+    assert_eq!(unnoticed, []);
+}
+
+#[test]
+fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
+    std::panic::set_hook(Box::new(|_| {}));
+    let noticed = [Bug::C1, Bug::C2, Bug::C3, Bug::C4, Bug::C5, Bug::C6, Bug::C7, Bug::C8, Bug::C9];
+    let unnoticed: Vec<Bug> =
+        noticed.into_iter().filter(|bug| hunt_in_consumers(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);
 }
 

@@ -2,7 +2,7 @@
 //! --seeds 10000`.
 
 use milena_sim::groups::{STEPS, run};
-use milena_sim::{Incidents, Mode};
+use milena_sim::{Incidents, Mode, consumers};
 
 /// Seeds of a build.
 const SEEDS: u64 = 150;
@@ -37,4 +37,21 @@ fn the_same_seed_gives_the_same_run() {
             "seed={seed}"
         );
     }
+}
+
+#[test]
+fn consumer_groups_keep_their_promises_through_failovers_and_migrations() {
+    let (mut targets, mut conversions, mut committed) = (0, 0, 0);
+    for seed in 1..=SEEDS {
+        let outcome = consumers::run(seed, Incidents::default());
+        assert_eq!(
+            outcome.violation, None,
+            "cargo run --profile sim -p milena-sim -- --consumers --seed {seed}"
+        );
+        targets += outcome.targets;
+        conversions += outcome.conversions;
+        committed += outcome.committed;
+    }
+    assert!(targets > 3_000 && conversions > 150 && committed > 5_000, "{targets} {conversions} {committed}");
+    assert_eq!(consumers::run(5, Incidents::default()), consumers::run(5, Incidents::default()));
 }

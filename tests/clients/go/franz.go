@@ -11,6 +11,7 @@ import (
 )
 
 var franz = commands{
+	"subscribe": franzSubscribe,
 	"transform": franzTransform,
 	"transact":  franzTransact,
 	"create": func(a []string) error {

@@ -39,6 +39,7 @@ public class Driver {
                 case "load" -> load(a);
                 case "consume" -> consume(a);
                 case "member" -> member(a);
+                case "subscribe" -> Subscriber.run(a);
                 case "transform" -> Transactions.transform(a);
                 case "transact" -> Transactions.transact(a);
                 case "offsets" -> offsets(a);

@@ -1,6 +1,7 @@
 """Driver of confluent-kafka, the Python binding of librdkafka."""
 
 import functools
+import sys
 import threading
 import time
 
@@ -132,6 +133,33 @@ def member(bootstrap, topic, group):
         say(committed=message.offset() + 1, partition=message.partition())
 
 
+def subscribe(bootstrap: str, subscription: str, group: str, protocol: str, instance: str = "") -> None:
+    def tell(change: str, _: Consumer, partitions: list[TopicPartition]) -> None:
+        for it in partitions:
+            say(change=change, topic=it.topic, partition=it.partition, at=time.time_ns() // 1000)
+
+    settings = {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest", "auto.commit.interval.ms": 500}
+    if protocol == "consumer":
+        settings["group.protocol"] = protocol
+    else:
+        settings["partition.assignment.strategy"] = "range" if protocol == "eager" else "cooperative-sticky"
+        settings["heartbeat.interval.ms"] = 300
+    consumer = Consumer(settings | ({"group.instance.id": instance} if instance else {}))
+    assigned, revoked, lost = (functools.partial(tell, change) for change in ("assigned", "revoked", "lost"))
+    consumer.subscribe([subscription], on_assign=assigned, on_revoke=revoked, on_lost=lost)
+    reading_input = threading.Thread(target=sys.stdin.read, daemon=True)
+    reading_input.start()
+    while reading_input.is_alive():
+        message = consumer.poll(0.1)
+        if message is None:
+            continue
+        if message.error():
+            print(message.error(), file=sys.stderr)
+        else:
+            say(topic=message.topic(), partition=message.partition(), offset=message.offset())
+    consumer.close()
+
+
 def transactional(bootstrap, transactional_id):
     producer = Producer(
         {
@@ -261,4 +289,4 @@ def delete(bootstrap, topic):
 
 
 if __name__ == "__main__":
-    main({f.__name__: f for f in (create, produce, load, consume, member, transform, transact, offsets, configs, alter, delete)})
+    main({f.__name__: f for f in (create, produce, load, consume, member, subscribe, transform, transact, offsets, configs, alter, delete)})

@@ -29,7 +29,7 @@ impl Origin {
     pub(super) const ALL: [Self; 2] = [Self::Cluster, Self::Clients];
 
     fn of(kind: &str) -> Self {
-        if matches!(kind, "login" | "denied" | "slow-request" | "transaction") {
+        if matches!(kind, "login" | "denied" | "slow-request" | "transaction" | "group" | "rebalance") {
             Self::Clients
         } else {
             Self::Cluster

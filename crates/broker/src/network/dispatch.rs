@@ -363,10 +363,10 @@ impl Dispatcher {
                 self.now(context, it, cluster::alter_replica_log_dirs::answer)
             }
             AnyRequest::ConsumerGroupHeartbeat(it) => {
-                self.now(context, it, groups::consumer_protocol::heartbeat)
+                self.promptly(context, it, groups::consumer_group_heartbeat::answer)
             }
             AnyRequest::ConsumerGroupDescribe(it) => {
-                self.now(context, it, groups::consumer_protocol::describe)
+                self.later(context, it, groups::consumer_group_describe::answer)
             }
         }
     }

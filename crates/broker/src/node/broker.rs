@@ -86,7 +86,7 @@ impl Broker {
                 control.spawn(resign_while_fenced(group.clone(), committed, liveness.clone(), stop));
             }
         }
-        let access = Access::new(&config, Arc::clone(&member.view))?;
+        let access = Arc::new(Access::new(&config, Arc::clone(&member.view))?);
         let is_protected = |bound: &Bound| bound.tls.is_some() || bound.sasl.is_some();
         let is_open = |peering: &Peering| !peering.join_service.security.has_credentials();
         if member.peering.as_ref().is_some_and(is_open)
@@ -138,6 +138,7 @@ impl Broker {
         member.startup.enter("waiting to be unfenced");
         let unfenced = registration::unfence(&controller, &config, (broker, epoch)).await?;
         let (coordinators, coordinating) = Coordinators::new(&CoordinatorParts {
+            access: &access,
             config: &config,
             quorum: &member.quorum,
             peering: member.peering.as_ref(),
@@ -164,7 +165,7 @@ impl Broker {
             disk: data_dir.health(),
         });
         let services = Arc::new(Services {
-            access: Arc::new(access),
+            access,
             quotas: Arc::new(ClientQuotas::new(&config, Arc::clone(&member.view))),
             cluster,
             partitions: Arc::clone(&partitions),

@@ -4,15 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
+use milena_group::{Assignor, Migration};
 use milena_metadata::{BrokerEpoch, BrokerId};
 use milena_peer::transactions::{Transactional, transactions_service};
 use milena_quorum::Proposer;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
+use crate::access::Access;
 use crate::controller::{Committed, Controller};
-use crate::coordinators::groups::{self, Applied, Calls, Coordination, CoordinationState, OffsetsTopic};
+use crate::coordinators::groups::{
+    self, Applied, Calls, Catalogs, Coordination, CoordinationState, OffsetsTopic,
+};
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::coordinators::transactions::{
     self, Enlister, Queue, Reattempts, TermTasks, TransactionCoordinator, TransactionService,
@@ -30,6 +35,7 @@ const MAX_ENTRY_BYTES: usize = milena_quorum::MAX_COMMAND - (256 << 10);
 
 /// What the coordinators need.
 pub(crate) struct CoordinatorParts<'a> {
+    pub(crate) access: &'a Arc<Access>,
     pub(crate) config: &'a BrokerConfig,
     pub(crate) quorum: &'a Quorum,
     pub(crate) peering: Option<&'a Peering>,
@@ -59,6 +65,7 @@ pub(crate) struct Work {
     raft: Proposer<Applied>,
     state: CoordinationState,
     settings: milena_group::Settings,
+    catalogs: Catalogs,
     calls: Calls,
     proposed: Queue,
     terms: TermTasks,
@@ -121,6 +128,11 @@ impl Coordinators {
             raft: raft.clone(),
             state: state.clone(),
             settings: group_settings(config),
+            catalogs: Catalogs::new(
+                Arc::clone(parts.view),
+                Arc::clone(parts.settings),
+                Arc::clone(parts.access),
+            ),
             calls,
             proposed,
             terms,
@@ -139,12 +151,17 @@ impl Work {
         tasks.spawn(transactions::run(self.proposed, raft.clone(), stop()));
         tasks.spawn(self.terms.run(stop()));
         tasks.spawn(self.offsets_topic.run(stop()));
-        tasks.spawn(groups::run(self.calls, raft, state.groups, self.settings, stop()));
+        tasks.spawn(groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()));
     }
 }
 
 fn group_settings(config: &BrokerConfig) -> milena_group::Settings {
+    let policy = config.group_consumer_migration_policy().to_ascii_lowercase();
+    let allows = |way| policy == way || policy == "bidirectional";
     milena_group::Settings {
+        migration: Migration { upgrades: allows("upgrade"), downgrades: allows("downgrade") },
+        consumer_assignors: assignors(config),
+        max_consumer_group_size: config.group_consumer_max_size().max(0) as usize,
         min_session_timeout_ms: config.group_min_session_timeout_ms(),
         max_session_timeout_ms: config.group_max_session_timeout_ms(),
         initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms(),
@@ -155,4 +172,18 @@ fn group_settings(config: &BrokerConfig) -> milena_group::Settings {
         max_entry_bytes: MAX_ENTRY_BYTES,
         ..milena_group::Settings::default()
     }
+}
+
+/// An assignor that is a Java class of the user cannot run here. Earlier releases start with it, so this one does too.
+fn assignors(config: &BrokerConfig) -> Vec<Assignor> {
+    let mut assignors = Vec::new();
+    for entry in config.group_consumer_assignors() {
+        match Assignor::from_setting(entry) {
+            Some(assignor) => assignors.push(assignor),
+            None => {
+                warn!("group.consumer.assignors: {entry} is left out; the assignors are uniform and range")
+            }
+        }
+    }
+    if assignors.is_empty() { milena_group::Settings::default().consumer_assignors } else { assignors }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use milena_group::GroupState;
+use milena_group::{GroupState, GroupType};
 use milena_metadata::BrokerId;
 use milena_wire::Uuid;
 use tokio::sync::Mutex;
@@ -175,7 +175,8 @@ impl GroupLags {
 
     async fn preparing(&self) -> BTreeSet<String> {
         let states = vec![GroupState::PreparingRebalance.name().to_owned()];
-        self.coordination.list(states, Vec::new()).await.into_iter().flatten().map(|it| it.group).collect()
+        let types = vec![GroupType::Classic.name().to_owned()];
+        self.coordination.list(states, types).await.into_iter().flatten().map(|it| it.group).collect()
     }
 
     /// The lags of one group or of all, ordered by group.

@@ -17,6 +17,7 @@ use crate::output::{self, Align, Format, Table};
 use crate::time;
 
 use super::Each;
+use super::group_members::{self, ShownMember};
 use super::group_offsets::{DeleteOffsetsArgs, ExportArgs};
 use super::group_reset::ResetArgs;
 
@@ -166,19 +167,21 @@ struct Described {
     coordinator: i32,
     lag: i64,
     lag_seconds: Option<f64>,
-    members: Vec<Member>,
+    members: Vec<ShownMember>,
     partitions: Vec<Partition>,
     #[serde(flatten)]
     catch_up: CatchUp,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// Only of a group of the consumer protocol.
+    #[serde(flatten)]
+    epochs: Option<GroupEpochs>,
 }
 
 #[derive(Debug, Serialize)]
-struct Member {
-    member_id: String,
-    instance_id: Option<String>,
-    client_id: String,
-    host: String,
-    partitions: usize,
+struct GroupEpochs {
+    group_epoch: i32,
+    assignment_epoch: i32,
 }
 
 #[derive(Debug, Serialize)]
@@ -255,19 +258,16 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
             }
         })
         .collect();
-    let member = |it: &groups::Member| Member {
-        member_id: it.id.clone(),
-        instance_id: it.instance.clone(),
-        client_id: it.client.clone(),
-        host: it.host.clone(),
-        partitions: it.assignment.len(),
-    };
     Ok(Described {
         lag: partitions.iter().filter_map(|it| it.lag).sum(),
         lag_seconds: partitions.iter().filter_map(|it| it.lag_seconds).reduce(f64::max),
-        members: group.members.iter().map(member).collect(),
+        members: group.members.iter().map(ShownMember::of).collect(),
         partitions,
         catch_up: CatchUp::of(reported.as_ref()),
+        kind: if group.epochs.is_some() { "consumer" } else { "classic" },
+        epochs: group
+            .epochs
+            .map(|(group_epoch, assignment_epoch)| GroupEpochs { group_epoch, assignment_epoch }),
         group: group.id,
         state: group.state,
         assignor: group.assignor,
@@ -276,7 +276,7 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
 }
 
 fn tables(group: &Described) -> Vec<Table> {
-    let mut summary = Table::new([
+    let mut columns = vec![
         ("GROUP", Align::Left),
         ("STATE", Align::Left),
         ("ASSIGNOR", Align::Left),
@@ -285,8 +285,8 @@ fn tables(group: &Described) -> Vec<Table> {
         ("LAG", Align::Right),
         ("LAG-SECONDS", Align::Right),
         ("CATCH-UP-SECONDS", Align::Right),
-    ]);
-    summary.row([
+    ];
+    let mut cells = vec![
         output::printable(&group.group),
         group.state.clone(),
         group.assignor.clone(),
@@ -295,7 +295,17 @@ fn tables(group: &Described) -> Vec<Table> {
         group.lag.to_string(),
         seconds(group.lag_seconds),
         group.catch_up.cell(),
-    ]);
+    ];
+    if let Some(epochs) = &group.epochs {
+        columns.extend([("TYPE", Align::Left), ("EPOCH", Align::Right), ("TARGET-EPOCH", Align::Right)]);
+        cells.extend([
+            group.kind.to_owned(),
+            epochs.group_epoch.to_string(),
+            epochs.assignment_epoch.to_string(),
+        ]);
+    }
+    let mut summary = Table::new(columns);
+    summary.row(cells);
     let mut tables = vec![summary];
     if !group.partitions.is_empty() {
         let mut partitions = Table::new([
@@ -322,6 +332,7 @@ fn tables(group: &Described) -> Vec<Table> {
         }
         tables.push(partitions);
     }
+    tables.extend(group_members::table(&group.members));
     tables
 }
 

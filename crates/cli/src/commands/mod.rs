@@ -16,6 +16,7 @@ mod each;
 mod explain;
 mod explained;
 mod group;
+mod group_members;
 mod group_offsets;
 mod group_reset;
 mod health;

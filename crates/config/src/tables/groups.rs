@@ -37,30 +37,31 @@ settings! { BrokerConfig part 4 GROUPS:
     /// How long the coordinator gathers writes; -1 decides by itself.
     group_coordinator_append_linger_ms: "group.coordinator.append.linger.ms", Int = "-1", AtLeast(-1), ReadOnly,
         Accepted("writes that arrive during a flush share the next one");
-    /// Group protocols that are served.
+    /// Group protocols that are served; only leaving out `consumer` has an effect.
     group_coordinator_rebalance_protocols: "group.coordinator.rebalance.protocols", List = "classic,consumer,streams",
-        Members(&["classic", "consumer", "share", "streams"]), ReadOnly, Later;
+        Members(&["classic", "consumer", "share", "streams"]), ReadOnly, Now;
     /// Session time-out of consumer groups (new protocol).
-    group_consumer_session_timeout_ms: "group.consumer.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
+    group_consumer_session_timeout_ms: "group.consumer.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
     /// Smallest session time-out of a consumer group.
-    group_consumer_min_session_timeout_ms: "group.consumer.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
+    group_consumer_min_session_timeout_ms: "group.consumer.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
     /// Largest session time-out of a consumer group.
-    group_consumer_max_session_timeout_ms: "group.consumer.max.session.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Later;
-    /// Heartbeat interval of consumer groups (new protocol).
-    group_consumer_heartbeat_interval_ms: "group.consumer.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Later;
+    group_consumer_max_session_timeout_ms: "group.consumer.max.session.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Now;
+    /// Longest heartbeat interval of consumer groups (new protocol); unless it is set, a shorter one is used at low load.
+    group_consumer_heartbeat_interval_ms: "group.consumer.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Smallest heartbeat interval of a consumer group.
-    group_consumer_min_heartbeat_interval_ms: "group.consumer.min.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Later;
+    group_consumer_min_heartbeat_interval_ms: "group.consumer.min.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Largest heartbeat interval of a consumer group.
-    group_consumer_max_heartbeat_interval_ms: "group.consumer.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Later;
+    group_consumer_max_heartbeat_interval_ms: "group.consumer.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Now;
     /// Members of one consumer group (new protocol).
-    group_consumer_max_size: "group.consumer.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Later;
+    group_consumer_max_size: "group.consumer.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now;
     /// Assignors offered to consumer groups (new protocol); the first is the default.
-    group_consumer_assignors: "group.consumer.assignors", List = "uniform,range", Any, ReadOnly, Later;
+    group_consumer_assignors: "group.consumer.assignors", List = "uniform,range", Any, ReadOnly, Now;
     /// Which ways between classic and new protocol a living group may go.
     group_consumer_migration_policy: "group.consumer.migration.policy", Text = "bidirectional",
-        OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]), ReadOnly, Later;
+        OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]), ReadOnly, Now;
     /// How often regular expressions of subscriptions are matched again.
-    group_consumer_regex_refresh_interval_ms: "group.consumer.regex.refresh.interval.ms", Int = 600_000, AtLeast(10_000), ReadOnly, Later;
+    group_consumer_regex_refresh_interval_ms: "group.consumer.regex.refresh.interval.ms", Int = 600_000, AtLeast(10_000), ReadOnly,
+        Accepted("regular expressions are matched again whenever topics or ACLs change");
     /// Session time-out of share groups.
     group_share_session_timeout_ms: "group.share.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
     /// Heartbeat interval of share groups.
@@ -98,11 +99,11 @@ settings! { BrokerConfig part 4 GROUPS:
     /// How long the first rebalance of a streams group waits for more members.
     group_streams_initial_rebalance_delay_ms: "group.streams.initial.rebalance.delay.ms", Int = 3000, AtLeast(0), ReadOnly, Later;
     /// Shortest time between two assignments of a consumer group.
-    group_consumer_assignment_interval_ms: "group.consumer.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Later;
+    group_consumer_assignment_interval_ms: "group.consumer.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Now;
     /// Smallest assignment interval that a consumer group may be given.
-    group_consumer_min_assignment_interval_ms: "group.consumer.min.assignment.interval.ms", Int = 0, AtLeast(0), ReadOnly, Later;
+    group_consumer_min_assignment_interval_ms: "group.consumer.min.assignment.interval.ms", Int = 0, AtLeast(0), ReadOnly, Now;
     /// Largest assignment interval that a consumer group may be given.
-    group_consumer_max_assignment_interval_ms: "group.consumer.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Later;
+    group_consumer_max_assignment_interval_ms: "group.consumer.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Now;
     /// Shortest time between two assignments of a share group.
     group_share_assignment_interval_ms: "group.share.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Later;
     /// Smallest assignment interval that a share group may be given.

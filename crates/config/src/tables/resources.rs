@@ -7,10 +7,13 @@ pub mod group {
     settings! { GroupConfig part 0 GROUP:
         /// Silence after which a member of a consumer group (new protocol) is removed.
         consumer_session_timeout_ms: "consumer.session.timeout.ms", Int = 45_000, AtLeast(1),
-            Resource(&[same("group.consumer.session.timeout.ms")]), Later;
+            Resource(&[same("group.consumer.session.timeout.ms")]), Now;
         /// Heartbeat interval told to members of a consumer group (new protocol).
         consumer_heartbeat_interval_ms: "consumer.heartbeat.interval.ms", Int = 5_000, AtLeast(1),
-            Resource(&[same("group.consumer.heartbeat.interval.ms")]), Later;
+            Resource(&[same("group.consumer.heartbeat.interval.ms")]), Now;
+        /// Shortest time between two assignments of a consumer group (new protocol).
+        consumer_assignment_interval_ms: "consumer.assignment.interval.ms", Int = 1_000, AtLeast(0),
+            Resource(&[same("group.consumer.assignment.interval.ms")]), Now;
         /// Silence after which a member of a share group is removed.
         share_session_timeout_ms: "share.session.timeout.ms", Int = 45_000, AtLeast(1),
             Resource(&[same("group.share.session.timeout.ms")]), Later;

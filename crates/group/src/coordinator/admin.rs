@@ -3,15 +3,17 @@
 use bytes::Bytes;
 use milena_bugs::{Bug, is_on};
 
+use super::consumers::ConsumerGroups;
 use super::desk::{Target, Turn, Waiter};
 use super::live::{LiveGroup, Purpose};
 use super::timers::{Alarm, Timer};
 use super::{LiveGroups, desk::Desk};
-use crate::event::{DeleteOffsets, Now, RequestId, TopicId};
-use crate::groups::{Groups, Subscription};
+use crate::event::{DeleteOffsets, Now, RequestId};
+use crate::groups::{Groups, Membership, Subscription};
 use crate::refusal::Refusal;
 use crate::stored::{self, command::Kind};
-use crate::{CONSUMER_PROTOCOL_TYPE, GroupState};
+use crate::topic::TopicId;
+use crate::{CONSUMER_PROTOCOL_TYPE, ClassicState};
 
 /// Groups looked at in one step; the next slice follows in a later one, so that clients are served in
 /// between.
@@ -26,10 +28,10 @@ impl Turn<'_> {
     /// Deletes a group without members, with its offsets.
     pub fn delete_group(&mut self, group: &mut LiveGroup, request: RequestId) {
         let is_known = self.groups.contains(&group.id);
-        if !is_known && group.pending_joins.is_empty() && group.state == GroupState::Empty {
+        if !is_known && group.pending_joins.is_empty() && group.state == ClassicState::Empty {
             return self.refuse(request, Refusal::GroupIdNotFound);
         }
-        if group.state != GroupState::Empty {
+        if group.state != ClassicState::Empty {
             return self.refuse(request, Refusal::NonEmptyGroup);
         }
         let delete = stored::DeleteGroup { group: group.id.to_string() };
@@ -67,7 +69,7 @@ impl Turn<'_> {
         let mut verdicts = Vec::with_capacity(delete.partitions.len());
         let mut partitions = Vec::new();
         for (topic_id, topic, partition) in delete.partitions {
-            if subscription.includes(&topic) {
+            if subscription.includes(topic_id, &topic) {
                 verdicts.push(Some(Err(Refusal::GroupSubscribedToTopic)));
             } else if self.groups.offset(&delete.group, topic_id, partition).is_none() {
                 verdicts.push(Some(Ok(())));
@@ -86,7 +88,7 @@ impl Turn<'_> {
 
     fn spared(&self, group: Option<&LiveGroup>, id: &str) -> Result<Subscription, Refusal> {
         if let Some(group) = group
-            && group.state != GroupState::Empty
+            && group.state != ClassicState::Empty
         {
             if group.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) {
                 return Err(Refusal::NonEmptyGroup);
@@ -96,9 +98,9 @@ impl Turn<'_> {
                 return Ok(Subscription::Unknown);
             }
         }
-        match self.groups.record(id) {
-            Some(record) => Subscription::for_deletion(record),
-            None if group.is_some() => Subscription::for_deletion(&stored::Group::default()),
+        match self.groups.membership(id) {
+            Some(membership) => Subscription::for_deletion(membership),
+            None if group.is_some() => Subscription::for_deletion(&Membership::default()),
             None => Err(Refusal::GroupIdNotFound),
         }
     }
@@ -167,7 +169,7 @@ impl Expiry {
     }
 
     /// The timer came up: looks at one slice of the groups.
-    pub fn ring(&mut self, turn: &mut Turn<'_>, live: &mut LiveGroups) {
+    pub fn ring(&mut self, turn: &mut Turn<'_>, live: &mut LiveGroups, consumers: &mut ConsumerGroups) {
         let now = turn.now.monotonic_ms;
         if !turn.desk.timers.rings(&mut self.alarm, now, || Timer::Expiry) {
             return;
@@ -187,9 +189,12 @@ impl Expiry {
             seen += 1;
             offsets += state.offset_count(id);
             last = Some(id);
-            let is_at_rest = live.find(turn, id).is_none_or(|it| is_at_rest(it)) || is_on(Bug::G6);
+            // A consumer group that is changing has another revision by the time that this is applied.
+            let is_at_rest = consumers.attend(turn, live, id)
+                || live.find(turn, id).is_none_or(|it| is_at_rest(it))
+                || is_on(Bug::G6);
             if is_at_rest && state.has_expired(id, now_ms, retention_ms) {
-                let revision = state.record(id).map_or(0, |it| it.revision);
+                let revision = state.revision(id);
                 groups.push(stored::GroupAtRevision { group: id.to_owned(), revision });
             }
         }
@@ -209,5 +214,5 @@ impl Expiry {
 
 /// In no rebalance, and nobody about to join.
 fn is_at_rest(group: &LiveGroup) -> bool {
-    group.state == GroupState::Stable && group.in_flight.is_none()
+    group.state == ClassicState::Stable && group.in_flight.is_none()
 }

@@ -14,7 +14,7 @@ use prost::Message;
 
 use super::desk::{Target, Turn, Waiter};
 use super::live::LiveGroup;
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::Reply;
 use crate::event::{CommitOffsets, RequestId};
 use crate::fence::{Claim, check_commit};
@@ -160,14 +160,22 @@ impl Turn<'_> {
             generation: commit.generation,
         };
         let Some(group) = group else {
-            return match self.groups.record(&commit.group) {
-                Some(record) => check_commit(record, record.state(), record.generation, &claim),
+            let consumer =
+                self.groups.consumer_group(&commit.group).and_then(|it| it.member(&commit.member_id));
+            // The version that added GROUP_ID_NOT_FOUND also added the errors about member epochs.
+            if consumer.is_some_and(|it| !it.is_classic()) && !commit.knows_group_id_not_found {
+                return Err(Refusal::UnsupportedVersion);
+            }
+            return match self.groups.membership(&commit.group) {
+                Some(it) => {
+                    it.check_commit(&claim, commit.offsets.iter().map(|it| (it.topic_id, it.partition)))
+                }
                 None if commit.generation < 0 => Ok(()),
                 None => Err(Refusal::GroupIdNotFound),
             };
         };
         check_commit(group, group.state, group.generation, &claim)?;
-        if matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance)
+        if matches!(group.state, ClassicState::Stable | ClassicState::PreparingRebalance)
             && let Some(member) = group.members.get_mut(commit.member_id.as_str())
         {
             self.extend_session(&group.id, member);

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::Coordinator;
 use super::live::{LiveGroup, Member};
 use crate::groups::Groups;
-use crate::{GROUP_TYPE, GroupState};
+use crate::{ClassicState, GroupState, GroupType};
 
 /// One group for DescribeGroups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,11 +37,13 @@ pub struct DescribedMember {
     pub assignment: Bytes,
 }
 
-/// One group for ListGroups; its type is [`GROUP_TYPE`].
+/// One group for ListGroups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     /// Group id.
     pub group: String,
+    /// Its type.
+    pub group_type: GroupType,
     /// Empty for simple consumers.
     pub protocol_type: String,
     /// What it is doing.
@@ -49,7 +51,7 @@ pub struct ListedGroup {
 }
 
 impl Coordinator {
-    /// DescribeGroups; `None` is an unknown group (state `Dead`, or GROUP_ID_NOT_FOUND from v6).
+    /// DescribeGroups; `None` is no classic group (state `Dead`, or GROUP_ID_NOT_FOUND from v6).
     pub fn describe(&self, groups: &Groups, group: &str) -> Option<Description> {
         if let Some(live) = self.live.get(group) {
             return Some(describe(live));
@@ -59,22 +61,26 @@ impl Coordinator {
 
     /// ListGroups, in the order of group ids. Filters ignore case; empty ones take everything.
     pub fn list(&self, groups: &Groups, states: &[&str], types: &[&str]) -> Vec<ListedGroup> {
-        if !types.is_empty() && !types.iter().any(|it| it.trim().eq_ignore_ascii_case(GROUP_TYPE)) {
-            return Vec::new();
-        }
-        let wanted = |state: GroupState| {
-            states.is_empty() || states.iter().any(|it| it.trim().eq_ignore_ascii_case(state.name()))
+        let passes = |filter: &[&str], name: &str| {
+            filter.is_empty() || filter.iter().any(|it| it.trim().eq_ignore_ascii_case(name))
         };
-        let at_rest = groups.records().filter(|(id, _)| self.live.get(id).is_none()).map(|(id, record)| {
-            let protocol_type = record.protocol_type.clone().unwrap_or_default();
-            ListedGroup { group: id.to_owned(), protocol_type, state: record.state() }
+        let is_wanted =
+            |it: &ListedGroup| passes(states, it.state.name()) && passes(types, it.group_type.name());
+        // The state of a consumer group takes a look at each member.
+        let of_types = groups.memberships().filter(|(_, it)| passes(types, it.group_type().name()));
+        let at_rest = of_types.filter(|(id, _)| self.live.get(id).is_none()).map(|(id, it)| ListedGroup {
+            group: id.to_owned(),
+            group_type: it.group_type(),
+            protocol_type: it.protocol_type().to_owned(),
+            state: it.state(),
         });
         let live = self.live.iter().map(|it| ListedGroup {
             group: it.id.to_string(),
             protocol_type: it.protocol_type.clone().unwrap_or_default(),
-            state: it.state,
+            group_type: GroupType::Classic,
+            state: it.state.into(),
         });
-        let mut listed: Vec<_> = at_rest.chain(live).filter(|it| wanted(it.state)).collect();
+        let mut listed: Vec<_> = at_rest.chain(live).filter(is_wanted).collect();
         listed.sort_by(|a, b| a.group.cmp(&b.group));
         listed
     }
@@ -82,7 +88,7 @@ impl Coordinator {
 
 fn describe(group: &LiveGroup) -> Description {
     let protocol_name = match group.state {
-        GroupState::Stable => group.protocol_name.clone().unwrap_or_default(),
+        ClassicState::Stable => group.protocol_name.clone().unwrap_or_default(),
         _ => String::new(),
     };
     let member = |it: &Member| DescribedMember {
@@ -95,5 +101,5 @@ fn describe(group: &LiveGroup) -> Description {
     };
     let members = group.members.values().map(member).collect();
     let protocol_type = group.protocol_type.clone().unwrap_or_default();
-    Description { state: group.state, protocol_type, protocol_name, members }
+    Description { state: group.state.into(), protocol_type, protocol_name, members }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::commits::Batch;
 use super::live::{InFlight, LiveGroup, Member, Purpose};
 use super::timers::{Timer, Timers};
+use crate::catalog::{FixedCatalog, SharedCatalog};
 use crate::command::Command;
 use crate::effect::{Effect, JoinRefused, Reply};
 use crate::event::{Now, ProposalId, RequestId};
@@ -18,7 +19,10 @@ use crate::stored::command::Kind;
 pub(super) struct Desk {
     pub term: u64,
     pub settings: Settings,
+    pub catalog: SharedCatalog,
     pub timers: Timers,
+    /// Members of all consumer groups.
+    pub consumer_members: usize,
     /// Member ids given out and not yet used, over all groups.
     pub pending_members: usize,
     pub proposals: BTreeMap<u64, Target>,
@@ -31,6 +35,9 @@ pub(super) struct Desk {
 #[derive(Debug)]
 pub(super) enum Target {
     Group(Arc<str>),
+    ConsumerGroup(Arc<str>),
+    /// Of a consumer group.
+    DeleteGroup(RequestId),
     Commits(Batch),
     /// Verdicts reached already, and `None` where the log decides.
     DeleteOffsets(RequestId, Vec<Option<Result<(), Refusal>>>),
@@ -42,6 +49,8 @@ pub(super) enum Target {
 pub(super) enum Waiter {
     Join { group: Arc<str>, member_id: String },
     Sync { group: Arc<str> },
+    Heartbeat,
+    ConsumerHeartbeat,
     Leave,
     CommitOffsets,
     DeleteOffsets,
@@ -64,6 +73,8 @@ impl Waiter {
                 Reply::Join(Err(JoinRefused { refusal, member_id: member_id.clone() }))
             }
             Self::Sync { .. } => Reply::Sync(Err(instead_of_unavailable(Refusal::RebalanceInProgress))),
+            Self::Heartbeat => Reply::Heartbeat(Err(instead_of_unavailable(Refusal::NotCoordinator))),
+            Self::ConsumerHeartbeat => Reply::ConsumerHeartbeat(Err(refusal.into())),
             Self::Leave => Reply::Leave(Err(refusal)),
             Self::CommitOffsets => Reply::CommitOffsets(Err(refusal)),
             Self::DeleteOffsets => Reply::DeleteOffsets(Err(refusal)),
@@ -77,7 +88,9 @@ impl Desk {
         Self {
             term,
             settings,
+            catalog: FixedCatalog::default().into(),
             timers: Timers::default(),
+            consumer_members: 0,
             pending_members: 0,
             proposals: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -178,6 +191,17 @@ impl Turn<'_> {
         let timer = Timer::Member(Arc::clone(&group.id), Arc::clone(&member.id));
         self.desk.timers.forget(member.alarm, timer);
         Some(member)
+    }
+
+    /// Takes all members out of the group, and refuses their waiting requests.
+    pub fn remove_all_members(&mut self, group: &mut LiveGroup, refusal: Refusal) {
+        let members: Vec<Arc<str>> = group.members.keys().cloned().collect();
+        for member_id in members {
+            let Some(member) = self.remove_member(group, &member_id) else { continue };
+            for request in member.awaiting_join.into_iter().chain(member.awaiting_sync) {
+                self.refuse(request, refusal);
+            }
+        }
     }
 
     /// Takes back a member id that was given out; whether it was.

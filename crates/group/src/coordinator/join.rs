@@ -7,7 +7,7 @@ use prost::Message;
 use super::desk::Turn;
 use super::live::{LiveGroup, Member, Purpose, member_bytes};
 use super::timers::{Alarm, Timer};
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::{Joined, Reply};
 use crate::event::{Join, RequestId};
 use crate::fence::check_member;
@@ -55,14 +55,14 @@ impl Turn<'_> {
         }
         let is_awaiting = |it: &Member| it.awaiting_join.is_some();
         match group.state {
-            GroupState::Empty => true,
+            ClassicState::Empty => true,
             // Those that wait count, not those that are known: if the bound was lowered, the last to rejoin
             // go.
-            GroupState::PreparingRebalance => {
+            ClassicState::PreparingRebalance => {
                 group.members.get(member_id).is_some_and(is_awaiting)
                     || group.members.values().filter(|it| is_awaiting(it)).count() < most
             }
-            GroupState::CompletingRebalance | GroupState::Stable => group.members.contains_key(member_id),
+            ClassicState::CompletingRebalance | ClassicState::Stable => group.members.contains_key(member_id),
         }
     }
 
@@ -73,7 +73,7 @@ impl Turn<'_> {
             *it.id == *join.member_id || it.instance_id.is_some() && it.instance_id == join.instance_id
         };
         let stays = |it: &Member| {
-            group.state != GroupState::PreparingRebalance
+            group.state != ClassicState::PreparingRebalance
                 || it.awaiting_join.is_some()
                 || it.instance_id.is_some()
         };
@@ -87,8 +87,7 @@ impl Turn<'_> {
     }
 
     fn join_unknown(&mut self, group: &mut LiveGroup, request: RequestId, join: Join) {
-        let prefix = join.instance_id.as_deref().unwrap_or(&join.client_id);
-        let member_id: Arc<str> = format!("{prefix}-{}", join.fresh_uuid).into();
+        let member_id: Arc<str> = join.fresh_member_id().into();
         let holder = join.instance_id.as_ref().and_then(|it| group.statics.get(it)).cloned();
         if let Some(holder) = holder {
             self.join_in_place_of(group, &holder, member_id, request, join);
@@ -178,19 +177,19 @@ impl Turn<'_> {
         let Some(member) = group.members.get(join.member_id.as_str()) else { return };
         let is_unchanged = member.protocols == join.protocols;
         let disturbs = match group.state {
-            GroupState::PreparingRebalance => true,
+            ClassicState::PreparingRebalance => true,
             // It may have missed the answer to its join.
-            GroupState::CompletingRebalance => !is_unchanged,
+            ClassicState::CompletingRebalance => !is_unchanged,
             // A leader that joins asks for a new assignment, for reasons that its metadata need not show.
-            GroupState::Stable => group.is_leader(&join.member_id) || !is_unchanged,
-            GroupState::Empty => return self.refuse(request, Refusal::UnknownMemberId),
+            ClassicState::Stable => group.is_leader(&join.member_id) || !is_unchanged,
+            ClassicState::Empty => return self.refuse(request, Refusal::UnknownMemberId),
         };
         if disturbs {
             self.update_member(group, request, join);
             self.rebalance_or_complete_join(group);
         } else {
             let with_members =
-                group.state == GroupState::CompletingRebalance && group.is_leader(&join.member_id);
+                group.state == ClassicState::CompletingRebalance && group.is_leader(&join.member_id);
             let joined = current_generation(group, &join.member_id, with_members);
             if let Some(member) = group.members.get_mut(join.member_id.as_str()) {
                 self.extend_session(&group.id, member);
@@ -254,7 +253,9 @@ impl Turn<'_> {
         group.members.insert(Arc::clone(&member_id), member);
 
         let is_storable = stored.encoded_len() <= self.desk.settings.max_entry_bytes;
-        if group.state == GroupState::Stable && group.select_protocol() == group.protocol_name && is_storable
+        if group.state == ClassicState::Stable
+            && group.select_protocol() == group.protocol_name
+            && is_storable
         {
             // The assignment still fits: nobody else needs to notice.
             let replace = stored::ReplaceMember {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::timers::Alarm;
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::{JoinedMember, Reply};
 use crate::event::{Join, Leave, Protocol, RequestId, Sync};
 use crate::fence::Roster;
@@ -18,7 +18,7 @@ pub(super) struct LiveGroup {
     pub id: Arc<str>,
     /// Revision of the applied record; 0 if it has none.
     pub revision: u64,
-    pub state: GroupState,
+    pub state: ClassicState,
     pub generation: i32,
     pub protocol_type: Option<String>,
     pub protocol_name: Option<String>,
@@ -114,7 +114,7 @@ impl LiveGroup {
             .collect();
         let state = record.state();
         let pending_syncs = match state {
-            GroupState::CompletingRebalance => members.keys().cloned().collect(),
+            ClassicState::CompletingRebalance => members.keys().cloned().collect(),
             _ => BTreeSet::new(),
         };
         Self {
@@ -138,7 +138,7 @@ impl LiveGroup {
 
     /// Nothing that the applied record does not say better.
     pub fn is_idle(&self) -> bool {
-        self.state == GroupState::Empty
+        self.state == ClassicState::Empty
             && self.members.is_empty()
             && self.pending_joins.is_empty()
             && self.in_flight.is_none()
@@ -161,7 +161,7 @@ impl LiveGroup {
 
     /// Whether a member that offers this fits.
     pub fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
-        if self.state == GroupState::Empty {
+        if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::desk::Turn;
 use super::live::LiveGroup;
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::{LeftMember, Reply};
 use crate::event::{Heartbeat, Leave, LeavingMember, RequestId};
 use crate::fence::check_member;
@@ -23,9 +23,9 @@ impl Turn<'_> {
             self.extend_session(&group.id, member);
         }
         match state {
-            GroupState::Empty => Err(Refusal::UnknownMemberId),
-            GroupState::PreparingRebalance => Err(Refusal::RebalanceInProgress),
-            GroupState::CompletingRebalance | GroupState::Stable => Ok(()),
+            ClassicState::Empty => Err(Refusal::UnknownMemberId),
+            ClassicState::PreparingRebalance => Err(Refusal::RebalanceInProgress),
+            ClassicState::CompletingRebalance | ClassicState::Stable => Ok(()),
         }
     }
 
@@ -39,9 +39,9 @@ impl Turn<'_> {
         }
         if any_left {
             match group.state {
-                GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(group),
-                GroupState::PreparingRebalance => self.maybe_complete_join(group),
-                GroupState::Empty => {}
+                ClassicState::Stable | ClassicState::CompletingRebalance => self.prepare_rebalance(group),
+                ClassicState::PreparingRebalance => self.maybe_complete_join(group),
+                ClassicState::Empty => {}
             }
         }
         // Who hears that the last member has left finds the group empty.
@@ -91,14 +91,14 @@ impl Turn<'_> {
         }
         self.expel(group, member_id);
         match group.state {
-            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(group),
-            GroupState::PreparingRebalance | GroupState::Empty => self.complete_if_all_joined(group),
+            ClassicState::Stable | ClassicState::CompletingRebalance => self.prepare_rebalance(group),
+            ClassicState::PreparingRebalance | ClassicState::Empty => self.complete_if_all_joined(group),
         }
     }
 
     /// With the one gone that was waited for, also the first rebalance of a group need not wait longer.
     fn complete_if_all_joined(&mut self, group: &mut LiveGroup) {
-        if group.state == GroupState::PreparingRebalance && group.has_all_joined() {
+        if group.state == ClassicState::PreparingRebalance && group.has_all_joined() {
             self.complete_join(group);
         }
     }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod commits;
+mod consumers;
 mod describe;
 mod desk;
 mod join;
@@ -16,9 +17,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) use commits::is_longer;
+pub use consumers::{ConsumerDescription, DescribedConsumer};
 pub use describe::{DescribedMember, Description, ListedGroup};
 
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::{Effect, JoinRefused, Reply};
 use crate::event::{DeleteOffsets, Event, Heartbeat, Join, Now, RequestId};
 use crate::groups::Groups;
@@ -26,6 +28,7 @@ use crate::refusal::Refusal;
 use crate::settings::Settings;
 use admin::Expiry;
 use commits::CommitQueue;
+use consumers::ConsumerGroups;
 use desk::{Desk, Turn, Waiter};
 use live::{Deferred, LiveGroup};
 use timers::{Timer, Timers};
@@ -39,11 +42,12 @@ use timers::{Timer, Timers};
 pub struct Coordinator {
     desk: Desk,
     live: LiveGroups,
+    consumers: ConsumerGroups,
     commits: CommitQueue,
     expiry: Expiry,
 }
 
-/// Groups with members, or with requests on the way. All others are as their record says.
+/// Classic groups with members, or with requests on the way. All others are as their record says.
 ///
 /// That is, empty; unless a command that was given up took effect later. Such a group is attended to when
 /// someone asks for it, or when expiry comes by.
@@ -99,51 +103,26 @@ impl Coordinator {
         let mut expiry = Expiry::default();
         expiry.begin(now, groups, &mut desk);
         let mut turn = Turn { now, groups, desk: &mut desk, effects: &mut Vec::new() };
-        for (id, _) in groups.records() {
+        for (id, _) in groups.memberships() {
             live.find(&mut turn, id);
         }
-        Self { desk, live, commits: CommitQueue::default(), expiry }
+        let consumers = ConsumerGroups::new(&mut turn);
+        Self { desk, live, consumers, commits: CommitQueue::default(), expiry }
     }
 
     /// Handles one event, then what is due at `now`; pushes what must be done, in order, onto `effects`.
     ///
     /// `now` never goes back, and `groups` is at least as new as the latest [`Event::Committed`].
     pub fn step(&mut self, now: Now, event: Event, groups: &Groups, effects: &mut Vec<Effect>) {
-        let Self { desk, live, commits, expiry } = self;
+        let Self { desk, live, consumers, commits, expiry } = self;
         let before = effects.len();
         let mut turn = Turn { now, groups, desk, effects };
-        match event {
-            Event::Join(request, join) => turn.on_join(live, request, join),
-            Event::Heartbeat(request, heartbeat) => turn.on_heartbeat(live, request, &heartbeat),
-            Event::Sync(request, sync) => {
-                let waiter = Waiter::Sync { group: Arc::from(sync.group.as_str()) };
-                let id = sync.group.clone();
-                turn.on_change(live, request, waiter, &id, Deferred::Sync(request, sync));
-            }
-            Event::Leave(request, leave) => {
-                let id = leave.group.clone();
-                turn.on_change(live, request, Waiter::Leave, &id, Deferred::Leave(request, leave));
-            }
-            Event::DeleteGroup(request, delete) => {
-                if turn.admit(request, Waiter::DeleteGroup) {
-                    turn.enqueue(live, &delete.group, Deferred::Delete(request));
-                }
-            }
-            Event::CommitOffsets(request, commit) => {
-                let group = live.find(&mut turn, &commit.group);
-                commits.commit(&mut turn, group, request, commit);
-            }
-            Event::DeleteOffsets(request, delete) => turn.on_delete_offsets(live, request, delete),
-            Event::TopicsDeleted(topics) => turn.delete_topics(&topics),
-            Event::Committed { proposal, answer } => turn.on_committed(live, commits, proposal, answer),
-            Event::ProposalFailed { proposal, failure } => {
-                turn.on_failed(live, commits, proposal, failure);
-            }
-            Event::Disconnected(requests) => turn.on_disconnected(live, requests),
-            Event::Tick => {}
+        turn.on_event(live, consumers, commits, event);
+        while let Some(event) = consumers.resumed.pop_front() {
+            turn.on_event(live, consumers, commits, event);
         }
         while let Some(timer) = turn.desk.timers.pop(now.monotonic_ms) {
-            turn.on_timer(live, expiry, timer);
+            turn.on_timer(live, consumers, expiry, timer);
         }
         // What this step proposes comes after the commits that were there before: a member that commits and then
         // leaves must not find itself fenced.
@@ -176,6 +155,63 @@ impl Coordinator {
 
 /// Each event finds its group, and waits there if the group's proposal is on its way.
 impl Turn<'_> {
+    fn on_event(
+        &mut self,
+        live: &mut LiveGroups,
+        consumers: &mut ConsumerGroups,
+        commits: &mut CommitQueue,
+        event: Event,
+    ) {
+        let Some(event) = consumers.take(self, live, event) else { return };
+        match event {
+            Event::Join(request, join) => self.on_join(live, request, join),
+            Event::Heartbeat(request, heartbeat) => self.on_heartbeat(live, request, &heartbeat),
+            Event::ConsumerHeartbeat(request, heartbeat) => consumers.found(self, live, request, &heartbeat),
+            Event::CatalogChanged(catalog) => {
+                self.desk.catalog = catalog;
+                consumers.catalog_changed(self);
+            }
+            Event::Sync(request, sync) => {
+                let waiter = Waiter::Sync { group: Arc::from(sync.group.as_str()) };
+                let id = sync.group.clone();
+                self.on_change(live, request, waiter, &id, Deferred::Sync(request, sync));
+            }
+            Event::Leave(request, leave) => {
+                let id = leave.group.clone();
+                self.on_change(live, request, Waiter::Leave, &id, Deferred::Leave(request, leave));
+            }
+            Event::DeleteGroup(request, delete) => {
+                if self.admit(request, Waiter::DeleteGroup) {
+                    self.enqueue(live, &delete.group, Deferred::Delete(request));
+                }
+            }
+            Event::CommitOffsets(request, commit) => {
+                let group = self.classic(live, consumers, &commit.group);
+                commits.commit(self, group, request, commit);
+            }
+            Event::DeleteOffsets(request, delete) => self.on_delete_offsets(live, consumers, request, delete),
+            Event::TopicsDeleted(topics) => self.delete_topics(&topics),
+            Event::Committed { proposal, answer } => {
+                self.on_committed(live, consumers, commits, proposal, answer)
+            }
+            Event::ProposalFailed { proposal, failure } => {
+                self.on_failed(live, consumers, commits, proposal, failure);
+            }
+            Event::Disconnected(requests) => self.on_disconnected(live, requests),
+            Event::Tick => {}
+        }
+    }
+
+    /// The live classic group; `None` also while the group is becoming a consumer group.
+    fn classic<'a>(
+        &mut self,
+        live: &'a mut LiveGroups,
+        consumers: &ConsumerGroups,
+        id: &str,
+    ) -> Option<&'a mut LiveGroup> {
+        if consumers.is_live(id) { None } else { live.find(self, id) }
+    }
+
     fn on_join(&mut self, live: &mut LiveGroups, request: RequestId, join: Join) {
         if let Err(refusal) = join::check_join(&join, &self.desk.settings) {
             let reply = Reply::Join(Err(JoinRefused { refusal, member_id: join.member_id }));
@@ -214,12 +250,18 @@ impl Turn<'_> {
         }
     }
 
-    fn on_delete_offsets(&mut self, live: &mut LiveGroups, request: RequestId, delete: DeleteOffsets) {
+    fn on_delete_offsets(
+        &mut self,
+        live: &mut LiveGroups,
+        consumers: &ConsumerGroups,
+        request: RequestId,
+        delete: DeleteOffsets,
+    ) {
         if delete.group.is_empty() {
             let reply = Waiter::DeleteOffsets.refused(Refusal::InvalidGroupId);
             return self.effects.push(Effect::Reply(request, reply));
         }
-        let group = live.find(self, &delete.group);
+        let group = self.classic(live, consumers, &delete.group);
         self.delete_offsets(group.as_deref(), request, delete);
     }
 
@@ -245,10 +287,18 @@ impl Turn<'_> {
         }
     }
 
-    fn on_timer(&mut self, live: &mut LiveGroups, expiry: &mut Expiry, timer: Timer) {
+    fn on_timer(
+        &mut self,
+        live: &mut LiveGroups,
+        consumers: &mut ConsumerGroups,
+        expiry: &mut Expiry,
+        timer: Timer,
+    ) {
         let now = self.now.monotonic_ms;
         match timer {
-            Timer::Expiry => expiry.ring(self, live),
+            Timer::Expiry => expiry.ring(self, live, consumers),
+            Timer::Topics => consumers.check_topics(self),
+            Timer::Consumer(id, timer) => consumers.ring(self, live, &id, timer),
             Timer::Group(id) => {
                 let Some(group) = live.0.get_mut(&id) else { return };
                 let timer = || Timer::Group(Arc::clone(&id));
@@ -297,9 +347,9 @@ impl Turn<'_> {
             Deferred::Delete(request) => self.delete_group(group, request),
             Deferred::GroupTimer if !group.alarm.is_due(now) => {}
             Deferred::GroupTimer => match group.state {
-                GroupState::Empty => {}
-                GroupState::PreparingRebalance => self.join_phase_over(group),
-                GroupState::CompletingRebalance | GroupState::Stable => self.sync_phase_over(group),
+                ClassicState::Empty => {}
+                ClassicState::PreparingRebalance => self.join_phase_over(group),
+                ClassicState::CompletingRebalance | ClassicState::Stable => self.sync_phase_over(group),
             },
             Deferred::MemberTimer(member_id) => {
                 let alarm = match group.members.get(&member_id) {

@@ -1,12 +1,12 @@
 //! What became of a proposal: it took effect, built on a state that is gone, or nobody knows.
 
-use std::sync::Arc;
-
 use super::LiveGroups;
 use super::commits::CommitQueue;
+use super::consumers::ConsumerGroups;
 use super::desk::{Target, Turn};
 use super::live::{InFlight, LiveGroup, Purpose};
-use crate::GroupState;
+use crate::ClassicState;
+use crate::effect::Reply;
 use crate::event::{Failure, ProposalId};
 use crate::groups::Answer;
 use crate::refusal::Refusal;
@@ -16,6 +16,7 @@ impl Turn<'_> {
     pub fn on_committed(
         &mut self,
         live: &mut LiveGroups,
+        consumers: &mut ConsumerGroups,
         commits: &mut CommitQueue,
         proposal: ProposalId,
         answer: Answer,
@@ -46,6 +47,15 @@ impl Turn<'_> {
                 }
                 self.settle(live, group);
             }
+            (Some(Target::ConsumerGroup(id)), Answer::Membership { revision }) => {
+                consumers.decided(self, live, &id, Ok(revision))
+            }
+            (Some(Target::ConsumerGroup(id)), Answer::Stale) => {
+                consumers.decided(self, live, &id, Err(Refusal::CoordinatorNotAvailable))
+            }
+            (Some(Target::DeleteGroup(request)), Answer::GroupDeleted(it)) => {
+                self.reply(request, Reply::DeleteGroup(it))
+            }
             (None | Some(Target::Housekeeping), _) => {}
             (Some(target), answer) => unreachable!("answer {answer:?} to {target:?}"),
         }
@@ -54,6 +64,7 @@ impl Turn<'_> {
     pub fn on_failed(
         &mut self,
         live: &mut LiveGroups,
+        consumers: &mut ConsumerGroups,
         commits: &mut CommitQueue,
         proposal: ProposalId,
         failure: Failure,
@@ -63,11 +74,16 @@ impl Turn<'_> {
             (Failure::LeadershipLost, _) => Refusal::NotCoordinator,
             (Failure::Indeterminate, _) => Refusal::CoordinatorNotAvailable,
             (Failure::TooLarge, Some(Target::Group(_))) => Refusal::GroupMaxSizeReached,
+            // GROUP_MAX_SIZE_REACHED would end members that have only sent a heartbeat.
+            (Failure::TooLarge, Some(Target::ConsumerGroup(_))) => Refusal::CoordinatorNotAvailable,
             (Failure::TooLarge, _) => Refusal::OffsetsTooLarge,
         };
         match target {
             Some(Target::Commits(batch)) => commits.failed(self, batch, refusal),
-            Some(Target::DeleteOffsets(request, _)) => self.refuse(request, refusal),
+            Some(Target::DeleteOffsets(request, _) | Target::DeleteGroup(request)) => {
+                self.refuse(request, refusal)
+            }
+            Some(Target::ConsumerGroup(id)) => consumers.decided(self, live, &id, Err(refusal)),
             Some(Target::Group(id)) => {
                 let mut group = live.open(self, &id);
                 let in_flight = group.in_flight.take();
@@ -114,13 +130,7 @@ impl Turn<'_> {
                 self.refuse(request, refusal);
             }
         }
-        let members: Vec<Arc<str>> = group.members.keys().cloned().collect();
-        for member_id in members {
-            let Some(member) = self.remove_member(group, &member_id) else { continue };
-            for request in member.awaiting_join.into_iter().chain(member.awaiting_sync) {
-                self.refuse(request, refusal);
-            }
-        }
+        self.remove_all_members(group, refusal);
         let record = self.groups.record(&group.id).cloned().unwrap_or_default();
         let mut fresh = LiveGroup::from_record(&group.id, &record);
         fresh.deferred = std::mem::take(&mut group.deferred);
@@ -136,7 +146,7 @@ impl Turn<'_> {
         for member in group.members.values_mut() {
             self.extend_session(&group.id, member);
         }
-        if group.state == GroupState::CompletingRebalance {
+        if matches!(group.state, ClassicState::PreparingRebalance | ClassicState::CompletingRebalance) {
             let timeout_ms = group.rebalance_timeout_ms();
             self.set_group_alarm(group, timeout_ms);
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::desk::Turn;
 use super::live::{InitialDelay, LiveGroup, Member, Purpose};
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::Reply;
 use crate::refusal::Refusal;
 use crate::stored::{self, command::Kind};
@@ -19,8 +19,8 @@ impl Turn<'_> {
     /// else.
     pub fn rebalance_or_complete_join(&mut self, group: &mut LiveGroup) {
         match group.state {
-            GroupState::PreparingRebalance => self.maybe_complete_join(group),
-            GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => {
+            ClassicState::PreparingRebalance => self.maybe_complete_join(group),
+            ClassicState::Empty | ClassicState::CompletingRebalance | ClassicState::Stable => {
                 self.prepare_rebalance(group);
             }
         }
@@ -28,27 +28,27 @@ impl Turn<'_> {
 
     /// Completes the join phase if all have joined; the first one of a group waits its time.
     pub fn maybe_complete_join(&mut self, group: &mut LiveGroup) {
-        let waits_for_none = group.state == GroupState::PreparingRebalance && group.has_all_joined();
+        let waits_for_none = group.state == ClassicState::PreparingRebalance && group.has_all_joined();
         if waits_for_none && group.initial.is_none() {
             self.complete_join(group);
         }
     }
 
     pub fn prepare_rebalance(&mut self, group: &mut LiveGroup) {
-        if group.state == GroupState::CompletingRebalance {
+        if group.state == ClassicState::CompletingRebalance {
             self.abandon_syncs(group);
         }
         group.pending_syncs.clear();
         group.alarm.stop();
-        if group.state == GroupState::Empty {
+        if group.state == ClassicState::Empty {
             let delay_ms = self.initial_delay_ms();
             let remaining_ms = group.rebalance_timeout_ms().saturating_sub(delay_ms);
             group.initial = Some(InitialDelay { delay_ms, remaining_ms, extended: false });
-            group.state = GroupState::PreparingRebalance;
+            group.state = ClassicState::PreparingRebalance;
             self.set_group_alarm(group, delay_ms);
             return;
         }
-        group.state = GroupState::PreparingRebalance;
+        group.state = ClassicState::PreparingRebalance;
         if group.has_all_joined() {
             self.complete_join(group);
         } else {
@@ -146,7 +146,7 @@ impl Turn<'_> {
     pub fn generation_formed(&mut self, group: &mut LiveGroup, generation: i32, protocol_name: String) {
         group.generation = generation;
         group.protocol_name = Some(protocol_name);
-        group.state = GroupState::CompletingRebalance;
+        group.state = ClassicState::CompletingRebalance;
         group.initial = None;
         group.pending_syncs = group.members.keys().cloned().collect();
         let members: Vec<Arc<str>> = group.members.keys().cloned().collect();
@@ -181,7 +181,7 @@ impl Turn<'_> {
 impl LiveGroup {
     /// No member is left; ids that were given out stay good.
     pub fn becomes_empty(&mut self) {
-        self.state = GroupState::Empty;
+        self.state = ClassicState::Empty;
         self.initial = None;
         self.protocol_name = None;
         self.leader = None;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::desk::Turn;
 use super::live::{LiveGroup, Purpose, framed_bytes};
-use crate::GroupState;
+use crate::ClassicState;
 use crate::effect::{Reply, Synced};
 use crate::event::{RequestId, Sync};
 use crate::fence::check_member;
@@ -20,18 +20,18 @@ impl Turn<'_> {
             return self.refuse(request, refusal);
         }
         match group.state {
-            GroupState::Empty => self.refuse(request, Refusal::UnknownMemberId),
-            GroupState::PreparingRebalance => self.refuse(request, Refusal::RebalanceInProgress),
-            GroupState::CompletingRebalance if self.is_too_large(&sync) => {
+            ClassicState::Empty => self.refuse(request, Refusal::UnknownMemberId),
+            ClassicState::PreparingRebalance => self.refuse(request, Refusal::RebalanceInProgress),
+            ClassicState::CompletingRebalance if self.is_too_large(&sync) => {
                 self.refuse(request, Refusal::GroupMaxSizeReached);
             }
-            GroupState::CompletingRebalance => {
+            ClassicState::CompletingRebalance => {
                 self.park_sync(group, request, &sync.member_id);
                 if group.is_leader(&sync.member_id) {
                     self.store_assignment(group, sync.assignments);
                 }
             }
-            GroupState::Stable => {
+            ClassicState::Stable => {
                 self.has_synced(group, &sync.member_id);
                 let Some(member) = group.members.get_mut(sync.member_id.as_str()) else { return };
                 self.extend_session(&group.id, member);
@@ -90,7 +90,7 @@ impl Turn<'_> {
 
     /// The assignment is in the log: its members may act on it.
     pub fn assignment_stored(&mut self, group: &mut LiveGroup, mut assignments: BTreeMap<Arc<str>, Bytes>) {
-        group.state = GroupState::Stable;
+        group.state = ClassicState::Stable;
         for member in group.members.values_mut() {
             member.assignment = assignments.remove(&member.id).unwrap_or_default();
             let Some(request) = member.awaiting_sync.take() else { continue };

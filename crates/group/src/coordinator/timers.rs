@@ -20,6 +20,23 @@ pub(super) enum Timer {
     Group(Arc<str>),
     /// Next look at expired offsets.
     Expiry,
+    /// Next look at the topics of consumer groups.
+    Topics,
+    /// A deadline within this consumer group.
+    Consumer(Arc<str>, ConsumerTimer),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ConsumerTimer {
+    /// The next target may be due.
+    Group,
+    Member(Arc<str>, MemberTimeout),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MemberTimeout {
+    Session,
+    Rebalance,
 }
 
 /// One owner's deadline on the monotonic clock.
@@ -93,6 +110,11 @@ impl Alarm {
     /// No deadline until the next [`Timers::set`].
     pub fn stop(&mut self) {
         self.deadline = None;
+    }
+
+    /// Whether there is a deadline.
+    pub fn is_set(&self) -> bool {
+        self.deadline.is_some()
     }
 
     /// Whether the deadline has come.

@@ -53,6 +53,96 @@ pub struct Group {
     /// build on.
     #[prost(uint64, tag = "8")]
     pub revision: u64,
+    /// The group was a consumer group until this revision. Its members must join again, to get a leader. Level 4.
+    #[prost(bool, tag = "9")]
+    pub must_rebalance: bool,
+}
+/// A group of the consumer protocol (KIP-848) without its members. Stored under `c/<group id>`, in place of a
+/// `Group`. Level 4, as are all messages about consumer groups.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerGroupHeader {
+    /// As in `Group`.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// Leader's clock at the last change; expiry of an empty group's offsets counts from here.
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    #[prost(int32, tag = "3")]
+    pub group_epoch: i32,
+    /// The group epoch for which the target was computed.
+    #[prost(int32, tag = "4")]
+    pub assignment_epoch: i32,
+    /// Of the subscribed topics at that time.
+    #[prost(fixed64, tag = "5")]
+    pub topics_hash: u64,
+    /// Position in the metadata log at that time.
+    #[prost(uint64, tag = "6")]
+    pub metadata_index: u64,
+}
+/// What a member of a consumer group says of itself. Stored under `m/<length><group id><member id>`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberProfile {
+    #[prost(string, optional, tag = "1")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub rack_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub client_host: ::prost::alloc::string::String,
+    #[prost(int32, tag = "5")]
+    pub rebalance_timeout_ms: i32,
+    /// Sorted.
+    #[prost(string, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty: none.
+    #[prost(string, tag = "7")]
+    pub regex: ::prost::alloc::string::String,
+    /// Only with a regular expression, which matches the topics that this principal may describe.
+    #[prost(string, tag = "8")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "9")]
+    pub assignor: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only for a member that uses the classic protocol.
+    #[prost(message, optional, tag = "10")]
+    pub classic: ::core::option::Option<ClassicProfile>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicProfile {
+    #[prost(int32, tag = "1")]
+    pub session_timeout_ms: i32,
+    #[prost(message, repeated, tag = "2")]
+    pub protocols: ::prost::alloc::vec::Vec<Protocol>,
+}
+/// The partitions of a member of a consumer group. Stored under `p/<length><group id><member id>`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberPartitions {
+    /// The member epoch of a classic member, or of one with partitions to give up. Others are at the assignment epoch.
+    #[prost(int32, tag = "1")]
+    pub epoch: i32,
+    /// The member epoch in which `assigned` or `revoking` last changed.
+    #[prost(int32, tag = "2")]
+    pub unchanged_since: i32,
+    /// A static member that has left for a while.
+    #[prost(bool, tag = "3")]
+    pub is_paused: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub assigned: ::prost::alloc::vec::Vec<PartitionsOfTopic>,
+    /// The member was told to give them up, and has not acknowledged it.
+    #[prost(message, repeated, tag = "5")]
+    pub revoking: ::prost::alloc::vec::Vec<PartitionsOfTopic>,
+    #[prost(message, repeated, tag = "6")]
+    pub target: ::prost::alloc::vec::Vec<PartitionsOfTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionsOfTopic {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
+    /// For each partition, the member epoch in which it was assigned. Empty in a target.
+    #[prost(int32, repeated, tag = "3")]
+    pub epochs: ::prost::alloc::vec::Vec<i32>,
 }
 /// Stored under `o/<group id>/<topic id><partition>`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -249,9 +339,40 @@ pub struct DeleteTopics {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
+/// A half that is absent stays as it is.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberChange {
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub profile: ::core::option::Option<MemberProfile>,
+    #[prost(message, optional, tag = "3")]
+    pub partitions: ::core::option::Option<MemberPartitions>,
+}
+/// Everything that was decided about a consumer group since its last entry. It replaces a classic group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeConsumerGroup {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// With the revision that the change builds on.
+    #[prost(message, optional, tag = "2")]
+    pub header: ::core::option::Option<ConsumerGroupHeader>,
+    #[prost(string, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub members: ::prost::alloc::vec::Vec<MemberChange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConvertToClassic {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// With the revision that the change builds on.
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<Group>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 16")]
+    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16")]
     pub kind: ::core::option::Option<command::Kind>,
 }
 /// Nested message and enum types in `Command`.
@@ -276,6 +397,10 @@ pub mod command {
         ExpireOffsets(super::ExpireOffsets),
         #[prost(message, tag = "9")]
         DeleteTopics(super::DeleteTopics),
+        #[prost(message, tag = "10")]
+        ChangeConsumerGroup(super::ChangeConsumerGroup),
+        #[prost(message, tag = "11")]
+        ConvertToClassic(super::ConvertToClassic),
         #[prost(message, tag = "16")]
         TxnCommitOffsets(super::TxnCommitOffsets),
     }

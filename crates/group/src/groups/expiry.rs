@@ -6,24 +6,27 @@ use milena_bugs::{Bug, is_on};
 use milena_state::Changes;
 
 use super::offsets::Committed;
-use super::{Answer, Entry, Groups};
+use super::{Answer, Entry, Groups, Membership};
+use crate::consumer::ConsumerGroup;
 use crate::consumer_protocol::subscribed_topics;
-use crate::event::TopicId;
 use crate::refusal::Refusal;
 use crate::stored::{self, Phase};
-use crate::{CONSUMER_PROTOCOL_TYPE, GroupState};
+use crate::topic::TopicId;
+use crate::{CONSUMER_PROTOCOL_TYPE, ClassicState};
 
 /// The topics that a group's members consume, as far as the broker can tell.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Subscription {
     /// These, in any number.
     Topics(BTreeSet<String>),
+    /// These names, and the topics in the target of a consumer group, which include those of regular expressions.
+    Assigned(BTreeSet<String>, BTreeSet<TopicId>),
     /// Consumers whose subscription does not parse: any topic may be among them.
     Unknown,
 }
 
 impl Subscription {
-    /// Of the members of a consumer group's generation.
+    /// Of the members of a classic group's generation.
     fn of(record: &stored::Group) -> Self {
         let protocol = record.protocol_name.as_deref().unwrap_or_default();
         let mut topics = BTreeSet::new();
@@ -37,8 +40,18 @@ impl Subscription {
         Self::Topics(topics)
     }
 
+    fn of_consumers(group: &ConsumerGroup) -> Self {
+        let names: BTreeSet<_> = group.members().flat_map(|(_, it)| &it.profile.topics).collect();
+        let ids = group.members().flat_map(|(_, it)| &it.ownership.target).map(|(topic, _)| *topic);
+        Self::Assigned(names.into_iter().cloned().collect(), ids.collect())
+    }
+
     /// What OffsetDelete must spare; a group of members that are no consumers is refused as a whole.
-    pub(crate) fn for_deletion(record: &stored::Group) -> Result<Self, Refusal> {
+    pub(crate) fn for_deletion(membership: &Membership) -> Result<Self, Refusal> {
+        let record = match membership {
+            Membership::Classic(record) => record,
+            Membership::Consumer(group) => return Ok(Self::of_consumers(group)),
+        };
         if record.phase() == Phase::Empty {
             return Ok(Self::Topics(BTreeSet::new()));
         }
@@ -48,9 +61,10 @@ impl Subscription {
         Ok(Self::of(record))
     }
 
-    pub(crate) fn includes(&self, topic: &str) -> bool {
+    pub(crate) fn includes(&self, id: TopicId, topic: &str) -> bool {
         match self {
             Self::Topics(topics) => topics.contains(topic),
+            Self::Assigned(names, ids) => names.contains(topic) || ids.contains(&id),
             Self::Unknown => true,
         }
     }
@@ -67,7 +81,7 @@ impl Groups {
     pub(crate) fn has_news_since(&self, unix_ms: i64) -> bool {
         let is_news = |entry: &Entry| {
             let mut offsets = entry.offsets.values().flat_map(|topic| topic.partitions.values());
-            entry.record.phase_time_ms >= unix_ms || offsets.any(|it| it.commit_time_ms >= unix_ms)
+            entry.membership.time_ms() >= unix_ms || offsets.any(|it| it.commit_time_ms >= unix_ms)
         };
         self.entries.values().any(is_news)
     }
@@ -87,7 +101,7 @@ impl Groups {
         let (mut offsets, mut groups) = (0, 0);
         for it in &command.groups {
             let Some(entry) = self.entries.get_mut(&it.group) else { continue };
-            if entry.record.revision != it.revision && !is_on(Bug::G6) {
+            if entry.membership.revision() != it.revision && !is_on(Bug::G6) {
                 continue;
             }
             for (topic_id, partition) in entry.expired(command.now_ms, command.retention_ms) {
@@ -106,7 +120,7 @@ impl Groups {
 impl Entry {
     /// A group without members and offsets, also such that a transaction may bring.
     fn is_nothing(&self) -> bool {
-        self.record.phase() == Phase::Empty && self.offsets.is_empty() && self.pending.is_empty()
+        self.membership.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
     /// Partitions whose offset has expired at `now_ms`.
@@ -116,7 +130,7 @@ impl Entry {
             Some(expire_time_ms) => now_ms >= expire_time_ms,
             None => now_ms.saturating_sub(since.max(it.commit_time_ms)) >= retention_ms,
         };
-        let topics = self.offsets.iter().filter(|(_, topic)| !subscription.includes(&topic.name));
+        let topics = self.offsets.iter().filter(|(id, topic)| !subscription.includes(**id, &topic.name));
         topics
             .flat_map(|(id, topic)| topic.partitions.iter().map(|(partition, it)| (*id, *partition, it)))
             .filter(|(id, partition, it)| is_expired(it) && !self.has_pending(*id, *partition))
@@ -128,14 +142,22 @@ impl Entry {
     /// nothing expires. (Kafka takes an empty group's offsets with the group however new they are, so that
     /// a reset of a group that has rested for a week is forgotten within minutes.)
     fn expiry_rule(&self) -> Option<(i64, Subscription)> {
-        let record = &self.record;
         let nothing_spared = Subscription::Topics(BTreeSet::new());
+        let record = match &self.membership {
+            Membership::Classic(record) => record,
+            Membership::Consumer(group) if group.is_empty() => {
+                return Some((group.header.time_ms, nothing_spared));
+            }
+            // The topics of a new regular expression are not in the target yet.
+            Membership::Consumer(group) if group.is_assigning() => return None,
+            Membership::Consumer(group) => return Some((i64::MIN, Subscription::of_consumers(group))),
+        };
         match (&record.protocol_type, record.state()) {
             _ if is_on(Bug::G6) => Some((i64::MIN, nothing_spared)),
             // A simple consumer: nobody can tell whether it still runs.
             (None, _) => Some((i64::MIN, nothing_spared)),
-            (Some(_), GroupState::Empty) => Some((record.phase_time_ms, nothing_spared)),
-            (Some(it), GroupState::Stable) if it == CONSUMER_PROTOCOL_TYPE => {
+            (Some(_), ClassicState::Empty) => Some((record.phase_time_ms, nothing_spared)),
+            (Some(it), ClassicState::Stable) if it == CONSUMER_PROTOCOL_TYPE => {
                 match Subscription::of(record) {
                     Subscription::Unknown => None,
                     subscription => Some((i64::MIN, subscription)),

@@ -1,10 +1,10 @@
-//! Generations and assignments, as the log tells them.
+//! Generations and assignments of classic groups, as the log tells them.
 
 use milena_state::Changes;
 
-use super::records::{group_key, offset_key};
+use super::records::offset_key;
 use super::{Answer, Entry, Groups};
-use crate::GroupState;
+use crate::ClassicState;
 use crate::fence::Roster;
 use crate::refusal::Refusal;
 use crate::stored::{self, Phase};
@@ -31,6 +31,7 @@ impl Groups {
             leader: Some(command.leader.clone()),
             members,
             revision: index,
+            must_rebalance: false,
         };
         let entry = self.entries.entry(command.group.clone()).or_default();
         entry.set(&command.group, record, changes);
@@ -43,8 +44,9 @@ impl Groups {
         command: &stored::StoreAssignment,
         changes: &mut Changes,
     ) -> Answer {
-        let Some(entry) = self.at_revision(&command.group, command.revision) else { return Answer::Stale };
-        let mut record = entry.record.clone();
+        let Some((entry, mut record)) = self.at_revision(&command.group, command.revision) else {
+            return Answer::Stale;
+        };
         for member in &mut record.members {
             member.assignment.clear();
         }
@@ -66,8 +68,9 @@ impl Groups {
         command: &stored::ReplaceMember,
         changes: &mut Changes,
     ) -> Answer {
-        let Some(entry) = self.at_revision(&command.group, command.revision) else { return Answer::Stale };
-        let mut record = entry.record.clone();
+        let Some((entry, mut record)) = self.at_revision(&command.group, command.revision) else {
+            return Answer::Stale;
+        };
         let (Ok(at), Some(member)) = (record.position(&command.old_member_id), &command.member) else {
             return Answer::Stale;
         };
@@ -92,8 +95,9 @@ impl Groups {
         if revision != command.revision {
             return Answer::Stale;
         }
+        let mut record = self.record(&command.group).cloned().unwrap_or_default();
         let entry = self.entries.entry(command.group.clone()).or_default();
-        let mut record = entry.record.clone();
+        record.must_rebalance = false;
         record.set_phase(Phase::Empty);
         record.phase_time_ms = command.time_ms;
         record.generation = record.generation.saturating_add(1);
@@ -112,7 +116,7 @@ impl Groups {
         changes: &mut Changes,
     ) -> Result<(), Refusal> {
         let entry = self.entries.get(&command.group).ok_or(Refusal::GroupIdNotFound)?;
-        if entry.record.phase() != Phase::Empty {
+        if !entry.membership.is_empty() {
             return Err(Refusal::NonEmptyGroup);
         }
         self.remove_entry(&command.group, changes);
@@ -124,22 +128,23 @@ impl Groups {
         let Some(mut entry) = self.entries.remove(group) else { return 0 };
         entry.drop_all_pending(group, changes);
         let mut removed = 0;
-        for (topic_id, topic) in entry.offsets {
+        for (topic_id, topic) in std::mem::take(&mut entry.offsets) {
             for partition in topic.partitions.into_keys() {
                 changes.remove(offset_key(group, topic_id, partition));
                 removed += 1;
             }
         }
-        changes.remove(group_key(group));
+        entry.remove_membership_keys(group, changes);
         removed
     }
 
     fn revision_and_generation(&self, group: &str) -> (u64, i32) {
-        self.record(group).map_or((0, 0), |record| (record.revision, record.generation))
+        (self.revision(group), self.record(group).map_or(0, |record| record.generation))
     }
 
-    fn at_revision(&mut self, group: &str, revision: u64) -> Option<&mut Entry> {
-        self.entries.get_mut(group).filter(|entry| entry.record.revision == revision)
+    fn at_revision(&mut self, group: &str, revision: u64) -> Option<(&mut Entry, stored::Group)> {
+        let record = self.record(group).filter(|record| record.revision == revision)?.clone();
+        Some((self.entries.get_mut(group)?, record))
     }
 }
 
@@ -149,12 +154,13 @@ impl stored::Group {
         self.members.binary_search_by(|member| member.member_id.as_str().cmp(member_id))
     }
 
-    /// The applied state; PreparingRebalance is never applied.
-    pub(crate) fn state(&self) -> GroupState {
+    /// The applied state; PreparingRebalance is applied only with the conversion of a consumer group.
+    pub(crate) fn state(&self) -> ClassicState {
         match self.phase() {
-            Phase::Empty => GroupState::Empty,
-            Phase::Completing => GroupState::CompletingRebalance,
-            Phase::Stable => GroupState::Stable,
+            Phase::Empty => ClassicState::Empty,
+            Phase::Completing => ClassicState::CompletingRebalance,
+            Phase::Stable if self.must_rebalance => ClassicState::PreparingRebalance,
+            Phase::Stable => ClassicState::Stable,
         }
     }
 }

@@ -1,6 +1,8 @@
-//! The replicated half: every group's last generation and every committed offset.
+//! The replicated half: every group's members and every committed offset.
 
+mod consumers;
 mod expiry;
+mod kinds;
 mod membership;
 mod offsets;
 mod pending;
@@ -12,14 +14,16 @@ use milena_state::Changes;
 use prost::Message;
 
 pub(crate) use expiry::Subscription;
+pub(crate) use kinds::Membership;
 pub use offsets::Committed;
 pub use records::{Record, RestoreError, group_of_offset};
 
-use crate::GroupState;
 use crate::command::Command;
-use crate::event::TopicId;
+use crate::consumer::ConsumerGroup;
 use crate::refusal::Refusal;
 use crate::stored::{self, command::Kind};
+use crate::topic::TopicId;
+use crate::{GroupState, GroupType};
 use offsets::TopicOffsets;
 use pending::PendingOffset;
 
@@ -32,10 +36,10 @@ pub struct Groups {
     entries: BTreeMap<String, Entry>,
 }
 
-/// One group: a record always, offsets perhaps.
+/// One group: a membership always, offsets perhaps.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Entry {
-    record: stored::Group,
+    membership: Membership,
     offsets: BTreeMap<TopicId, TopicOffsets>,
     /// By topic, partition and producer id.
     pending: BTreeMap<(TopicId, i32, i64), PendingOffset>,
@@ -69,10 +73,10 @@ pub enum Answer {
 }
 
 impl Entry {
-    /// Makes this the record of the group.
+    /// Makes the group a classic one with this record.
     fn set(&mut self, group: &str, record: stored::Group, changes: &mut Changes) {
         changes.put(records::group_key(group), record.encode_to_vec());
-        self.record = record;
+        self.membership = Membership::Classic(record);
     }
 }
 
@@ -90,6 +94,8 @@ impl Groups {
             Kind::DeleteOffsets(it) => Answer::OffsetsDeleted(self.delete_offsets(it, changes)),
             Kind::ExpireOffsets(it) => self.expire_offsets(it, changes),
             Kind::DeleteTopics(it) => self.delete_topics(it, changes),
+            Kind::ChangeConsumerGroup(it) => self.change_consumer_group(index, it, changes),
+            Kind::ConvertToClassic(it) => self.convert_to_classic(index, it, changes),
             Kind::TxnCommitOffsets(it) => Answer::OffsetsPending(self.commit_pending(index, it, changes)),
         }
     }
@@ -107,15 +113,36 @@ impl Groups {
     /// Every group with its state and the number of its members. A group that waits for members to join is in its earlier
     /// state here.
     pub fn states(&self) -> impl Iterator<Item = (&str, GroupState, usize)> {
-        self.records().map(|(group, record)| (group, record.state(), record.members.len()))
+        self.memberships().map(|(group, it)| (group, it.state(), it.len()))
     }
 
-    pub(crate) fn record(&self, group: &str) -> Option<&stored::Group> {
-        self.entries.get(group).map(|entry| &entry.record)
+    /// The type of a group; `None` if it does not exist.
+    pub fn group_type(&self, group: &str) -> Option<GroupType> {
+        self.membership(group).map(Membership::group_type)
+    }
+
+    pub(crate) fn membership(&self, group: &str) -> Option<&Membership> {
+        self.entries.get(group).map(|entry| &entry.membership)
     }
 
     /// In the order of group ids.
-    pub(crate) fn records(&self) -> impl Iterator<Item = (&str, &stored::Group)> {
-        self.entries.iter().map(|(group, entry)| (group.as_str(), &entry.record))
+    pub(crate) fn memberships(&self) -> impl Iterator<Item = (&str, &Membership)> {
+        self.entries.iter().map(|(group, entry)| (group.as_str(), &entry.membership))
+    }
+
+    /// Log index of the last change of the group's members; 0 if there was none.
+    pub(crate) fn revision(&self, group: &str) -> u64 {
+        self.membership(group).map_or(0, Membership::revision)
+    }
+
+    /// The record of a classic group.
+    pub(crate) fn record(&self, group: &str) -> Option<&stored::Group> {
+        let Membership::Classic(record) = self.membership(group)? else { return None };
+        Some(record)
+    }
+
+    pub(crate) fn consumer_group(&self, group: &str) -> Option<&ConsumerGroup> {
+        let Membership::Consumer(group) = self.membership(group)? else { return None };
+        Some(group)
     }
 }

@@ -9,10 +9,10 @@ use prost::Message;
 use super::expiry::Subscription;
 use super::records::offset_key;
 use super::{Answer, Entry, Groups};
-use crate::event::TopicId;
-use crate::fence::{Claim, check_commit};
+use crate::fence::Claim;
 use crate::refusal::Refusal;
 use crate::stored;
+use crate::topic::TopicId;
 
 /// One committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Groups {
         };
         // What was valid when it was proposed may not be any more.
         if !is_on(Bug::G4) {
-            check_commit(&entry.record, entry.record.state(), entry.record.generation, &claim)?;
+            entry.membership.check_commit(&claim, item.offsets.iter().map(stored::OffsetToCommit::place))?;
         }
 
         let expire_time_ms = item.retention_ms.map(|retention| time_ms.saturating_add(retention));
@@ -159,7 +159,7 @@ impl Groups {
         changes: &mut Changes,
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let entry = self.entries.get_mut(&command.group).ok_or(Refusal::GroupIdNotFound)?;
-        let subscription = Subscription::for_deletion(&entry.record)?;
+        let subscription = Subscription::for_deletion(&entry.membership)?;
         let mut verdicts = Vec::with_capacity(command.partitions.len());
         for it in &command.partitions {
             let Some(topic_id) = TopicId::from_stored(&it.topic_id) else {
@@ -167,7 +167,7 @@ impl Groups {
                 continue;
             };
             let name = entry.offsets.get(&topic_id).map(|topic| topic.name.as_str());
-            if name.is_some_and(|name| subscription.includes(name)) {
+            if name.is_some_and(|name| subscription.includes(topic_id, name)) {
                 verdicts.push(Err(Refusal::GroupSubscribedToTopic));
                 continue;
             }

@@ -12,10 +12,10 @@ use prost::Message;
 use super::offsets::Committed;
 use super::records::pending_key;
 use super::{Entry, Groups};
-use crate::event::TopicId;
-use crate::fence::{Claim, check_txn_commit};
+use crate::fence::Claim;
 use crate::refusal::Refusal;
 use crate::stored;
+use crate::topic::TopicId;
 
 /// What the offset will be if the transaction commits.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,7 +68,9 @@ impl Groups {
             instance_id: command.instance_id.as_deref(),
             generation: command.generation,
         };
-        check_txn_commit(&entry.record, entry.record.state(), entry.record.generation, &claim)?;
+        entry
+            .membership
+            .check_txn_commit(&claim, command.offsets.iter().map(stored::OffsetToCommit::place))?;
         for it in &command.offsets {
             let Some(topic_id) = TopicId::from_stored(&it.topic_id) else { continue };
             let pending = PendingOffset {

@@ -3,6 +3,9 @@
 //! `g/<group id>` holds a `Group`; `o/<group id>/<topic id, 16 bytes><partition, 4 bytes big-endian>` an
 //! `Offset`; `t/`, the same and the producer id in 8 bytes big-endian, a `PendingOffset`. The end of an offset's key
 //! has a fixed length, so a group id may hold any character.
+//!
+//! A consumer group has `c/<group id>` in place of `g/`, and two pairs for each member: `m/` and `p/`, followed by the
+//! length of the group id in 4 bytes big-endian, the group id and the member id.
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
@@ -11,8 +14,11 @@ use milena_state::{Changes, Replicated};
 use super::Groups;
 use super::offsets::Committed;
 use super::pending::PendingOffset;
-use crate::event::TopicId;
 use crate::stored;
+use crate::topic::TopicId;
+
+pub(super) const MEMBER_PROFILE: &[u8] = b"m/";
+pub(super) const MEMBER_PARTITIONS: &[u8] = b"p/";
 
 const TAIL: usize = 1 + 16 + 4;
 const PENDING_TAIL: usize = TAIL + 8;
@@ -46,6 +52,8 @@ pub struct Record {
 #[derive(Debug)]
 enum Part {
     Group(stored::Group),
+    Header(stored::ConsumerGroupHeader),
+    Member(Box<stored::MemberChange>),
     Offset(TopicId, i32, stored::Offset),
     Pending(TopicId, i32, i64, stored::PendingOffset),
 }
@@ -58,6 +66,12 @@ impl Replicated for Groups {
         let entry = self.entries.entry(group.clone()).or_default();
         match part {
             Part::Group(record) => entry.set(&group, record, changes),
+            Part::Header(header) => {
+                entry.consumer_group(&group, changes).store_header(&group, header, changes)
+            }
+            Part::Member(member) => {
+                entry.consumer_group(&group, changes).store_member(&group, &member, changes)
+            }
             Part::Offset(topic_id, partition, stored) => {
                 let topic = stored.topic.clone();
                 let committed = Committed::from_stored(stored);
@@ -74,6 +88,16 @@ impl Replicated for Groups {
         let malformed = |source| RestoreError::Malformed { key: key.to_vec(), source };
         let (group, part) = match Key::parse(key).ok_or_else(|| RestoreError::UnknownKey(key.to_vec()))? {
             Key::Group(group) => (group, Part::Group(whole(&*value).map_err(malformed)?)),
+            Key::Header(group) => (group, Part::Header(whole(&*value).map_err(malformed)?)),
+            Key::Member(group, member_id) => {
+                let mut member =
+                    stored::MemberChange { member_id: member_id.to_owned(), ..Default::default() };
+                match key.starts_with(MEMBER_PROFILE) {
+                    true => member.profile = Some(whole(&*value).map_err(malformed)?),
+                    false => member.partitions = Some(whole(&*value).map_err(malformed)?),
+                }
+                (group, Part::Member(Box::new(member)))
+            }
             Key::Offset(group, topic_id, partition) => {
                 (group, Part::Offset(topic_id, partition, whole(&*value).map_err(malformed)?))
             }
@@ -92,7 +116,9 @@ impl Groups {
     /// If a pair cannot be read, or a group is missing that has offsets.
     pub fn restore(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<Self, RestoreError> {
         let (mut groups, mut stored) = (Self::default(), 0);
-        let pairs = pairs.into_iter().inspect(|(key, _)| stored += usize::from(key.starts_with(b"g/")));
+        let pairs = pairs
+            .into_iter()
+            .inspect(|(key, _)| stored += usize::from(key.starts_with(b"g/") || key.starts_with(b"c/")));
         groups.replay_stored(pairs)?;
         match groups.entries.len() - stored {
             0 => Ok(groups),
@@ -103,6 +129,8 @@ impl Groups {
 
 enum Key<'a> {
     Group(&'a str),
+    Header(&'a str),
+    Member(&'a str, &'a str),
     Offset(&'a str, TopicId, i32),
     Pending(&'a str, TopicId, i32, i64),
 }
@@ -111,6 +139,15 @@ impl<'a> Key<'a> {
     fn parse(key: &'a [u8]) -> Option<Self> {
         if let Some(group) = key.strip_prefix(b"g/") {
             return std::str::from_utf8(group).ok().map(Self::Group);
+        }
+        if let Some(group) = key.strip_prefix(b"c/") {
+            return std::str::from_utf8(group).ok().map(Self::Header);
+        }
+        if let Some(rest) = key.strip_prefix(MEMBER_PROFILE).or_else(|| key.strip_prefix(MEMBER_PARTITIONS)) {
+            let (length, ids) = rest.split_first_chunk()?;
+            let (group, member_id) =
+                std::str::from_utf8(ids).ok()?.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+            return Some(Self::Member(group, member_id));
         }
         if let Some(rest) = key.strip_prefix(b"t/") {
             let (group, tail) = rest.split_at_checked(rest.len().checked_sub(PENDING_TAIL)?)?;
@@ -130,7 +167,7 @@ impl<'a> Key<'a> {
 pub fn group_of_offset(key: &[u8]) -> Option<&str> {
     match Key::parse(key)? {
         Key::Offset(group, ..) => Some(group),
-        Key::Group(_) | Key::Pending(..) => None,
+        Key::Group(_) | Key::Header(_) | Key::Member(..) | Key::Pending(..) => None,
     }
 }
 
@@ -142,6 +179,14 @@ fn parse_place(bytes: &[u8]) -> Option<(TopicId, i32)> {
 
 pub(super) fn group_key(group: &str) -> Vec<u8> {
     [b"g/", group.as_bytes()].concat()
+}
+
+pub(super) fn header_key(group: &str) -> Vec<u8> {
+    [b"c/", group.as_bytes()].concat()
+}
+
+pub(super) fn member_key(prefix: &[u8], group: &str, member_id: &str) -> Vec<u8> {
+    [prefix, &(group.len() as u32).to_be_bytes(), group.as_bytes(), member_id.as_bytes()].concat()
 }
 
 pub(super) fn offset_key(group: &str, topic_id: TopicId, partition: i32) -> Vec<u8> {

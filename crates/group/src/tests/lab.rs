@@ -69,6 +69,7 @@ impl Lab {
             for effect in effects {
                 match effect {
                     Effect::Reply(request, reply) => self.record(request, reply),
+                    Effect::Report(..) => {}
                     Effect::Propose(proposal, command) if self.holds => {
                         self.held.push_back((proposal, command));
                     }
@@ -234,6 +235,11 @@ fn render_command(command: &Command) -> String {
             let groups: Vec<_> = it.groups.iter().map(|it| it.group.as_str()).collect();
             format!("expire {}", groups.join(" "))
         }
+        Kind::ChangeConsumerGroup(it) => {
+            let members: Vec<_> = it.members.iter().map(|it| it.member_id.as_str()).collect();
+            format!("change [{}] remove [{}]", members.join(" "), it.removed.join(" "))
+        }
+        Kind::ConvertToClassic(it) => format!("convert {}", it.group),
         Kind::DeleteTopics(it) => format!("forget {} topics", it.topic_ids.len()),
         Kind::TxnCommitOffsets(it) => format!("pend {} offsets of {}", it.offsets.len(), it.group),
     }

@@ -387,6 +387,7 @@ fn render_reply(reply: &Reply) -> String {
             });
             left.collect::<Vec<_>>().join(" ")
         }
+        Reply::ConsumerHeartbeat(it) => format!("{it:?}"),
         Reply::Heartbeat(Ok(())) | Reply::DeleteGroup(Ok(())) => "ok".to_owned(),
         Reply::CommitOffsets(Ok(it)) | Reply::DeleteOffsets(Ok(it)) => each(it),
         Reply::Sync(Err(it))

@@ -243,7 +243,9 @@ fn validate(
 ) -> Result<(), Refusal> {
     match resource {
         Resource::Topic(_) => TopicConfig::validate(next, config).map_err(Refusal::InvalidConfig),
-        Resource::Group(_) => GroupConfig::validate(next).map_err(Refusal::InvalidConfig),
+        Resource::Group(_) => GroupConfig::validate(next)
+            .and_then(|()| GroupConfig::validate_change(now, next, config))
+            .map_err(Refusal::InvalidConfig),
         Resource::ClientMetrics(_) => ClientMetricsConfig::validate(next).map_err(Refusal::InvalidConfig),
         Resource::Broker(name) => {
             const MIN_ISR: &str = "min.insync.replicas";

@@ -4,7 +4,7 @@ use milena_levels::Level;
 
 use crate::decide::Decision;
 use crate::decide::upgrade::{self, Member};
-use crate::records::{ClusterFormatted, FeatureSet};
+use crate::records::{ClusterFormatted, FeatureSet, GROUP_VERSION};
 use crate::{BrokerId, Image, Record, Refusal};
 
 /// A feature with the levels that this release can run at.
@@ -20,11 +20,22 @@ pub struct Feature {
     pub initial: i16,
 }
 
+impl Feature {
+    /// Whether a cluster at `level` may use it. It gets its initial level as soon as it may.
+    pub fn is_unlocked(&self, level: Level) -> bool {
+        self.initial_record().ability().is_none_or(|ability| level.allows(ability))
+    }
+
+    fn initial_record(&self) -> Record {
+        Record::FeatureSet(FeatureSet { name: self.name.to_owned(), level: self.initial })
+    }
+}
+
 /// Features of this release. A level stands here only when everything it promises to clients is true.
 pub static SUPPORTED: &[Feature] = &[
     // KIP-966 eligible leader replicas: part of the records from the first day.
     Feature { name: "eligible.leader.replicas.version", min: 0, max: 1, initial: 1 },
-    Feature { name: "group.version", min: 0, max: 0, initial: 0 },
+    Feature { name: GROUP_VERSION, min: 0, max: 1, initial: 1 },
     // 30 is 4.3-IV0.
     Feature { name: "metadata.version", min: 30, max: 30, initial: 30 },
     Feature { name: "transaction.version", min: 0, max: 2, initial: 2 },
@@ -38,9 +49,8 @@ pub fn format(image: &Image, cluster_id: &str, level: Option<Level>) -> Decision
         return Decision::unchanged(());
     }
     let mut records = vec![Record::ClusterFormatted(ClusterFormatted { cluster_id: cluster_id.to_owned() })];
-    records.extend(SUPPORTED.iter().filter(|feature| feature.initial != 0).map(|feature| {
-        Record::FeatureSet(FeatureSet { name: feature.name.to_owned(), level: feature.initial })
-    }));
+    let is_used = |it: &&Feature| it.initial != 0 && it.is_unlocked(level.unwrap_or(Level::FIRST));
+    records.extend(SUPPORTED.iter().filter(is_used).map(Feature::initial_record));
     records.extend(level.map(upgrade::finalized));
     Decision { records, answer: () }
 }
@@ -94,6 +104,9 @@ pub fn update(
     for update in updates {
         if update.name == milena_levels::FEATURE {
             records.extend(upgrade::raise(image, members, update)?);
+            let is_new =
+                |it: &&Feature| it.is_unlocked(Level(update.level)) && !it.is_unlocked(image.level());
+            records.extend(SUPPORTED.iter().filter(is_new).map(Feature::initial_record));
             continue;
         }
         check(image, node, update)?;
@@ -117,11 +130,14 @@ fn check(image: &Image, node: BrokerId, update: &FeatureUpdate) -> Result<(), Re
         }
         _ if update.level < 0 => "A feature version cannot be less than 0.".to_owned(),
         None if update.level == 0 => format!("Feature {} not found.", update.name),
-        Some(Feature { max: 0, .. }) | None if update.level != 0 => {
+        None => {
             format!("Local controller {node} does not support this feature.")
         }
         Some(feature) if !(feature.min..=feature.max).contains(&update.level) => {
             format!("Local controller {node} only supports versions {}-{}", feature.min, feature.max)
+        }
+        Some(feature) if update.level > 0 && !feature.is_unlocked(image.level()) => {
+            "Earlier releases do not support this feature. It is enabled by milena cluster upgrade finalize.".to_owned()
         }
         _ if update.level < current && update.upgrade == UpgradeType::Upgrade => {
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \

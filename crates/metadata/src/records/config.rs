@@ -26,7 +26,14 @@ impl Kind for ConfigSet {
     type Message = proto::ConfigSet;
 
     fn ability(&self) -> Option<Ability> {
-        (self.name.starts_with("milena.balance.") && self.value.is_some()).then_some(Ability::Balancing)
+        self.value.as_ref()?;
+        match self.resource {
+            // An earlier release would refuse every further change of the group's settings.
+            Resource::Group(_) if self.name == "consumer.assignment.interval.ms" => {
+                Some(Ability::ConsumerGroups)
+            }
+            _ => self.name.starts_with("milena.balance.").then_some(Ability::Balancing),
+        }
     }
 
     fn to_message(&self) -> proto::ConfigSet {

@@ -8,6 +8,9 @@ use super::{Kind, Record};
 use crate::Image;
 use crate::stored::{DecodeError, number, proto, text};
 
+/// The feature that enables the consumer protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+
 /// A feature's level is final.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureSet {
@@ -21,6 +24,9 @@ impl Kind for FeatureSet {
     type Message = proto::FeatureSet;
 
     fn ability(&self) -> Option<Ability> {
+        if self.name == GROUP_VERSION && self.level > 0 {
+            return Some(Ability::ConsumerGroups);
+        }
         // Stands for the kinds to come, in tests.
         (cfg!(test) && self.name == "of.level.2").then_some(Ability::MarkedDirectories)
     }

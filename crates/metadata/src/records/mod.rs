@@ -18,6 +18,8 @@ mod quota;
 mod topic;
 mod user;
 
+pub use feature::GROUP_VERSION;
+
 use bytes::Bytes;
 use milena_levels::Ability;
 use milena_state::Changes;

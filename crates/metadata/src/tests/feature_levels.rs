@@ -37,7 +37,8 @@ fn levels_move_within_what_is_supported() {
         ),
         (
             one("group.version", 1, UpgradeType::Upgrade),
-            "Invalid update version 1 for feature group.version. Local controller 3 does not support this feature.",
+            "Invalid update version 1 for feature group.version. Earlier releases do not support this feature. It is \
+             enabled by milena cluster upgrade finalize.",
         ),
         (
             one("transaction.version", 3, UpgradeType::Upgrade),

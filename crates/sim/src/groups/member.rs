@@ -152,7 +152,11 @@ impl Member {
                     self.refused(*refusal);
                 }
             }
-            Reply::Heartbeat(Ok(())) | Reply::Leave(_) | Reply::DeleteOffsets(_) | Reply::DeleteGroup(_) => {}
+            Reply::Heartbeat(Ok(()))
+            | Reply::ConsumerHeartbeat(_)
+            | Reply::Leave(_)
+            | Reply::DeleteOffsets(_)
+            | Reply::DeleteGroup(_) => {}
         }
     }
 

@@ -52,6 +52,7 @@ impl Office {
         for effect in effects {
             match effect {
                 Effect::Reply(request, reply) => outcomes.push((request, reply)),
+                Effect::Report(..) => {}
                 Effect::Propose(id, command) => {
                     // What was written is what is read.
                     let command = Command::decode(&command.encode()[..]).expect("own bytes decode");

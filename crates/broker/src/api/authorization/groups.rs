@@ -67,9 +67,13 @@ impl Authorized for LeaveGroupRequest {
 }
 
 impl Authorized for ConsumerGroupHeartbeatRequest {
+    /// The coordinator leaves out the matches of a regular expression that the client may not describe.
     fn authorize(&mut self, caller: &Caller) -> Authorization<ConsumerGroupHeartbeatResponse> {
         let refuse = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-        member(caller, &self.group_id, refuse)
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        refused(caller, Operation::Read, GROUP, &self.group_id)
+            .or_else(|| topics.find_map(|topic| refused(caller, Operation::Describe, TOPIC, topic)))
+            .map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn answer(context: Context<Arc<View>>, request: ApiVersionsRequest) -
             .map(|feature| SupportedFeatureKey {
                 name: feature.name.into(),
                 min_version: feature.min,
-                max_version: feature.max,
+                max_version: if feature.is_unlocked(image.level()) { feature.max } else { feature.min },
             })
             .collect(),
         finalized_features_epoch: image.index() as i64,

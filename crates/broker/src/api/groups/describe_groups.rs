@@ -1,14 +1,14 @@
-//! DescribeGroups (15), versions 0 to 6. A group that does not exist is returned as `Dead` without an error; from
-//! version 6 on, with GROUP_ID_NOT_FOUND and a message.
+//! DescribeGroups (15), versions 0 to 6. A group that does not exist or is no classic one is returned as `Dead` without
+//! an error; from version 6 on, with GROUP_ID_NOT_FOUND and a message.
 
-use milena_group::Description;
+use milena_group::{Description, GroupType};
 use milena_security::ResourceType;
 use milena_wire::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 use milena_wire::{ErrorCode, Text};
 
-use crate::api::context::{Caller, Context};
+use crate::api::context::Context;
 use crate::coordinators::groups::Coordination;
 use crate::error::group_code;
 
@@ -34,8 +34,16 @@ pub(crate) async fn answer(
     DescribeGroupsResponse { groups, ..Default::default() }
 }
 
+/// Why there is no group of this id and type, in the words that Kafka's tools print.
+pub(super) fn not_found(coordination: &Coordination, group: &str, wanted: GroupType) -> Text {
+    match coordination.known().contains(group) {
+        true => format!("Group {group} is not a {} group.", wanted.name()).into(),
+        false => format!("Group {group} not found.").into(),
+    }
+}
+
 fn one(
-    caller: &Caller,
+    caller: &Context<Coordination>,
     operations_asked: bool,
     group_id: Text,
     found: Option<Description>,
@@ -45,7 +53,7 @@ fn one(
         let operations_asked = operations_asked && !tells_absence;
         return DescribedGroup {
             error_code: if tells_absence { ErrorCode::GroupIdNotFound.code() } else { 0 },
-            error_message: tells_absence.then(|| format!("Group {group_id} not found.").into()),
+            error_message: tells_absence.then(|| not_found(&caller.parts, &group_id, GroupType::Classic)),
             authorized_operations: caller.operations(operations_asked, ResourceType::Group, &group_id),
             group_id,
             group_state: "Dead".into(),

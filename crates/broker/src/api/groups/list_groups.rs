@@ -16,7 +16,7 @@ pub(crate) async fn answer(context: Context<Coordination>, request: ListGroupsRe
                 group_id: it.group.into(),
                 protocol_type: it.protocol_type.into(),
                 group_state: it.state.name().into(),
-                group_type: milena_group::GROUP_TYPE.into(),
+                group_type: it.group_type.name().into(),
             });
             ListGroupsResponse { groups: groups.collect(), ..Default::default() }
         }

@@ -1,6 +1,7 @@
 //! APIs for consumer groups and their committed offsets.
 
-pub(crate) mod consumer_protocol;
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod delete_groups;
 pub(crate) mod describe_groups;
 pub(crate) mod find_coordinator;

@@ -1,5 +1,5 @@
 //! OffsetCommit (8), versions 2 to 10. Version 5 removes the retention time, 6 adds the leader epoch, 7 static members,
-//! 9 GROUP_ID_NOT_FOUND, 10 topic ids.
+//! 9 GROUP_ID_NOT_FOUND and member epochs (KIP-848), 10 topic ids.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! OffsetFetch (9), versions 1 to 10: returns committed offsets of groups. Version 2 can request all partitions, 5 adds
-//! the leader epoch, 7 stable offsets, 8 several groups (KIP-709), 10 topic ids.
+//! the leader epoch, 7 stable offsets, 8 several groups (KIP-709), 9 member epochs (KIP-848), 10 topic ids.
 //!
 //! Without a commit the offset is -1 and there is no error, even if the group does not exist. The response contains
 //! every commit that was acknowledged before the request. If the client requires stable offsets and an open transaction
@@ -95,6 +95,12 @@ fn one_group(
     by_id: bool,
     asked: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
+    if let Err(refusal) =
+        reading.groups.check_fetch(&asked.group_id, asked.member_id.as_deref(), asked.member_epoch)
+    {
+        let error_code = group_code(refusal).code();
+        return OffsetFetchResponseGroup { group_id: asked.group_id, error_code, ..Default::default() };
+    }
     let topics = match asked.topics {
         None => everything(reading, &asked.group_id),
         Some(topics) => {

@@ -2,9 +2,11 @@
 //!
 //! `milena-group` decides. This module has the parts that need a clock, a channel or a log.
 
+mod catalog;
 mod machine;
 mod offsets_topic;
 mod orphans;
+mod reports;
 mod task;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,13 +14,14 @@ use std::sync::{Arc, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use milena_group::{
-    CommitOffsets, DeleteGroup, DeleteOffsets, Event, Groups, Heartbeat, Join, Leave, Refusal, Reply,
-    RequestId, Sync, TopicId,
+    CommitOffsets, ConsumerDescription, ConsumerHeartbeat, DeleteGroup, DeleteOffsets, Event, Groups,
+    Heartbeat, HeartbeatRefused, Join, Leave, MemberUpdate, Refusal, Reply, RequestId, Sync, TopicId,
 };
 use milena_quorum::GroupHandle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+pub(crate) use catalog::Catalogs;
 pub(crate) use machine::{Applied, CoordinationMachine, CoordinationState, Decided, TRANSACTION};
 pub(crate) use offsets_topic::{ChangedGroups, OffsetsTopic};
 pub(crate) use orphans::run as remove_orphans;
@@ -55,6 +58,8 @@ enum Call {
 pub(crate) enum Query {
     /// DescribeGroups.
     Describe(Vec<String>, oneshot::Sender<Vec<Option<milena_group::Description>>>),
+    /// ConsumerGroupDescribe.
+    DescribeConsumers(Vec<String>, oneshot::Sender<Vec<Option<ConsumerDescription>>>),
     /// ListGroups: states and types to include; an empty list includes all.
     List(Vec<String>, Vec<String>, oneshot::Sender<Vec<milena_group::ListedGroup>>),
 }
@@ -94,6 +99,17 @@ impl Coordination {
         match self.call(|id| Event::Heartbeat(id, heartbeat)).await {
             Some(Reply::Heartbeat(result)) => result,
             _ => Err(Refusal::NotCoordinator),
+        }
+    }
+
+    /// ConsumerGroupHeartbeat; waits for the log if the group is changing.
+    pub(crate) async fn consumer_heartbeat(
+        &self,
+        heartbeat: Box<ConsumerHeartbeat>,
+    ) -> Result<MemberUpdate, HeartbeatRefused> {
+        match self.call_in_time(|id| Event::ConsumerHeartbeat(id, heartbeat)).await? {
+            Some(Reply::ConsumerHeartbeat(result)) => result,
+            _ => Err(Refusal::NotCoordinator.into()),
         }
     }
 
@@ -156,6 +172,15 @@ impl Coordination {
     ) -> Result<Vec<Option<milena_group::Description>>, Refusal> {
         let (answer, answered) = oneshot::channel();
         self.query(Query::Describe(groups, answer), answered).await
+    }
+
+    /// ConsumerGroupDescribe: one entry per name, `None` where there is no consumer group.
+    pub(crate) async fn describe_consumers(
+        &self,
+        groups: Vec<String>,
+    ) -> Result<Vec<Option<ConsumerDescription>>, Refusal> {
+        let (answer, answered) = oneshot::channel();
+        self.query(Query::DescribeConsumers(groups, answer), answered).await
     }
 
     /// ListGroups: the groups that this broker coordinates; an empty list while another broker is the coordinator. An

@@ -133,7 +133,14 @@ mod tests {
         let (coordination, calls) =
             Coordination::new(state.groups.clone(), raft.handle(), Duration::from_secs(5));
         let groups = state.groups.clone();
-        tokio::spawn(groups::run(calls, raft.clone(), groups, Settings::default(), stop.clone()));
+        tokio::spawn(groups::run(
+            calls,
+            raft.clone(),
+            groups,
+            Settings::default(),
+            groups::Catalogs::empty(),
+            stop.clone(),
+        ));
         // Refused until the task has noticed that this node leads.
         while coordination.commit(commit()).await.is_err() {
             tokio::task::yield_now().await;

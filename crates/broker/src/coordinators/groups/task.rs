@@ -24,7 +24,8 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{Applied, Call, Calls, Query};
+use super::reports::report;
+use super::{Applied, Call, Calls, Catalogs, Query};
 use crate::controller::client_service::{Clients, Position};
 use crate::controller::raft_leadership::is_followed;
 
@@ -49,13 +50,14 @@ struct WaitingRequest {
     since: Instant,
 }
 
-type Proposal =
-    Pin<Box<dyn Future<Output = (ProposalId, Result<milena_quorum::Applied<Applied>, ProposeError>)> + Send>>;
+/// Completes with the event that tells the coordinator what became of its proposal.
+type Proposal = Pin<Box<dyn Future<Output = Event> + Send>>;
 
 struct Task {
     raft: Proposer<Applied>,
     groups: Arc<RwLock<Groups>>,
     settings: Settings,
+    catalogs: Catalogs,
     started: Instant,
     coordinator: Option<Coordinator>,
     /// Consecutive checks that found no quorum.
@@ -77,13 +79,16 @@ pub(crate) async fn run(
     raft: Proposer<Applied>,
     groups: Arc<RwLock<Groups>>,
     settings: Settings,
+    catalogs: Catalogs,
     shutdown: CancellationToken,
 ) {
     let mut leader = raft.leader();
+    let mut images = catalogs.view.indexes();
     let mut task = Task {
         raft,
         groups,
         settings,
+        catalogs,
         started: Instant::now(),
         coordinator: None,
         failed_checks: 0,
@@ -111,7 +116,8 @@ pub(crate) async fn run(
                 let now = *leader.borrow();
                 task.check_quorum(now);
             }
-            Some((id, outcome)) = task.proposals.next() => task.proposed(id, outcome),
+            Ok(()) = images.changed(), if task.coordinator.is_some() => task.pass_catalog(),
+            Some(outcome) = task.proposals.next() => task.step(outcome),
             () = sleep_until(deadline) => task.step(Event::Tick),
             () = tokio::time::sleep(RETRY_INTERVAL), if !task.quorum_waiters.is_empty() => task.retry_waiting(),
             count = calls.0.recv_many(&mut taken, CALLS_PER_ROUND) => {
@@ -167,7 +173,10 @@ impl Task {
     /// NOT_COORDINATOR would be harmful here: sarama, kafka-go and kafkajs then end their session in every group at
     /// once, although usually the quorum is only slow.
     fn must_wait(&self, event: &Event) -> bool {
-        let confirms = matches!(event, Event::Heartbeat(..) | Event::Join(..) | Event::Sync(..));
+        let confirms = matches!(
+            event,
+            Event::Heartbeat(..) | Event::Join(..) | Event::Sync(..) | Event::ConsumerHeartbeat(..)
+        );
         let is_open = match self.coordinator {
             Some(_) => !is_followed(&self.raft),
             None => self.raft.leader().borrow().leader.is_none(),
@@ -215,6 +224,12 @@ impl Task {
             }
             self.coordinator = Some(coordinator);
         }
+        self.pass_catalog();
+    }
+
+    fn pass_catalog(&mut self) {
+        let catalog = self.catalogs.current();
+        self.step(Event::CatalogChanged(catalog));
     }
 
     fn take(&mut self, call: Call) {
@@ -245,30 +260,14 @@ impl Task {
                 let described = names.iter().map(|name| coordinator.describe(&groups, name)).collect();
                 let _ = answer.send(described);
             }
+            Query::DescribeConsumers(names, answer) => {
+                let _ = answer
+                    .send(names.iter().map(|name| coordinator.describe_consumers(&groups, name)).collect());
+            }
             Query::List(states, types, answer) => {
                 let _ = answer.send(coordinator.list(&groups, &texts(&states), &texts(&types)));
             }
         }
-    }
-
-    fn proposed(
-        &mut self,
-        proposal: ProposalId,
-        outcome: Result<milena_quorum::Applied<Applied>, ProposeError>,
-    ) {
-        self.step(match outcome.map(|applied| applied.answer) {
-            Ok(Applied::Group(answer)) => Event::Committed { proposal, answer },
-            Ok(Applied::Transaction(_)) => {
-                Event::ProposalFailed { proposal, failure: Failure::Indeterminate }
-            }
-            Err(ProposeError::NotLeader { .. }) => {
-                Event::ProposalFailed { proposal, failure: Failure::LeadershipLost }
-            }
-            Err(ProposeError::TooLarge { .. }) => {
-                Event::ProposalFailed { proposal, failure: Failure::TooLarge }
-            }
-            Err(_) => Event::ProposalFailed { proposal, failure: Failure::Indeterminate },
-        });
     }
 
     fn step(&mut self, event: Event) {
@@ -282,6 +281,14 @@ impl Task {
     fn perform(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
+                Effect::Report(group, change) => report(&group, &change),
+                // A node of an earlier release would stop at this entry.
+                Effect::Propose(proposal, command)
+                    if command.ability().is_some_and(|it| !self.catalogs.view.image().level().allows(it)) =>
+                {
+                    let failed = Event::ProposalFailed { proposal, failure: Failure::Indeterminate };
+                    self.proposals.push(Box::pin(std::future::ready(failed)));
+                }
                 Effect::Propose(id, command) => {
                     let (taken, next) = oneshot::channel();
                     let before = std::mem::replace(&mut self.last_submitted, next);
@@ -329,7 +336,16 @@ fn propose(
             Ok(submitted) => submitted.outcome().await,
             Err(error) => Err(error),
         };
-        (id, outcome)
+        let failure = match outcome.map(|applied| applied.answer) {
+            Ok(Applied::Group(answer)) => return Event::Committed { proposal: id, answer },
+            Err(ProposeError::NotLeader { .. }) => Failure::LeadershipLost,
+            Err(error @ ProposeError::TooLarge { .. }) => {
+                warn!(%error, "change of a group not stored; split the group into smaller ones");
+                Failure::TooLarge
+            }
+            Ok(Applied::Transaction(_)) | Err(_) => Failure::Indeterminate,
+        };
+        Event::ProposalFailed { proposal: id, failure }
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_group::GroupState;
+use milena_group::{GroupState, GroupType};
 
 use super::exposition::{Kind, Page};
 use crate::api::services::Services;
@@ -133,12 +133,14 @@ fn members(page: &mut Page, services: &Services, report: &LagReport) {
             };
             known
                 .states()
-                .map(|(group, stored, count)| (group.to_owned(), state(group, stored), count))
+                .map(|(group, stored, count)| {
+                    (group.to_owned(), state(group, stored), count, known.group_type(group))
+                })
                 .collect()
         }
         false => Vec::new(),
     };
-    let in_state = |wanted| groups.iter().filter(|(_, state, _)| *state == wanted).count();
+    let in_state = |wanted| groups.iter().filter(|(_, state, ..)| *state == wanted).count();
     for (suffix, help, count) in [
         ("", "Groups that this broker coordinates.", groups.len()),
         ("empty", "Those without members.", in_state(GroupState::Empty)),
@@ -156,8 +158,20 @@ fn members(page: &mut Page, services: &Services, report: &LagReport) {
     ] {
         page.gauge(&format!("kafka_coordinator_group_groupmetadatamanager_numgroups{suffix}"), help, count);
     }
+    let of_type = |wanted| groups.iter().filter(move |(.., group_type)| *group_type == Some(wanted));
+    let mut family =
+        page.family("kafka_server_group_coordinator_metrics_group_count", Kind::Gauge, "Groups by protocol.");
+    for group_type in [GroupType::Classic, GroupType::Consumer] {
+        family.sample(&[("protocol", &group_type.name())], of_type(group_type).count());
+    }
+    let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
+    let mut family = page.family(name, Kind::Gauge, "Groups of the consumer protocol by state.");
+    for wanted in [GroupState::Empty, GroupState::Assigning, GroupState::Reconciling, GroupState::Stable] {
+        let count = of_type(GroupType::Consumer).filter(|(_, state, ..)| *state == wanted).count();
+        family.sample(&[("state", &wanted.name().to_lowercase())], count);
+    }
     let mut family = page.family("kafka_consumergroup_members", Kind::Gauge, "Members of a group.");
-    for (group, _, count) in &groups {
+    for (group, _, count, _) in &groups {
         family.sample(&[("consumergroup", group)], count);
     }
 }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use milena_sim::Mode;
 
-pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
+pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
 
 pub(crate) struct Arguments {
     pub(crate) seeds: u64,
@@ -15,6 +15,7 @@ pub(crate) struct Arguments {
     pub(crate) trace: bool,
     pub(crate) transactions: bool,
     pub(crate) groups: bool,
+    pub(crate) consumers: bool,
     #[cfg_attr(not(feature = "openraft"), allow(dead_code))]
     pub(crate) quorum: bool,
     pub(crate) mode: Mode,
@@ -44,6 +45,7 @@ pub(crate) fn arguments() -> Option<Arguments> {
         trace: false,
         transactions: false,
         groups: false,
+        consumers: false,
         quorum: false,
         mode: Mode::Model,
         bugs: None,
@@ -60,6 +62,7 @@ pub(crate) fn arguments() -> Option<Arguments> {
             "--trace" => it.trace = true,
             "--transactions" => it.transactions = true,
             "--groups" => it.groups = true,
+            "--consumers" => it.consumers = true,
             #[cfg(feature = "openraft")]
             "--quorum" => it.quorum = true,
             #[cfg(feature = "openraft")]

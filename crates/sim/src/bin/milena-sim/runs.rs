@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use milena_sim::report::Stats;
-use milena_sim::{Incidents, Options, Plan, groups, run, transactions};
+use milena_sim::{Incidents, Options, Plan, consumers, groups, run, transactions};
 
 use crate::arguments::Arguments;
 use crate::explain;
@@ -129,6 +129,31 @@ pub(crate) fn of_groups(arguments: &Arguments) -> ExitCode {
     if let Some(first) = first_of(&mut failed) {
         explain::incidents(first, arguments.mode, "--groups", |incidents| {
             let outcome = groups::run(first, groups::STEPS, arguments.mode, incidents);
+            (outcome.violation, outcome.incidents)
+        });
+    }
+    exit(failed.len() as u64)
+}
+
+/// Runs seeds of the simulation of the consumer protocol.
+pub(crate) fn of_consumers(arguments: &Arguments) -> ExitCode {
+    let (mut targets, mut conversions, mut failed) = (0, 0, Vec::new());
+    let seconds = each(
+        arguments,
+        |seed| consumers::run(seed, Incidents::default()),
+        |seed, outcome| {
+            targets += outcome.targets;
+            conversions += outcome.conversions;
+            if let Some(violation) = outcome.violation {
+                println!("seed={seed}: {violation}");
+                failed.push(seed);
+            }
+        },
+    );
+    println!("{targets} targets, {conversions} conversions, {} seeds failed, {seconds:.1} s", failed.len());
+    if let Some(first) = first_of(&mut failed) {
+        explain::incidents(first, arguments.mode, "--consumers", |incidents| {
+            let outcome = consumers::run(first, incidents);
             (outcome.violation, outcome.incidents)
         });
     }

@@ -147,7 +147,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     let stop = CancellationToken::new();
     let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), PATIENCE);
     let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
-    tokio::spawn(run(calls, raft, state.groups, settings, stop.clone()));
+    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
     let (group, member_id) = ("g".to_owned(), "c-1".to_owned());
     let sync = Sync {
@@ -192,4 +192,31 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     stop.cancel();
     first.shutdown().await;
     second.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_of_a_higher_level_than_the_clusters_is_not_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(NodeConfig::single(dir.path(), NodeId(1))).await.unwrap();
+    let (state, stop) = (CoordinationState::default(), CancellationToken::new());
+    let machine = CoordinationMachine::new(state.clone(), Committed::new());
+    let raft = node.start(GroupId::COORDINATION, machine).await.unwrap();
+    let (coordination, calls) =
+        Coordination::new(state.groups.clone(), raft.handle(), Duration::from_secs(60));
+    let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
+    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
+    until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
+    let heartbeat = milena_group::ConsumerHeartbeat {
+        group: "new".to_owned(),
+        member_id: "m".to_owned(),
+        rebalance_timeout_ms: Some(1_000),
+        topics: Some(Vec::new()),
+        owned: Some(Default::default()),
+        ..Default::default()
+    };
+    let refused = coordination.consumer_heartbeat(Box::new(heartbeat)).await;
+    assert_eq!(refused, Err(Refusal::CoordinatorNotAvailable.into()));
+    assert!(!coordination.read().await.unwrap().contains("new"));
+    stop.cancel();
+    node.shutdown().await;
 }

@@ -1,0 +1,111 @@
+//! The cluster's metadata, permissions and group settings, in the form in which the coordinator reads them.
+
+use std::sync::Arc;
+
+use milena_config::{BrokerConfig, GroupConfig};
+use milena_group::{Catalog, CatalogTopic, GroupTimings, SharedCatalog, TopicId};
+use milena_metadata::{Image, Resource, Topic};
+use milena_security::{Acls, Client, Operation, ResourceType};
+use milena_wire::Uuid;
+
+use crate::access::Access;
+use crate::settings::Settings;
+use crate::view::View;
+
+/// Makes a [`Catalog`] of each image. Nothing is copied, so a cluster without consumer groups pays nothing.
+pub(crate) struct Catalogs {
+    pub(super) view: Arc<View>,
+    settings: Arc<Settings>,
+    access: Arc<Access>,
+    /// The lists of the last catalog, and how often they have changed.
+    acls: Acls,
+    acl_changes: u64,
+}
+
+impl Catalogs {
+    pub(crate) fn new(view: Arc<View>, settings: Arc<Settings>, access: Arc<Access>) -> Self {
+        Self { view, settings, access, acls: Acls::default(), acl_changes: 0 }
+    }
+
+    /// Of a cluster without topics, at the first level.
+    #[cfg(test)]
+    pub(super) fn empty() -> Self {
+        let view = Arc::new(View::new(Arc::default()));
+        let settings = Settings::new(BrokerConfig::new(Default::default()).unwrap());
+        Self::new(Arc::clone(&view), Arc::new(settings), Arc::new(Access::without_rules(view)))
+    }
+
+    pub(super) fn current(&mut self) -> SharedCatalog {
+        let image = Arc::clone(&self.view.image());
+        self.acl_changes += u64::from(self.acls != *image.acls());
+        self.acls = image.acls().clone();
+        let (config, access) = (Arc::clone(&self.settings.broker()), Arc::clone(&self.access));
+        SharedCatalog(Arc::new(ImageCatalog { image, config, access, acl_changes: self.acl_changes }))
+    }
+}
+
+struct ImageCatalog {
+    image: Arc<Image>,
+    config: Arc<BrokerConfig>,
+    access: Arc<Access>,
+    acl_changes: u64,
+}
+
+impl Catalog for ImageCatalog {
+    fn index(&self) -> u64 {
+        self.image.index()
+    }
+
+    fn topics(&self) -> Box<dyn Iterator<Item = CatalogTopic<'_>> + '_> {
+        Box::new(self.image.topics().map(listed))
+    }
+
+    fn topic(&self, name: &str) -> Option<CatalogTopic<'_>> {
+        self.image.topic(name).map(listed)
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<&str> {
+        self.image.topic_by_id(Uuid(id.0)).map(|topic| &*topic.name)
+    }
+
+    fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool {
+        if !self.access.has_rules() {
+            return true;
+        }
+        let (Ok(principal), Ok(host)) = (principal.parse(), client_host.trim_start_matches('/').parse())
+        else {
+            return false;
+        };
+        self.access.shows_by(
+            &self.image,
+            &Client { principal, host },
+            Operation::Describe,
+            ResourceType::Topic,
+            topic,
+        )
+    }
+
+    fn permissions_version(&self) -> u64 {
+        self.acl_changes
+    }
+
+    fn timings(&self, group: &str) -> GroupTimings {
+        let overrides = self.image.overrides(&Resource::Group(group.to_owned()));
+        let config = GroupConfig::resolve(&overrides, &self.config);
+        let session_timeout_ms = config.consumer_session_timeout_ms();
+        GroupTimings {
+            session_timeout_ms,
+            heartbeat_interval_ms: match config.consumer_heartbeat_interval_ms() {
+                interval_ms if interval_ms < session_timeout_ms => interval_ms,
+                // Earlier releases start with such settings, so this one does too.
+                _ => (session_timeout_ms / 3).max(1),
+            },
+            is_interval_set: GroupConfig::sets_heartbeat_interval(&overrides, &self.config),
+            assignment_interval_ms: config.consumer_assignment_interval_ms(),
+        }
+    }
+}
+
+fn listed(topic: &Topic) -> CatalogTopic<'_> {
+    CatalogTopic { name: &topic.name, id: TopicId(topic.id.0), partitions: topic.partitions.len() as i32 }
+}

@@ -1,0 +1,131 @@
+//! One consumer group as its coordinator sees it: the group with all decisions so far, and what waits for the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prost::Message;
+
+use crate::consumer::{ConsumerGroup, ConsumerMember, Ownership, Patterns};
+use crate::coordinator::timers::Alarm;
+use crate::effect::{GroupChange, Reply};
+use crate::event::{Event, RequestId};
+use crate::settings::GroupTimings;
+use crate::stored;
+
+#[derive(Debug, Default)]
+pub(super) struct LiveConsumerGroup {
+    pub id: Arc<str>,
+    /// Ahead of the applied group by `in_flight` and `next`. Its revision is that of the applied group.
+    pub state: ConsumerGroup,
+    pub sessions: BTreeMap<Arc<str>, MemberSession>,
+    pub patterns: Patterns,
+    pub timings: GroupTimings,
+    /// Index of the catalog that `timings` are from.
+    pub timings_index: Option<u64>,
+    /// The decisions that are on their way through the log.
+    pub in_flight: Option<Decisions>,
+    /// The decisions since then. They become one entry.
+    pub next: Option<Decisions>,
+    /// Set once the group is to become a classic one: the requests that wait for that.
+    pub converting: Option<Vec<(RequestId, Event)>>,
+    /// A proposal has failed and may still be applied. No member is told its partitions until a later one succeeds.
+    pub is_in_doubt: bool,
+    /// The subscribed topics may differ from those of the target.
+    pub must_check_topics: bool,
+    /// Why the group epoch was last raised.
+    pub cause: Option<&'static str>,
+    /// Times on the monotonic clock.
+    pub loaded_at: u64,
+    pub assigned_at: Option<u64>,
+    /// After a failed proposal the coordinator begins no change by itself before this time.
+    pub retry_at: u64,
+    pub alarm: Alarm,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct MemberSession {
+    pub alarm: Alarm,
+    /// The member's rebalance timeout: for revoking, or for a classic member's next JoinGroup or SyncGroup.
+    pub rebalance_alarm: Alarm,
+    /// When the member was sent an assignment that it has not reported back.
+    pub unacknowledged_since: Option<u64>,
+}
+
+/// What one entry of the log decides.
+#[derive(Debug, Default)]
+pub(super) struct Decisions {
+    /// Members that were added, changed or removed.
+    pub members: BTreeSet<Arc<str>>,
+    /// Size of the new profiles.
+    pub profile_bytes: usize,
+    /// The classic group that replaces the consumer group.
+    pub classic: Option<stored::Group>,
+    /// Sent once the entry is committed.
+    pub replies: Vec<(RequestId, Reply)>,
+    pub reports: Vec<GroupChange>,
+}
+
+impl LiveConsumerGroup {
+    pub fn new(id: &str, state: ConsumerGroup, now: u64) -> Box<Self> {
+        Box::new(Self { id: id.into(), state, loaded_at: now, ..Self::default() })
+    }
+
+    /// Whether everything that was decided is applied.
+    pub fn is_stored(&self) -> bool {
+        self.in_flight.is_none() && self.next.is_none()
+    }
+
+    pub fn decisions(&mut self) -> &mut Decisions {
+        self.next.get_or_insert_default()
+    }
+
+    /// Adds or changes a member.
+    pub fn put(&mut self, id: &str, member: ConsumerMember) {
+        let before = self.state.member(id);
+        if before == Some(&member) {
+            return;
+        }
+        if before.is_none_or(|it| it.profile != member.profile) {
+            self.decisions().profile_bytes += id.len() + member.profile.encoded_len();
+        }
+        let id = Arc::from(id);
+        self.decisions().members.insert(Arc::clone(&id));
+        self.state.put(id, member);
+    }
+
+    pub fn set_ownership(&mut self, id: &str, ownership: Ownership) {
+        if let Some(member) = self.state.member(id) {
+            self.put(id, ConsumerMember { profile: Arc::clone(&member.profile), ownership });
+        }
+    }
+
+    /// The group needs a new target.
+    pub fn raise_epoch(&mut self, cause: &'static str) {
+        self.state.header.group_epoch = self.state.header.group_epoch.saturating_add(1);
+        self.cause = Some(cause);
+        self.decisions();
+    }
+
+    /// The command that makes `members` of the applied group what they are here.
+    pub fn difference(
+        &self,
+        applied: Option<&ConsumerGroup>,
+        members: &BTreeSet<Arc<str>>,
+    ) -> stored::ChangeConsumerGroup {
+        let (group, header) = (self.id.to_string(), Some(self.state.header));
+        let mut command = stored::ChangeConsumerGroup { group, header, ..Default::default() };
+        for id in members {
+            let before = applied.and_then(|it| it.member(id));
+            let Some(ConsumerMember { profile, ownership }) = self.state.member(id) else {
+                command.removed.extend(before.map(|_| id.to_string()));
+                continue;
+            };
+            command.members.push(stored::MemberChange {
+                member_id: id.to_string(),
+                profile: before.is_none_or(|it| it.profile != *profile).then(|| (**profile).clone()),
+                partitions: before.is_none_or(|it| it.ownership != *ownership).then(|| ownership.to_stored()),
+            });
+        }
+        command
+    }
+}

@@ -1,0 +1,133 @@
+//! Groups of the consumer protocol, as the log tells them. A change of a group's type is one entry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_bugs::{Bug, is_on};
+use milena_state::Changes;
+use prost::Message;
+
+use super::records::{MEMBER_PARTITIONS, MEMBER_PROFILE, group_key, header_key, member_key};
+use super::{Answer, Entry, Groups, Membership};
+use crate::consumer::{ConsumerGroup, Ownership};
+use crate::refusal::Refusal;
+use crate::stored;
+
+impl Groups {
+    /// Whether a member may fetch the group's offsets. Only consumer groups check, and only clients that name a member.
+    ///
+    /// # Errors
+    /// If the member is unknown, or its partitions have changed since `epoch`.
+    pub fn check_fetch(&self, group: &str, member_id: Option<&str>, epoch: i32) -> Result<(), Refusal> {
+        let member_id = member_id.unwrap_or_default();
+        let Some(group) = self.consumer_group(group).filter(|_| !member_id.is_empty() || epoch >= 0) else {
+            return Ok(());
+        };
+        group.check_epoch(group.member(member_id).ok_or(Refusal::UnknownMemberId)?, epoch)
+    }
+
+    pub(super) fn change_consumer_group(
+        &mut self,
+        index: u64,
+        command: &stored::ChangeConsumerGroup,
+        changes: &mut Changes,
+    ) -> Answer {
+        let (id, header) = (&command.group, command.header.unwrap_or_default());
+        let is_current = self.revision(id) == header.revision || is_on(Bug::C6);
+        if !is_current || !(has_single_owners(self.consumer_group(id), command) || is_on(Bug::C1)) {
+            return Answer::Stale;
+        }
+        let group = self.entries.entry(id.clone()).or_default().consumer_group(id, changes);
+        group.store_header(id, stored::ConsumerGroupHeader { revision: index, ..header }, changes);
+        for member_id in &command.removed {
+            group.remove(member_id);
+            remove_member_keys(id, member_id, changes);
+        }
+        for change in &command.members {
+            group.store_member(id, change, changes);
+        }
+        Answer::Membership { revision: index }
+    }
+
+    pub(super) fn convert_to_classic(
+        &mut self,
+        index: u64,
+        command: &stored::ConvertToClassic,
+        changes: &mut Changes,
+    ) -> Answer {
+        let record = command.record.clone().unwrap_or_default();
+        if self.revision(&command.group) != record.revision {
+            return Answer::Stale;
+        }
+        let entry = self.entries.entry(command.group.clone()).or_default();
+        entry.remove_membership_keys(&command.group, changes);
+        entry.set(&command.group, stored::Group { revision: index, ..record }, changes);
+        Answer::Membership { revision: index }
+    }
+}
+
+/// Whether every partition has at most one owner after the change.
+fn has_single_owners(before: Option<&ConsumerGroup>, command: &stored::ChangeConsumerGroup) -> bool {
+    let changed = || command.members.iter().filter_map(|it| Some((&it.member_id, it.partitions.as_ref()?)));
+    let replaced: BTreeSet<&str> =
+        changed().map(|it| it.0).chain(&command.removed).map(String::as_str).collect();
+    let topics = changed().flat_map(|(_, it)| it.assigned.iter().chain(&it.revoking));
+    let mut seen = BTreeSet::new();
+    topics.flat_map(stored::PartitionsOfTopic::each).all(|partition| {
+        let owner = before.and_then(|group| group.owner(&partition));
+        seen.insert(partition) && owner.is_none_or(|it| replaced.contains(it))
+    })
+}
+
+fn remove_member_keys(group: &str, member_id: &str, changes: &mut Changes) {
+    changes.remove(member_key(MEMBER_PROFILE, group, member_id));
+    changes.remove(member_key(MEMBER_PARTITIONS, group, member_id));
+}
+
+impl Entry {
+    /// The consumer group; a group of another type is replaced by an empty one.
+    pub(super) fn consumer_group(&mut self, id: &str, changes: &mut Changes) -> &mut ConsumerGroup {
+        if !matches!(self.membership, Membership::Consumer(_)) {
+            self.remove_membership_keys(id, changes);
+            self.membership = Membership::Consumer(ConsumerGroup::default());
+        }
+        let Membership::Consumer(group) = &mut self.membership else { unreachable!("set above") };
+        group
+    }
+
+    /// Removes all stored pairs of the group but its offsets.
+    pub(super) fn remove_membership_keys(&self, id: &str, changes: &mut Changes) {
+        match &self.membership {
+            Membership::Classic(_) => changes.remove(group_key(id)),
+            Membership::Consumer(group) => {
+                group.members().for_each(|(member_id, _)| remove_member_keys(id, member_id, changes));
+                changes.remove(header_key(id));
+            }
+        }
+    }
+}
+
+impl ConsumerGroup {
+    pub(super) fn store_header(
+        &mut self,
+        id: &str,
+        header: stored::ConsumerGroupHeader,
+        changes: &mut Changes,
+    ) {
+        changes.put(header_key(id), header.encode_to_vec());
+        self.header = header;
+    }
+
+    pub(super) fn store_member(&mut self, id: &str, change: &stored::MemberChange, changes: &mut Changes) {
+        let mut member = self.remove(&change.member_id).unwrap_or_default();
+        if let Some(profile) = &change.profile {
+            changes.put(member_key(MEMBER_PROFILE, id, &change.member_id), profile.encode_to_vec());
+            member.profile = Arc::new(profile.clone());
+        }
+        if let Some(partitions) = &change.partitions {
+            changes.put(member_key(MEMBER_PARTITIONS, id, &change.member_id), partitions.encode_to_vec());
+            member.ownership = Ownership::from_stored(partitions);
+        }
+        self.put(change.member_id.as_str().into(), member);
+    }
+}

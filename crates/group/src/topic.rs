@@ -1,0 +1,23 @@
+//! Topics and partitions as groups name them.
+
+use std::collections::BTreeSet;
+
+/// A topic for ever, also when another of the same name follows (KIP-516). Offsets belong to it, not to the
+/// name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct TopicId(pub [u8; 16]);
+
+/// Partitions, each as its topic and index.
+pub type PartitionSet = BTreeSet<(TopicId, i32)>;
+
+/// Gathers neighbours of the same topic, as messages and records list them.
+pub fn by_topic<T>(items: impl IntoIterator<Item = (TopicId, T)>) -> Vec<(TopicId, Vec<T>)> {
+    let mut topics: Vec<(TopicId, Vec<T>)> = Vec::new();
+    for (topic, item) in items {
+        match topics.last_mut() {
+            Some((last, items)) if *last == topic => items.push(item),
+            _ => topics.push((topic, vec![item])),
+        }
+    }
+    topics
+}
