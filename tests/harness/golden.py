@@ -1,5 +1,6 @@
 """Data directories that hold a little of everything, and the brokers that open them."""
 
+import json
 import pathlib
 import subprocess
 import time
@@ -9,12 +10,17 @@ from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 
 from harness.cluster import MILENA, Cluster
 from harness.configs import alter
+from harness.drivers import until
 from harness.inventory import COMPACTED
 
 DAY_MS = 86_400_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 # The directories grow old, and nothing in them may expire.
-SETTINGS = {"log.retention.ms": "-1", "offsets.retention.minutes": "52560000"}
+SETTINGS = {
+    "log.retention.ms": "-1",
+    "offsets.retention.minutes": "52560000",
+    "group.consumer.session.timeout.ms": "600000",
+}
 
 
 def brokers(
@@ -54,6 +60,42 @@ def security(cluster: Cluster) -> list[str]:
     """Users, quotas and permissions as the tools print them."""
     users = tool(cluster, "kafka-configs --describe --entity-type users")
     return users + tool(cluster, "kafka-acls --list")
+
+
+def static_consumer(cluster: Cluster, instance: str) -> Consumer:
+    """A member of a group of the consumer protocol, by name and by regular expression."""
+    consumer = Consumer(
+        {
+            "bootstrap.servers": cluster.bootstrap,
+            "group.id": "assigned",
+            "group.protocol": "consumer",
+            "group.instance.id": instance,
+        }
+    )
+    consumer.subscribe(["codecs", "^gro.*"])
+    return consumer
+
+
+def add_consumer_group(cluster: Cluster) -> None:
+    """Two static members that are away and keep their partitions."""
+    members = [static_consumer(cluster, instance) for instance in ("one", "two")]
+
+    def shares() -> list[int]:
+        for member in members:
+            member.poll(0.05)
+        return sorted(len(member.assignment()) for member in members)
+
+    until(lambda: shares() == [3, 4], 60, shares)
+    members[0].commit(offsets=[TopicPartition("codecs", 0, 11)], asynchronous=False)
+    for member in members:
+        member.close()
+
+
+def consumer_group(cluster: Cluster) -> dict[str, object]:
+    """Its epochs, members and assignments."""
+    words = ["group", "describe", "assigned", "--format", "json", "-b", cluster.bootstrap]
+    (group,) = json.loads(subprocess.check_output([MILENA, *words], timeout=60))
+    return {key: group[key] for key in ("group_epoch", "assignment_epoch", "members")}
 
 
 class Writer:

@@ -3,6 +3,7 @@
 import random
 import struct
 import time
+import uuid
 from typing import Any
 
 from harness.drivers import until
@@ -116,6 +117,10 @@ def malformed(g: ProbedGroup) -> None:
         g.join(f"{name}={value}", "a", **{name: value})
     g.join("with partitions", "a", owns=[0])
     g.describe("nothing was created")
+    by_id = g.o.answer("Metadata", 12, topics=[{"name": "", "topic_id": g.o.ids[TOPIC]}])
+    g.note("topic by id with an empty name", by_id["topics"])
+    by_id = g.o.answer("Metadata", 12, topics=[{"name": "", "topic_id": uuid.UUID(int=848)}])
+    g.note("deleted topic by id", by_id["topics"])
     g.ask("empty id", "ConsumerGroupDescribe", 0, group_ids=[""])
     answer = g.o.answer("ConsumerGroupHeartbeat", 0, group_id=g.name, member_id="", **joining())
     g.note("version 0", {**answer, "member_id": bool(answer["member_id"])})
@@ -156,6 +161,7 @@ def handover(g: ProbedGroup) -> None:
     g.ask("delete offsets", "OffsetDelete", 0, group_id=g.name, topics=offsets)
     g.ask("delete with members", "DeleteGroups", 2, groups_names=[g.name])
     g.join("c has nothing to read", "c", subscribed_topic_names=[])
+    g.beat("c subscribes to a missing topic", "c", subscribed_topic_names=["never-made"])
     g.describe("unaffected members")
     for member in "abc":
         g.beat(f"{member} leaves", member, member_epoch=-1)
@@ -177,6 +183,7 @@ def static(g: ProbedGroup) -> None:
     g.join("b takes over", "b", instance_id="i")
     g.beat("a is fenced", "a", instance_id="i")
     g.describe("replaced")
+    g.beat("pause without instance id", "b", member_epoch=-2)
     members = [{"member_id": "", "group_instance_id": it} for it in "ij"]
     g.ask("removed by a tool", "LeaveGroup", 4, group_id=g.name, members=members)
     g.classic_start()
@@ -238,6 +245,7 @@ def expressions(o: Any) -> None:
             answer = o.answer("ConsumerGroupHeartbeat", 1, member_epoch=answer["member_epoch"], **member)
             time.sleep(0.005)
         o.note(f"ConsumerGroups/expression/{text}", answer["error_code"] or assigned_topics(o, answer))
+    assert len(o.seen["ConsumerGroups/expression/.*"]) == 1 + len(MATCHED), "the probe has gone blind"
 
 
 def assigned_topics(o: Any, answer: Fields) -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness.broker import KIND, REPO
 from harness.cluster import MILENA, Cluster, Load
-from harness.drivers import NEUTRAL, until
+from harness.drivers import NEUTRAL, lately, until
 from harness.monitoring import milena_json, scrape, values, with_http
 from harness.subscribers import PATIENCE, Subscribers
 from harness.tools import Tools
@@ -41,7 +41,7 @@ def group(cluster, topic):
 
 @pytest.fixture
 def load(cluster, topic, group):
-    load = Load(NEUTRAL, cluster, topic, PARTITIONS, every_ms=100)
+    load = Load(NEUTRAL, cluster, topic, PARTITIONS, every_ms=250)
     yield load
     load.kill()
 
@@ -57,7 +57,20 @@ def described(cluster, group):
     return milena_json(broker, "group", "describe", group)[0]
 
 
-def test_partitions_move_once_and_stay_when_the_coordinator_dies(cluster, topic, group, load):
+def pause_coordinator(cluster, group):
+    """Until another broker has taken over."""
+    paused = cluster.coordinator(group)
+
+    def named():
+        answer = cluster.ask("FindCoordinator", 3, to=paused % 3 + 1, key=group, key_type=0)
+        return answer["node_id"]
+
+    cluster.brokers[paused].freeze()
+    until(lambda: named() not in (paused, -1), PATIENCE, named)
+    cluster.brokers[paused].freeze(False)
+
+
+def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(cluster, topic, group, load):
     members = []
     for client in CLIENTS:
         members.append(group.start(client, topic))
@@ -75,7 +88,9 @@ def test_partitions_move_once_and_stay_when_the_coordinator_dies(cluster, topic,
     assert (after["group_epoch"], after["members"]) == (before["group_epoch"], before["members"])
     assert [len(it.changes) for it in members] == changes
 
+    cluster.make_whole()
     members.pop(1).close()
+    pause_coordinator(cluster, topic)
     group.wait_shared({topic: PARTITIONS}, *members)
     group.check_single_owners()
     assert group.read_twice(records) == 0
@@ -174,7 +189,7 @@ def test_tools_metrics_and_events_show_a_group_that_migrates(cluster, topic, gro
 def test_examples_of_the_manual_run(cluster):
     page = (REPO / "docs/groups.md").read_text().replace("localhost:9092", cluster.bootstrap)
     cluster.create("orders", 4)
-    NEUTRAL.run("produce", cluster.bootstrap, "orders", "none", "all", 0, 1, 0)
+    NEUTRAL.run("produce", cluster.bootstrap, "orders", "none", "all", 0, 1, lately())
     (program,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     read = subprocess.check_output([NEUTRAL.command[0], "-c", program], text=True, timeout=PATIENCE)
     assert "value-0" in read

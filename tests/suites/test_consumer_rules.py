@@ -63,7 +63,7 @@ def test_limits_and_the_session_of_a_group_hold_and_leave_events(tmp_path):
         until(lambda: describe(broker)["group_state"] == "Empty", 30, lambda: describe(broker))
 
         def events():
-            return json.dumps(milena_json(broker, "events", "--kind", "group,rebalance"))
+            return json.dumps(milena_json(broker, "cluster", "events", "--kind", "group,rebalance"))
 
         causes = ("a member joined", "raise group.consumer.max.size", "no heartbeat within the session timeout")
         until(lambda: all(cause in events() for cause in causes), 30, events)

@@ -12,7 +12,7 @@ import pytest
 from harness.broker import KIND, REPO
 from harness.cluster import MILENA
 from harness.drivers import until
-from harness.golden import Writer, brokers, enable_authorizer, security
+from harness.golden import Writer, add_consumer_group, brokers, consumer_group, enable_authorizer, security, static_consumer
 from harness.inventory import differences, inventory
 from harness.releases import LAST
 
@@ -40,10 +40,13 @@ def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archi
     cluster, expected = unpacked(archive, tmp_path)
     if users := expected.pop("security", None):
         enable_authorizer(cluster)
+    group = expected.pop("consumer_group", None)
     with cluster:
         assert differences(expected, inventory(cluster.bootstrap)) == []
         if users:
             assert security(cluster) == users
+        if group:
+            assert consumer_group(cluster) == group
 
 
 def test_the_last_release_takes_its_directory_back(tmp_path, last_release):
@@ -87,6 +90,11 @@ def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release)
         cluster.wait_all_alive()
         refused = milena("security", "user", "add", "early")
         assert refused.returncode == 1 and "upgrade finalize" in refused.stderr
+        early = static_consumer(cluster, "early")
+        assert "version not supported" in early.poll(60).error().str()
+        early.close()
+        features = cluster.ask("ApiVersions", 4, client_software_name="a", client_software_version="1")
+        assert [it["max_version"] for it in features["supported_features"] if it["name"] == "group.version"] == [0]
         assert milena("cluster", "upgrade", "finalize").returncode == 0
         assert milena("security", "user", "add", "shop").returncode == 0
         meta = late.data / "meta.properties"
@@ -100,3 +108,4 @@ def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release)
         late.start()
         cluster.wait_all_alive()
         assert differences(expected, inventory(cluster.bootstrap)) == []
+        add_consumer_group(cluster)

@@ -17,12 +17,12 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from harness.golden import Writer, add_security, brokers, enable_authorizer, security
+from harness.golden import Writer, add_consumer_group, add_security, brokers, consumer_group, enable_authorizer, security
 from harness.inventory import inventory
 
 
 def make(
-    binary: pathlib.Path, archive: pathlib.Path, nodes: int, killed: bool, users: bool
+    binary: pathlib.Path, archive: pathlib.Path, nodes: int, killed: bool, users: bool, consumers: bool
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
@@ -31,9 +31,13 @@ def make(
             enable_authorizer(cluster)
         with cluster:
             Writer(cluster.bootstrap, nodes).fill()
+            if consumers:
+                add_consumer_group(cluster)
             # Cleaning and the snapshots of producers run a moment later.
             time.sleep(3)
             expected = inventory(cluster.bootstrap)
+            if consumers:
+                expected["consumer_group"] = consumer_group(cluster)
             if users:
                 add_security(cluster)
                 expected["security"] = security(cluster)
@@ -65,6 +69,7 @@ if __name__ == "__main__":
     parser.add_argument(
         "--users", action="store_true", help="add a user, a quota and permissions"
     )
+    parser.add_argument("--consumers", action="store_true", help="add a group of the consumer protocol")
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
@@ -72,4 +77,5 @@ if __name__ == "__main__":
         arguments.nodes,
         arguments.killed,
         arguments.users,
+        arguments.consumers,
     )

@@ -80,8 +80,13 @@ impl From<Refusal> for HeartbeatRefused {
 }
 
 impl ConsumerHeartbeat {
-    /// Checks what does not depend on the group.
-    pub(crate) fn check(&self, offered: &[Assignor]) -> Result<(), HeartbeatRefused> {
+    /// Checks that the fields fit together. `is_static` tells whether the group knows an instance id of the member:
+    /// franz-go 1.22 leaves with epoch -2 and does not repeat it.
+    pub(crate) fn check(
+        &self,
+        offered: &[Assignor],
+        is_static: impl Fn() -> bool,
+    ) -> Result<(), HeartbeatRefused> {
         let is_blank = |text: &String| text.trim().is_empty();
         let joins = self.member_epoch == JOIN_EPOCH;
         let faults = [
@@ -105,7 +110,7 @@ impl ConsumerHeartbeat {
                 "a joining member must send topic names or a regular expression",
             ),
             (
-                self.member_epoch == PAUSE_EPOCH && self.instance_id.is_none(),
+                self.member_epoch == PAUSE_EPOCH && self.instance_id.is_none() && !is_static(),
                 "member epoch -2 needs an instance id",
             ),
             (self.member_epoch < PAUSE_EPOCH, "the member epoch is below -2"),

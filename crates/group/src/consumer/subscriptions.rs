@@ -42,7 +42,10 @@ impl ResolvedSubscriptions {
                 let found: SubscribedTopics =
                     named.chain(visible.copied()).map(|it| (it.id, it.partitions)).collect();
                 let hash = TopicsHash::default().with(regex.as_bytes()).with(principal.as_bytes());
-                hashes.insert(found.iter().fold(hash, |hash, (id, count)| hash.with_topic(*id, *count)).0);
+                if !found.is_empty() {
+                    hashes
+                        .insert(found.iter().fold(hash, |hash, (id, count)| hash.with_topic(*id, *count)).0);
+                }
                 *indexes.entry(found).or_insert_with_key(|found| {
                     distinct.push(found.clone());
                     distinct.len() - 1

@@ -1,6 +1,7 @@
 //! Tests of the whole crate: scripts that read like a conversation, and properties over random ones.
 
 mod acts;
+mod consumers;
 mod lab;
 mod pending;
 mod properties;

@@ -121,7 +121,7 @@ impl ConsumersWorld {
             clients: Vec::new(),
             requests: 0,
             commits: Vec::new(),
-released: BTreeMap::new(),
+            released: BTreeMap::new(),
             outcome: ConsumersOutcome { incidents, ..ConsumersOutcome::default() },
         }
     }

@@ -78,9 +78,16 @@ impl ConsumersWorld {
 
     /// Notes the epoch that each member has at least reached when it gives a partition up.
     fn note_releases(&mut self, group: &ConsumerDescription, before: &ConsumerDescription) {
-        for (member, former) in group.members.iter().flat_map(|it| before.members.iter().map(move |former| (it, former))) {
-            for partition in former.owned.difference(&member.owned).filter(|_| member.member_id == former.member_id) {
-                self.released.insert((member.member_id.clone(), *partition), member.member_epoch.min(before.assignment_epoch));
+        for (member, former) in
+            group.members.iter().flat_map(|it| before.members.iter().map(move |former| (it, former)))
+        {
+            for partition in
+                former.owned.difference(&member.owned).filter(|_| member.member_id == former.member_id)
+            {
+                self.released.insert(
+                    (member.member_id.clone(), *partition),
+                    member.member_epoch.min(before.assignment_epoch),
+                );
             }
         }
     }
@@ -90,8 +97,12 @@ impl ConsumersWorld {
         for (topic, _, partition, offset) in self.groups.offsets(GROUP) {
             if before.offset(GROUP, topic, partition) != Some(offset) {
                 let (id, epoch) = (&offset.metadata, offset.leader_epoch);
-                assert!(group.members.iter().any(|it| it.member_id == *id), "a commit of a former member takes effect: {id}");
-                let is_late = self.released.get(&(id.clone(), (topic, partition))).is_some_and(|it| epoch < *it);
+                assert!(
+                    group.members.iter().any(|it| it.member_id == *id),
+                    "a commit of a former member takes effect: {id}"
+                );
+                let is_late =
+                    self.released.get(&(id.clone(), (topic, partition))).is_some_and(|it| epoch < *it);
                 assert!(!is_late, "a late commit for a partition that was given up takes effect: {id}");
             }
         }

@@ -56,7 +56,7 @@ fn named(cluster: &Cluster, caller: &Caller, request: &MetadataRequest) -> Named
         None => image.topics().for_each(add),
         Some(topics) => topics
             .iter()
-            .filter_map(|asked| match &asked.name {
+            .filter_map(|asked| match name_of(asked) {
                 Some(name) => image.topic(name),
                 None => image.topic_by_id(asked.topic_id),
             })
@@ -96,7 +96,7 @@ fn missing(
         let is_missing = image.topic(names::OFFSETS).is_none() && coordination.has_groups();
         return is_missing.then(|| names::OFFSETS.to_owned()).into_iter().collect();
     };
-    let names = asked.iter().filter_map(|topic| topic.name.as_deref());
+    let names = asked.iter().filter_map(name_of);
     let wanted = names.filter(|name| creates || *name == names::OFFSETS);
     let missing = wanted.filter(|name| image.topic(name).is_none() && may_create(caller, name));
     missing.map(str::to_owned).collect()
@@ -131,6 +131,14 @@ fn may_create(caller: &Caller, topic: &str) -> bool {
 fn asked<'a>(caller: &Caller, request: &'a MetadataRequest) -> Option<&'a [MetadataRequestTopic]> {
     let topics = request.topics.as_deref()?;
     (caller.version > 0 || !topics.is_empty()).then_some(topics)
+}
+
+/// The name by which a topic is requested; `None` if it is requested by id.
+///
+/// Java's client sends an empty name with an id, and gets that name back with an error. Apache Kafka answers with null,
+/// on which a consumer of version 4.3.1 hangs for good once a topic of its regular expression is deleted.
+fn name_of(asked: &MetadataRequestTopic) -> Option<&str> {
+    asked.name.as_deref().filter(|name| !name.is_empty() || asked.topic_id.is_zero())
 }
 
 fn describe(
@@ -182,11 +190,11 @@ fn one(
     refused: &[(String, ErrorCode)],
     tells_operations: bool,
 ) -> MetadataResponseTopic {
-    let (topic, unknown) = match &asked.name {
+    let (topic, unknown) = match name_of(asked) {
         Some(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
         None => (image.topic_by_id(asked.topic_id), ErrorCode::UnknownTopicId),
     };
-    let name = asked.name.as_deref().or(topic.map(|topic| &*topic.name));
+    let name = name_of(asked).or(topic.map(|topic| &*topic.name));
     if name.is_some_and(|name| !caller.may(Operation::Describe, ResourceType::Topic, name)) {
         return MetadataResponseTopic {
             error_code: ErrorCode::TopicAuthorizationFailed.code(),
@@ -199,7 +207,7 @@ fn one(
     if let Some(topic) = topic {
         return found(image, caller, topic, tells_operations);
     }
-    let is_invalid = asked.name.as_ref().is_some_and(|name| names::fault(name).is_some());
+    let is_invalid = name_of(asked).is_some_and(|name| names::fault(name).is_some());
     let unknown = if is_invalid { ErrorCode::InvalidTopicException } else { unknown };
     let refused =
         |name: &Text| refused.iter().find(|(refused, _)| **refused == **name).map(|(_, code)| *code);

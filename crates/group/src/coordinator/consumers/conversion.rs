@@ -33,7 +33,7 @@ impl Turn<'_> {
         classic: &mut LiveGroups,
         heartbeat: &ConsumerHeartbeat,
     ) -> Result<Box<LiveConsumerGroup>, HeartbeatRefused> {
-        heartbeat.check(&self.desk.settings.consumer_assignors)?;
+        heartbeat.check(&self.desk.settings.consumer_assignors, || false)?;
         let id = &heartbeat.group;
         match heartbeat.member_epoch {
             JOIN_EPOCH => {}

@@ -31,8 +31,9 @@ impl Turn<'_> {
         group: &mut LiveConsumerGroup,
         heartbeat: &ConsumerHeartbeat,
     ) -> Result<MemberUpdate, HeartbeatRefused> {
-        heartbeat.check(&self.desk.settings.consumer_assignors)?;
         let id = &heartbeat.member_id;
+        let is_static = || group.state.member(id).is_some_and(|it| it.profile.instance_id.is_some());
+        heartbeat.check(&self.desk.settings.consumer_assignors, is_static)?;
         let (replaces, profile) = match heartbeat.member_epoch {
             LEAVE_EPOCH | PAUSE_EPOCH => return self.consumer_leaves(group, heartbeat),
             JOIN_EPOCH => (

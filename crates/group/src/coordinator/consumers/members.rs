@@ -28,12 +28,19 @@ impl Turn<'_> {
         let before = group.state.member(replaces.unwrap_or(id)).cloned();
         self.check_room(group, before.is_none(), id.len() + profile.encoded_len())?;
         let (profile, epoch) = (Arc::new(profile), group.state.header.assignment_epoch);
+        let offered = &self.desk.settings.consumer_assignors;
         let Some(before) = before else {
+            // A member without a subscription changes the target only by its vote for an assignor.
+            let is_bystander =
+                profile.topics.is_empty() && profile.regex.is_empty() && !group.state.is_empty();
+            let assignor = is_bystander.then(|| group.state.assignor(offered));
             group.put(id, ConsumerMember { profile, ownership: Ownership::at(epoch) });
-            group.raise_epoch("a member joined");
+            if assignor.is_none_or(|it| it != group.state.assignor(offered)) {
+                group.raise_epoch("a member joined");
+            }
             return Ok(());
         };
-        let (old, offered) = (&before.profile, &self.desk.settings.consumer_assignors);
+        let old = &before.profile;
         let assignor = (old.assignor != profile.assignor).then(|| group.state.assignor(offered));
         let mut ownership = before.ownership.clone();
         if (&old.topics, &old.regex, &old.principal) != (&profile.topics, &profile.regex, &profile.principal)

@@ -1,0 +1,68 @@
+// Many members of one consumer group in one process, for bench/groups.py.
+//
+//	members clients|heartbeats BOOTSTRAP TOPIC PARTITIONS
+//
+// Each line of the standard input is a number of members to add. The answer is a line of JSON, once the partitions are
+// shared evenly again. `clients` are whole franz-go consumers. `heartbeats` only take part in the group, each over a
+// connection of its own; BOOTSTRAP must be the coordinator. The group has the name of the topic.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func main() {
+	bootstrap, topic := os.Args[2], os.Args[3]
+	partitions, err := strconv.Atoi(os.Args[4])
+	check(err)
+	member := map[string]func(string, string, int, *ledger){"clients": consume, "heartbeats": heartbeat}[os.Args[1]]
+	group := newLedger(partitions)
+	for members := 0; ; {
+		var more int
+		if _, err := fmt.Scan(&more); err != nil {
+			return
+		}
+		began := time.Now()
+		for range more {
+			members++
+			go member(bootstrap, topic, members, group)
+		}
+		for !group.isShared(members) {
+			if time.Since(began) > 2*time.Minute {
+				log.Fatal("the partitions are not shared after two minutes")
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		check(json.NewEncoder(os.Stdout).Encode(group.report(began)))
+	}
+}
+
+// consume never commits, so each new owner reads the one record of a partition.
+func consume(bootstrap, topic string, member int, group *ledger) {
+	release := func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
+		group.release(member, topics[topic])
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.ConsumeTopics(topic),
+		kgo.ConsumerGroup(topic), kgo.ServerSideBalancer(), kgo.DisableAutoCommit(), kgo.DisableClientMetrics(),
+		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release))
+	check(err)
+	for {
+		client.PollFetches(context.Background()).EachRecord(func(r *kgo.Record) { group.take(member, r.Partition) })
+		client.AllowRebalance()
+	}
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
