@@ -28,7 +28,7 @@ Figures = dict[str, float]
 
 
 @contextlib.contextmanager
-def group(kind: str, bootstrap: str, topic: str, partitions: int, replicas: int = 1) -> Iterator[Callable[[int], Any]]:
+def group(kind: str, bootstrap: str, topic: str, partitions: int, replicas: int = 1, fetch_wait: str = "5s") -> Iterator[Callable[[int], Any]]:
     """A topic with a record in each partition, and the function that adds members to its group."""
     with Peer(bootstrap.split(",")[0], patience=60) as peer:
         create_topic(peer, topic, partitions, replicas)
@@ -37,7 +37,7 @@ def group(kind: str, bootstrap: str, topic: str, partitions: int, replicas: int 
         producer.produce(topic, b"record", partition=partition)
     assert producer.flush(120) == 0
     del producer
-    words = [CACHE / "bench-members", kind, bootstrap, topic, str(partitions)]
+    words = [CACHE / "bench-members", kind, bootstrap, topic, str(partitions), fetch_wait]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 
         def add(members: int) -> Any:
@@ -54,7 +54,8 @@ def describe(broker: Broker, name: str) -> Any:
 
 def handover(broker: Broker) -> Figures:
     """Four members get six more, one at a time. This also warms Kafka's virtual machine up."""
-    with group("clients", broker.address, "handover", 240) as add:
+    # A further partition waits for the fetch that is under way. This is the default of Java and librdkafka.
+    with group("clients", broker.address, "handover", 240, fetch_wait="500ms") as add:
         add(4)
         joins = []
         for _ in range(6):
@@ -100,8 +101,8 @@ def rest(broker: Broker) -> Figures:
 
 
 def failover(folder: pathlib.Path) -> Figures:
-    """Three brokers of Milena. The session is short, so that it runs out within the measure."""
-    cluster = Cluster(folder, {"group.consumer.session.timeout.ms": 15_000}, kind="milena")
+    """Three brokers of Milena, watched for longer than a session."""
+    cluster = Cluster(folder, kind="milena")
 
     def members() -> set[str]:
         return {it["member_id"] for it in describe(cluster.brokers[cluster.coordinator("failover")], "failover")["members"]}
@@ -110,7 +111,7 @@ def failover(folder: pathlib.Path) -> Figures:
         add(300)
         before = members()
         cluster.brokers[cluster.coordinator("failover")].kill()
-        time.sleep(20)
+        time.sleep(50)
         return {
             "coordinator of 300 members killed: members removed (target 0)": len(before - members()),
             "coordinator of 300 members killed: partitions moved (target 0)": len(add(0)["pauses"]),

@@ -1,6 +1,6 @@
 // Many members of one consumer group in one process, for bench/groups.py.
 //
-//	members clients|heartbeats BOOTSTRAP TOPIC PARTITIONS
+//	members clients|heartbeats BOOTSTRAP TOPIC PARTITIONS FETCH_WAIT
 //
 // Each line of the standard input is a number of members to add. The answer is a line of JSON, once the partitions are
 // shared evenly again. `clients` are whole franz-go consumers. `heartbeats` only take part in the group, each over a
@@ -51,8 +51,12 @@ func consume(bootstrap, topic string, member int, group *ledger) {
 	release := func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 		group.release(member, topics[topic])
 	}
+	fetchWait, err := time.ParseDuration(os.Args[5])
+	check(err)
 	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.ConsumeTopics(topic),
 		kgo.ConsumerGroup(topic), kgo.ServerSideBalancer(), kgo.DisableAutoCommit(), kgo.DisableClientMetrics(),
+		// Without commits, only new metadata makes franz-go 1.22 give a dead coordinator up (docs/groups.md).
+		kgo.MetadataMaxAge(15*time.Second), kgo.FetchMaxWait(fetchWait),
 		kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release))
 	check(err)
 	for {

@@ -128,17 +128,18 @@ fn the_page_in_docs_is_current() {
     );
 }
 
-/// The documentation calls a setting obeyed: then some code outside the tables reads it, or a topic's setting that
-/// falls back to it.
+/// The documentation calls a setting obeyed: then some code outside the tables reads it, or a setting of a topic or
+/// group that falls back to it.
 #[test]
 fn a_setting_said_to_be_obeyed_is_read_somewhere() {
     let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut code = String::new();
     read_sources(&crates, &mut code);
-    let behind_topics: BTreeSet<_> =
-        TOPIC.iter().flat_map(|row| row.synonyms()).map(|synonym| synonym.name).collect();
+    let of_groups = crate::tables::resources::group::GROUP.iter().filter(|row| row.effect == Effect::Now);
+    let fallbacks: BTreeSet<_> =
+        TOPIC.iter().chain(of_groups).flat_map(|row| row.synonyms()).map(|synonym| synonym.name).collect();
     let unread: Vec<_> = all_rows()
-        .filter(|row| row.effect == Effect::Now && !behind_topics.contains(row.name))
+        .filter(|row| row.effect == Effect::Now && !fallbacks.contains(row.name))
         .filter(|row| !code.contains(&format!(".{}()", row.accessor)))
         // Read by name, for each listener.
         .filter(|row| !(crate::of_listener::is_read(row.name) && code.contains(&format!("\"{}\"", row.name))))

@@ -104,16 +104,12 @@ fn cluster_of_an_earlier_release_takes_up_transactions_of_the_second_protocol() 
 
 #[test]
 fn group_version_is_finalized_with_the_level_of_consumer_groups() {
-    let founded =
-        |level| crate::Image::default().with(1, &format(&crate::Image::default(), "id", Some(level)).records);
+    let founded = |level| Image::default().with(1, &format(&Image::default(), "id", Some(level)).records);
     assert_eq!([Level(3), Level(4)].map(|level| founded(level).feature("group.version")), [0, 1]);
     let image = founded(Level(3));
     let raise =
         [FeatureUpdate { name: milena_levels::FEATURE.into(), level: 4, upgrade: UpgradeType::Upgrade }];
     let records = update(&image, BrokerId(1), &raise, &[], false).unwrap().records;
-    assert!(crate::Command::on(&image, records[1..].to_vec()).is_err(), "not without the level");
-    assert_eq!(
-        image.with(2, &crate::Command::on(&image, records).unwrap().records).feature("group.version"),
-        1
-    );
+    assert!(Command::on(&image, records[1..].to_vec()).is_err(), "not without the level");
+    assert_eq!(image.with(2, &Command::on(&image, records).unwrap().records).feature("group.version"), 1);
 }

@@ -18,6 +18,8 @@ const WAITING_INTERVAL_MS: usize = 250;
 const WAITING_RATE: usize = 4;
 /// Shortest heartbeat interval of any other member.
 const RESTING_INTERVAL_MS: usize = 1_000;
+/// In a busy cluster, heartbeats are asked for at multiples of this time. Waking a thread costs more than a heartbeat.
+const GATHER_MS: u64 = 20;
 /// For this long after a new target, another one is likely.
 const UNSETTLED_MS: u64 = 10_000;
 /// An assignment that the member has not reported back after this time is sent again. A client that repeats a request
@@ -94,7 +96,11 @@ impl Turn<'_> {
             () if is_unsettled => RESTING_INTERVAL_MS.max(group.state.len()),
             () => RESTING_INTERVAL_MS.max(self.desk.consumer_members),
         };
-        group.timings.heartbeat_interval_ms.min(wanted.try_into().unwrap_or(i32::MAX))
+        let interval_ms = group.timings.heartbeat_interval_ms.min(wanted.try_into().unwrap_or(i32::MAX));
+        if group.timings.is_interval_set || interval_ms as usize <= RESTING_INTERVAL_MS {
+            return interval_ms;
+        }
+        interval_ms - ((self.now.monotonic_ms + interval_ms as u64) % GATHER_MS) as i32
     }
 
     fn consumer_leaves(
