@@ -7,7 +7,7 @@ import uuid
 from typing import Any
 
 from harness.drivers import until
-from harness.schemas import Fields
+from harness.jar_messages import Fields
 
 TOPIC = "consumed"
 # Regular expressions are matched against these; every one of them begins with `re.`.
@@ -122,7 +122,7 @@ def malformed(g: ProbedGroup) -> None:
     by_id = g.o.answer("Metadata", 12, topics=[{"name": "", "topic_id": uuid.UUID(int=848)}])
     g.note("deleted topic by id", by_id["topics"])
     g.ask("empty id", "ConsumerGroupDescribe", 0, group_ids=[""])
-    answer = g.o.answer("ConsumerGroupHeartbeat", 0, group_id=g.name, member_id="", **joining())
+    answer = g.o.answer("ConsumerGroupHeartbeat", 0, group_id=g.name, member_id="", **joining(server_assignor="range"))
     g.note("version 0", {**answer, "member_id": bool(answer["member_id"])})
     g.join("no topics", "b", subscribed_topic_names=[])
     g.join("missing topic", "c", subscribed_topic_names=["never-made"])

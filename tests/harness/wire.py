@@ -14,7 +14,7 @@ import cramjam
 import lz4.frame
 import zstandard
 
-from harness import schemas
+from harness import jar_messages
 
 PACKAGES = [importlib.import_module(f"kafka.protocol.{name}") for name in ("admin", "consumer", "metadata", "producer")]
 
@@ -62,8 +62,8 @@ class Peer:
     def encode(self, name, version, **fields):
         """The whole frame of a request; the next correlation id is used."""
         self.correlation += 1
-        if name in schemas.NAMES:
-            return schemas.encode(name, version, self.correlation, fields)
+        if name in jar_messages.NAMES:
+            return jar_messages.encode(name, version, self.correlation, fields)
         request = build(message_class(name + "Request"), version, fields)
         request.with_header(correlation_id=self.correlation, client_id="raw")
         return bytes(request.encode(version=version, header=True, framed=True))
@@ -90,8 +90,8 @@ class Peer:
         return bytes(got)
 
     def receive(self, name, version):
-        if name in schemas.NAMES:
-            return schemas.decode(name, version, self.correlation, self.frame())
+        if name in jar_messages.NAMES:
+            return jar_messages.decode(name, version, self.correlation, self.frame())
         answer = message_class(name + "Response").decode(self.frame(), version=version, header=True)
         assert answer.header.correlation_id == self.correlation, f"answer to {answer.header.correlation_id}, wanted {self.correlation}"
         return answer.to_dict(json=False)

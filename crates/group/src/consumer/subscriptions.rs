@@ -2,7 +2,7 @@
 //!
 //! The results are not stored. The group stores their hash, which tells whether its target is still right.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::assign::SubscribedTopics;
 use crate::catalog::{Catalog, CatalogTopic};
@@ -18,7 +18,7 @@ pub(crate) struct ResolvedSubscriptions {
     pub distinct: Vec<SubscribedTopics>,
     /// For each member, an index into `distinct`.
     pub of_members: Vec<usize>,
-    /// Does not depend on the members' ids or order.
+    /// Does not depend on the members' ids or order, or on members without topics.
     pub hash: u64,
 }
 
@@ -30,7 +30,8 @@ impl ResolvedSubscriptions {
         catalog: &dyn Catalog,
     ) -> Self {
         let (mut known, mut matches, mut indexes) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let (mut distinct, mut of_members, mut hashes) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut distinct, mut of_members, mut hashes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut hash = 0_u64;
         for member in members {
             let MemberProfile { topics, regex, principal, client_host, .. } = member;
             let viewer = (!regex.is_empty()).then_some((principal, client_host));
@@ -41,19 +42,23 @@ impl ResolvedSubscriptions {
                 let named = topics.iter().filter_map(|name| catalog.topic(name));
                 let found: SubscribedTopics =
                     named.chain(visible.copied()).map(|it| (it.id, it.partitions)).collect();
-                let hash = TopicsHash::default().with(regex.as_bytes()).with(principal.as_bytes());
-                if !found.is_empty() {
-                    hashes
-                        .insert(found.iter().fold(hash, |hash, (id, count)| hash.with_topic(*id, *count)).0);
-                }
                 *indexes.entry(found).or_insert_with_key(|found| {
+                    hashes.push(
+                        found
+                            .iter()
+                            .fold(TopicsHash::default(), |hash, (id, count)| hash.with_topic(*id, *count)),
+                    );
                     distinct.push(found.clone());
                     distinct.len() - 1
                 })
             });
             of_members.push(*index);
+            if !distinct[*index].is_empty() {
+                // Two members may exchange their permissions. A static member stays the same on another host.
+                let place = viewer.map_or("", |(_, host)| member.instance_id.as_ref().unwrap_or(host));
+                hash = hash.wrapping_add(hashes[*index].with(principal.as_bytes()).with(place.as_bytes()).0);
+            }
         }
-        let hash = hashes.iter().fold(TopicsHash::default(), |hash, it| hash.with(&it.to_be_bytes())).0;
         Self { distinct, of_members, hash }
     }
 }
