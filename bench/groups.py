@@ -28,7 +28,14 @@ Figures = dict[str, float]
 
 
 @contextlib.contextmanager
-def group(kind: str, bootstrap: str, topic: str, partitions: int, replicas: int = 1, fetch_wait: str = "5s") -> Iterator[Callable[[int], Any]]:
+def group(
+    kind: str,
+    bootstrap: str,
+    topic: str,
+    partitions: int,
+    replicas: int = 1,
+    fetch_wait: str = "5s",
+) -> Iterator[Callable[[int], Any]]:
     """A topic with a record in each partition, and the function that adds members to its group."""
     with Peer(bootstrap.split(",")[0], patience=60) as peer:
         create_topic(peer, topic, partitions, replicas)
@@ -37,8 +44,17 @@ def group(kind: str, bootstrap: str, topic: str, partitions: int, replicas: int 
         producer.produce(topic, b"record", partition=partition)
     assert producer.flush(120) == 0
     del producer
-    words = [CACHE / "bench-members", kind, bootstrap, topic, str(partitions), fetch_wait]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+    words = [
+        CACHE / "bench-members",
+        kind,
+        bootstrap,
+        topic,
+        str(partitions),
+        fetch_wait,
+    ]
+    with subprocess.Popen(
+        words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as process:
 
         def add(members: int) -> Any:
             print(members, file=process.stdin, flush=True)
@@ -64,8 +80,12 @@ def handover(broker: Broker) -> Figures:
             joins.append(add(1))
     pauses = sorted(pause for it in joins for pause in it["pauses"])
     return {
-        "a moving partition is not read, p99 (s; target 1.5)": pauses[len(pauses) * 99 // 100],
-        "a new member reads its whole share, longest (s)": max(it["shared"] for it in joins),
+        "a moving partition is not read, p99 (s; target 1.5)": pauses[
+            len(pauses) * 99 // 100
+        ],
+        "a new member reads its whole share, longest (s)": max(
+            it["shared"] for it in joins
+        ),
     }
 
 
@@ -73,7 +93,9 @@ def start(broker: Broker) -> Figures:
     with group("clients", broker.address, "start", 1_000) as add:
         report = add(1_000)
     return {
-        "1,000 members start: all 1,000 partitions read (s; target 5)": report["all_read"],
+        "1,000 members start: all 1,000 partitions read (s; target 5)": report[
+            "all_read"
+        ],
         "1,000 members start: each reads its own partition (s)": report["shared"],
     }
 
@@ -86,7 +108,10 @@ def rest(broker: Broker) -> Figures:
         def is_stable() -> bool:
             time.sleep(2)
             described = describe(broker, "rest")
-            return (described["group_state"], len(described["members"])) == ("Stable", 10_000)
+            return (described["group_state"], len(described["members"])) == (
+                "Stable",
+                10_000,
+            )
 
         until(is_stable, 180, lambda: "10,000 members in a stable group")
         joined = time.monotonic() - began
@@ -105,16 +130,28 @@ def failover(folder: pathlib.Path) -> Figures:
     cluster = Cluster(folder, kind="milena")
 
     def members() -> set[str]:
-        return {it["member_id"] for it in describe(cluster.brokers[cluster.coordinator("failover")], "failover")["members"]}
+        return {
+            it["member_id"]
+            for it in describe(
+                cluster.brokers[cluster.coordinator("failover")], "failover"
+            )["members"]
+        }
 
-    with cluster, group("clients", cluster.bootstrap, "failover", 300, replicas=3) as add:
+    with (
+        cluster,
+        group("clients", cluster.bootstrap, "failover", 300, replicas=3) as add,
+    ):
         add(300)
         before = members()
         cluster.brokers[cluster.coordinator("failover")].kill()
         time.sleep(50)
         return {
-            "coordinator of 300 members killed: members removed (target 0)": len(before - members()),
-            "coordinator of 300 members killed: partitions moved (target 0)": len(add(0)["pauses"]),
+            "coordinator of 300 members killed: members removed (target 0)": len(
+                before - members()
+            ),
+            "coordinator of 300 members killed: partitions moved (target 0)": len(
+                add(0)["pauses"]
+            ),
         }
 
 
@@ -139,7 +176,10 @@ def main() -> None:
     print("| measure | Milena | Apache Kafka | ratio |\n|---|---|---|---|")
     for name, ours in figures["milena"].items():
         theirs = figures["apache"].get(name)
-        print(f"| {name} | {ours:.3g} |", f"{theirs:.3g} | {ours / theirs:.2f} |" if theirs else "| |")
+        print(
+            f"| {name} | {ours:.3g} |",
+            f"{theirs:.3g} | {ours / theirs:.2f} |" if theirs else "| |",
+        )
     if arguments.out:
         arguments.out.write_text(json.dumps(figures, indent=1))
 

@@ -93,7 +93,15 @@ def add_consumer_group(cluster: Cluster) -> None:
 
 def consumer_group(cluster: Cluster) -> dict[str, object]:
     """Its epochs, members and assignments."""
-    words = ["group", "describe", "assigned", "--format", "json", "-b", cluster.bootstrap]
+    words = [
+        "group",
+        "describe",
+        "assigned",
+        "--format",
+        "json",
+        "-b",
+        cluster.bootstrap,
+    ]
     (group,) = json.loads(subprocess.check_output([MILENA, *words], timeout=60))
     return {key: group[key] for key in ("group_epoch", "assignment_epoch", "members")}
 

@@ -29,7 +29,11 @@ def schema(message: str) -> Fields:
 
 
 def unsigned(value: int) -> bytes:
-    return bytes([value]) if value < 128 else bytes([value & 127 | 128]) + unsigned(value >> 7)
+    return (
+        bytes([value])
+        if value < 128
+        else bytes([value & 127 | 128]) + unsigned(value >> 7)
+    )
 
 
 def read_unsigned(source: io.BytesIO) -> int:
@@ -54,7 +58,9 @@ class Layout:
 
     def write(self, kind: str, field: Fields, value: Any) -> bytes:
         if kind in NUMBERS:
-            return struct.pack(NUMBERS[kind], int(field.get("default", 0)) if value is None else value)
+            return struct.pack(
+                NUMBERS[kind], int(field.get("default", 0)) if value is None else value
+            )
         if value is None:
             return b"\0"
         if kind == "uuid":
@@ -62,14 +68,24 @@ class Layout:
         if kind == "string":
             return unsigned(len(value.encode()) + 1) + value.encode()
         if kind.startswith("[]"):
-            return unsigned(len(value) + 1) + b"".join(self.write(kind[2:], field, it) for it in value)
+            return unsigned(len(value) + 1) + b"".join(
+                self.write(kind[2:], field, it) for it in value
+            )
         fields = self.fields(kind, field)
         assert value.keys() <= fields.keys(), value
-        return b"".join(self.write(it["type"], it, value.get(name)) for name, it in fields.items()) + b"\0"
+        return (
+            b"".join(
+                self.write(it["type"], it, value.get(name))
+                for name, it in fields.items()
+            )
+            + b"\0"
+        )
 
     def read(self, kind: str, field: Fields, source: io.BytesIO) -> Any:
         if kind in NUMBERS:
-            return struct.unpack(NUMBERS[kind], source.read(struct.calcsize(NUMBERS[kind])))[0]
+            return struct.unpack(
+                NUMBERS[kind], source.read(struct.calcsize(NUMBERS[kind]))
+            )[0]
         if kind == "uuid":
             return uuid.UUID(bytes=source.read(16))
         if kind == "string" or kind.startswith("[]"):
@@ -79,9 +95,16 @@ class Layout:
             if kind == "string":
                 return source.read(length).decode()
             return [self.read(kind[2:], field, source) for _ in range(length)]
-        if "nullableVersions" in field and field["type"] == kind and source.read(1) == b"\xff":
+        if (
+            "nullableVersions" in field
+            and field["type"] == kind
+            and source.read(1) == b"\xff"
+        ):
             return None
-        value = {name: self.read(it["type"], it, source) for name, it in self.fields(kind, field).items()}
+        value = {
+            name: self.read(it["type"], it, source)
+            for name, it in self.fields(kind, field).items()
+        }
         assert source.read(1) == b"\0", "tagged fields"
         return value
 
@@ -89,7 +112,9 @@ class Layout:
 def encode(name: str, version: int, correlation: int, fields: Fields) -> bytes:
     """The whole frame of a request."""
     layout = Layout(f"{name}Request", version)
-    header = struct.pack(">hhih3sx", layout.schema["apiKey"], version, correlation, 3, b"raw")
+    header = struct.pack(
+        ">hhih3sx", layout.schema["apiKey"], version, correlation, 3, b"raw"
+    )
     frame = header + layout.write(name, layout.schema, fields)
     return struct.pack(">i", len(frame)) + frame
 

@@ -23,10 +23,18 @@ class Subscriber:
         self.records: list[tuple[int, int]] = []
         self.other_lines: collections.deque[str] = collections.deque(maxlen=4)
         words = [*BY_NAME[client].command, "subscribe", *arguments]
-        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(
+            words,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         self.listener = threading.Thread(target=self.listen, daemon=True)
         self.listener.start()
-        threading.Thread(target=self.other_lines.extend, args=(self.process.stderr,), daemon=True).start()
+        threading.Thread(
+            target=self.other_lines.extend, args=(self.process.stderr,), daemon=True
+        ).start()
 
     def listen(self) -> None:
         for line in self.process.stdout:
@@ -34,7 +42,11 @@ class Subscriber:
             if "change" in told:
                 self.changes.append(told)
                 partition = {(told["topic"], told["partition"])}
-                self.owned = self.owned | partition if told["change"] == "assigned" else self.owned - partition
+                self.owned = (
+                    self.owned | partition
+                    if told["change"] == "assigned"
+                    else self.owned - partition
+                )
             elif "offset" in told:
                 self.records.append((told["partition"], told["offset"]))
             else:
@@ -61,18 +73,29 @@ class Subscribers:
         self.bootstrap, self.group = bootstrap, group
         self.all: list[Subscriber] = []
 
-    def start(self, client: str, subscription: str, protocol: str = "consumer", *instance: str) -> Subscriber:
-        self.all.append(Subscriber(client, self.bootstrap, subscription, self.group, protocol, *instance))
+    def start(
+        self, client: str, subscription: str, protocol: str = "consumer", *instance: str
+    ) -> Subscriber:
+        self.all.append(
+            Subscriber(
+                client, self.bootstrap, subscription, self.group, protocol, *instance
+            )
+        )
         return self.all[-1]
 
     def wait_shared(self, topics: dict[str, int], *members: Subscriber) -> None:
         """Until these members own all partitions of the topics, evenly."""
-        wanted = sorted((topic, index) for topic, count in topics.items() for index in range(count))
+        wanted = sorted(
+            (topic, index) for topic, count in topics.items() for index in range(count)
+        )
 
         def is_shared() -> bool:
             assert all(it.process.poll() is None for it in members), members
             sizes = [len(it.owned) for it in members]
-            return sorted(each for it in members for each in it.owned) == wanted and max(sizes) - min(sizes) <= 1
+            return (
+                sorted(each for it in members for each in it.owned) == wanted
+                and max(sizes) - min(sizes) <= 1
+            )
 
         until(is_shared, PATIENCE, lambda: members)
 
@@ -93,5 +116,9 @@ class Subscribers:
         def read() -> list[tuple[int, int]]:
             return [record for it in self.all for record in it.records]
 
-        until(lambda: set(read()) >= written, PATIENCE, lambda: (len(written - set(read())), self.all))
+        until(
+            lambda: set(read()) >= written,
+            PATIENCE,
+            lambda: (len(written - set(read())), self.all),
+        )
         return len(read()) - len(set(read()))

@@ -17,7 +17,10 @@ from harness.tools import Tools
 CLIENTS = ("java", "confluent-kafka", "franz-go")
 PARTITIONS = 12
 
-pytestmark = [pytest.mark.skipif(KIND == "apache", reason="needs Milena's tools"), pytest.mark.usefixtures("whole_again")]
+pytestmark = [
+    pytest.mark.skipif(KIND == "apache", reason="needs Milena's tools"),
+    pytest.mark.usefixtures("whole_again"),
+]
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +65,9 @@ def pause_coordinator(cluster, group):
     paused = cluster.coordinator(group)
 
     def named():
-        answer = cluster.ask("FindCoordinator", 3, to=paused % 3 + 1, key=group, key_type=0)
+        answer = cluster.ask(
+            "FindCoordinator", 3, to=paused % 3 + 1, key=group, key_type=0
+        )
         return answer["node_id"]
 
     cluster.brokers[paused].freeze()
@@ -70,7 +75,9 @@ def pause_coordinator(cluster, group):
     cluster.brokers[paused].freeze(False)
 
 
-def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(cluster, topic, group, load):
+def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(
+    cluster, topic, group, load
+):
     members = []
     for client in CLIENTS:
         members.append(group.start(client, topic))
@@ -82,10 +89,23 @@ def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(cluste
 
     cluster.brokers[cluster.coordinator(topic)].kill()
     records = written(load)
-    until(lambda: sum(it["committed_offset"] or 0 for it in described(cluster, topic)["partitions"]) == len(records), PATIENCE, lambda: described(cluster, topic))
+    until(
+        lambda: (
+            sum(
+                it["committed_offset"] or 0
+                for it in described(cluster, topic)["partitions"]
+            )
+            == len(records)
+        ),
+        PATIENCE,
+        lambda: described(cluster, topic),
+    )
     after = described(cluster, topic)
     assert after["coordinator"] != before["coordinator"]
-    assert (after["group_epoch"], after["members"]) == (before["group_epoch"], before["members"])
+    assert (after["group_epoch"], after["members"]) == (
+        before["group_epoch"],
+        before["members"],
+    )
     assert [len(it.changes) for it in members] == changes
 
     cluster.make_whole()
@@ -108,7 +128,9 @@ def test_group_migrates_there_and_back_under_load(cluster, topic, group, load, c
             group.wait_shared({topic: PARTITIONS}, *members)
             types.append(described(cluster, topic)["type"])
     assert types[:5] == ["consumer"] * 5
-    until(lambda: described(cluster, topic)["type"] == "classic", PATIENCE, lambda: types)
+    until(
+        lambda: described(cluster, topic)["type"] == "classic", PATIENCE, lambda: types
+    )
     group.check_single_owners()
     assert group.read_twice(written(load)) == 0
 
@@ -120,11 +142,17 @@ def test_regular_expression_follows_the_topics(cluster, topic, group):
     cluster.create(f"{topic}-1", 3)
     group.wait_shared({topic: PARTITIONS, f"{topic}-1": 3}, *members)
     grown = {"name": f"{topic}-1", "count": 6, "assignments": None}
-    cluster.ask("CreatePartitions", 2, topics=[grown], timeout_ms=30_000, validate_only=False)
+    cluster.ask(
+        "CreatePartitions", 2, topics=[grown], timeout_ms=30_000, validate_only=False
+    )
     group.wait_shared({topic: PARTITIONS, f"{topic}-1": 6}, *members)
     cluster.ask("DeleteTopics", 4, topic_names=[f"{topic}-1"], timeout_ms=30_000)
     group.wait_shared({topic: PARTITIONS}, *members)
-    until(lambda: described(cluster, topic)["state"] == "Stable", PATIENCE, lambda: described(cluster, topic))
+    until(
+        lambda: described(cluster, topic)["state"] == "Stable",
+        PATIENCE,
+        lambda: described(cluster, topic),
+    )
 
 
 def test_static_members_restart_without_a_rebalance(cluster, topic, group):
@@ -135,7 +163,10 @@ def test_static_members_restart_without_a_rebalance(cluster, topic, group):
         members[at].close()
         members[at] = group.start(client, topic, "consumer", client)
     group.wait_shared({topic: PARTITIONS}, *members)
-    assert ([it.owned for it in members], described(cluster, topic)["group_epoch"]) == before
+    assert (
+        [it.owned for it in members],
+        described(cluster, topic)["group_epoch"],
+    ) == before
 
 
 def test_transaction_commits_offsets_only_for_the_present_owner(cluster, topic, group):
@@ -145,12 +176,18 @@ def test_transaction_commits_offsets_only_for_the_present_owner(cluster, topic, 
     producer.init_transactions(PATIENCE)
 
     def owned(count):
-        until(lambda: consumer.poll(0.05) is None and len(consumer.assignment()) == count, PATIENCE, consumer.assignment)
+        until(
+            lambda: consumer.poll(0.05) is None and len(consumer.assignment()) == count,
+            PATIENCE,
+            consumer.assignment,
+        )
         return {it.partition for it in consumer.assignment()}
 
     def commit(partition):
         producer.begin_transaction()
-        producer.send_offsets_to_transaction([TopicPartition(topic, partition, 7)], earlier, PATIENCE)
+        producer.send_offsets_to_transaction(
+            [TopicPartition(topic, partition, 7)], earlier, PATIENCE
+        )
         producer.commit_transaction(PATIENCE)
 
     consumer.subscribe([topic])
@@ -162,38 +199,72 @@ def test_transaction_commits_offsets_only_for_the_present_owner(cluster, topic, 
     with pytest.raises(KafkaException, match="ILLEGAL_GENERATION"):
         commit(min(everything - kept))
     partitions = described(cluster, topic)["partitions"]
-    assert [it["partition"] for it in partitions if it["committed_offset"] == 7] == [min(kept)]
+    assert [it["partition"] for it in partitions if it["committed_offset"] == 7] == [
+        min(kept)
+    ]
     consumer.close()
 
 
 def test_tools_metrics_and_events_show_a_group_that_migrates(cluster, topic, group):
     old = group.start("confluent-kafka", topic, "cooperative")
     group.wait_shared({topic: PARTITIONS}, old)
-    group.wait_shared({topic: PARTITIONS}, old, group.start("franz-go", topic, "consumer", "static"))
+    group.wait_shared(
+        {topic: PARTITIONS}, old, group.start("franz-go", topic, "consumer", "static")
+    )
     describe = ("kafka-consumer-groups", "--describe", "--group", topic, "--verbose")
-    for line in (describe, (*describe, "--members"), (*describe, "--state"), ("kafka-groups", "--list")):
+    for line in (
+        describe,
+        (*describe, "--members"),
+        (*describe, "--state"),
+        ("kafka-groups", "--list"),
+    ):
         words = (*line, "--bootstrap-server", cluster.bootstrap)
         ours = subprocess.check_output([MILENA, *words], text=True, timeout=PATIENCE)
-        assert sorted(ours.splitlines()) == sorted(Tools("4.3.1").run(*words).splitlines())
+        assert sorted(ours.splitlines()) == sorted(
+            Tools("4.3.1").run(*words).splitlines()
+        )
 
     shown = described(cluster, topic)
-    assert (shown["type"], shown["state"], shown["assignor"]) == ("consumer", "Stable", "uniform")
-    assert sorted((it["protocol"], it["epoch"], it["partitions"]) for it in shown["members"]) == [
-        (protocol, shown["group_epoch"], 6) for protocol in ("classic", "consumer")
-    ]
+    assert (shown["type"], shown["state"], shown["assignor"]) == (
+        "consumer",
+        "Stable",
+        "uniform",
+    )
+    assert sorted(
+        (it["protocol"], it["epoch"], it["partitions"]) for it in shown["members"]
+    ) == [(protocol, shown["group_epoch"], 6) for protocol in ("classic", "consumer")]
     samples = scrape(list(cluster.brokers.values()))
     assert values(samples, "kafka_consumergroup_members", consumergroup=topic) == [2]
-    assert sum(values(samples, "kafka_server_group_coordinator_metrics_consumer_group_count", state="stable")) >= 1
+    assert (
+        sum(
+            values(
+                samples,
+                "kafka_server_group_coordinator_metrics_consumer_group_count",
+                state="stable",
+            )
+        )
+        >= 1
+    )
 
 
 def test_examples_of_the_manual_run(cluster):
-    page = (REPO / "docs/groups.md").read_text().replace("localhost:9092", cluster.bootstrap)
+    page = (
+        (REPO / "docs/groups.md")
+        .read_text()
+        .replace("localhost:9092", cluster.bootstrap)
+    )
     cluster.create("orders", 4)
     NEUTRAL.run("produce", cluster.bootstrap, "orders", "none", "all", 0, 1, lately())
     (program,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    read = subprocess.check_output([NEUTRAL.command[0], "-c", program], text=True, timeout=PATIENCE)
+    read = subprocess.check_output(
+        [NEUTRAL.command[0], "-c", program], text=True, timeout=PATIENCE
+    )
     assert "value-0" in read
-    lines = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)).replace("\\\n", "").splitlines()
+    lines = (
+        "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
+        .replace("\\\n", "")
+        .splitlines()
+    )
     assert lines
     for line in lines:
         words = shlex.split(line, comments=True)[1:]

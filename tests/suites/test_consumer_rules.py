@@ -11,12 +11,18 @@ from harness.probe import Observer, make
 from harness.probe_consumer_groups import TOPIC, ProbedGroup, joining
 from harness.wire import Peer
 
-pytestmark = pytest.mark.skipif(KIND == "apache", reason="test_differential.py compares with Apache Kafka")
+pytestmark = pytest.mark.skipif(
+    KIND == "apache", reason="test_differential.py compares with Apache Kafka"
+)
 
 
 def join(broker, member="a", source="", **fields):
     with Peer(broker.address, source=source) as peer:
-        return peer.ask("ConsumerGroupHeartbeat", 1, **joining(**{"group_id": "g", "member_id": member, **fields}))
+        return peer.ask(
+            "ConsumerGroupHeartbeat",
+            1,
+            **joining(**{"group_id": "g", "member_id": member, **fields}),
+        )
 
 
 def describe(broker, source=""):
@@ -27,13 +33,20 @@ def describe(broker, source=""):
 def observed(broker):
     observer = Observer(broker.address)
     make(observer, TOPIC, 4)
-    observer.until_ok("OffsetFetch", 7, lambda it: it["error_code"], group_id="g", topics=None)
+    observer.until_ok(
+        "OffsetFetch", 7, lambda it: it["error_code"], group_id="g", topics=None
+    )
     return observer
 
 
 @pytest.mark.parametrize(
     ("policy", "upgrade", "classic_join", "type_afterwards"),
-    [("bidirectional", 0, 0, "classic"), ("UPGRADE", 0, 0, "consumer"), ("downgrade", 69, 0, "classic"), ("disabled", 69, 23, "consumer")],
+    [
+        ("bidirectional", 0, 0, "classic"),
+        ("UPGRADE", 0, 0, "consumer"),
+        ("downgrade", 69, 0, "classic"),
+        ("disabled", 69, 23, "consumer"),
+    ],
 )
 def test_migration_policy(tmp_path, policy, upgrade, classic_join, type_afterwards):
     with Broker(tmp_path, {"group.consumer.migration.policy": policy}) as broker:
@@ -45,27 +58,54 @@ def test_migration_policy(tmp_path, policy, upgrade, classic_join, type_afterwar
         group.classic_join("second", "")
         assert observer.seen["ConsumerGroups/g/second/error_code"] == classic_join
         group.beat("leaves", "a", member_epoch=-1)
-        assert milena_json(broker, "group", "describe", "g")[0]["type"] == type_afterwards
+        assert (
+            milena_json(broker, "group", "describe", "g")[0]["type"] == type_afterwards
+        )
 
 
 def test_limits_and_the_session_of_a_group_hold_and_leave_events(tmp_path):
-    settings = {"max.size": 1, "assignors": "range", "min.session.timeout.ms": 1, "min.heartbeat.interval.ms": 1}
-    with Broker(tmp_path, {f"group.consumer.{name}": it for name, it in settings.items()}) as broker:
+    settings = {
+        "max.size": 1,
+        "assignors": "range",
+        "min.session.timeout.ms": 1,
+        "min.heartbeat.interval.ms": 1,
+    }
+    with Broker(
+        tmp_path, {f"group.consumer.{name}": it for name, it in settings.items()}
+    ) as broker:
         group = ProbedGroup(observed(broker), "g")
         assert join(broker)["heartbeat_interval_ms"] == 7_000
         assert describe(broker)["assignor_name"] == "range"
         assert join(broker, "b")["error_code"] == 81
         assert join(broker, server_assignor="uniform")["error_code"] == 112
         assert join(broker, subscribed_topic_regex="a" * 9_000)["error_code"] == 128
-        assert join(broker, subscribed_topic_names=[f"{n:0200}" for n in range(12_000)])["error_code"] == 81
-        group.alter("short", {"consumer.session.timeout.ms": 300, "consumer.heartbeat.interval.ms": 100})
+        assert (
+            join(broker, subscribed_topic_names=[f"{n:0200}" for n in range(12_000)])[
+                "error_code"
+            ]
+            == 81
+        )
+        group.alter(
+            "short",
+            {"consumer.session.timeout.ms": 300, "consumer.heartbeat.interval.ms": 100},
+        )
         assert join(broker)["heartbeat_interval_ms"] == 100
-        until(lambda: describe(broker)["group_state"] == "Empty", 30, lambda: describe(broker))
+        until(
+            lambda: describe(broker)["group_state"] == "Empty",
+            30,
+            lambda: describe(broker),
+        )
 
         def events():
-            return json.dumps(milena_json(broker, "cluster", "events", "--kind", "group,rebalance"))
+            return json.dumps(
+                milena_json(broker, "cluster", "events", "--kind", "group,rebalance")
+            )
 
-        causes = ("a member joined", "raise group.consumer.max.size", "no heartbeat within the session timeout")
+        causes = (
+            "a member joined",
+            "raise group.consumer.max.size",
+            "no heartbeat within the session timeout",
+        )
         until(lambda: all(cause in events() for cause in causes), 30, events)
 
 
@@ -73,9 +113,21 @@ def test_feature_switches_the_protocol_off_and_on(tmp_path):
     with Broker(tmp_path) as broker:
         observer = observed(broker)
         for level, way, code in ((0, 2, 35), (1, 1, 0)):
-            update = {"feature": "group.version", "max_version_level": level, "upgrade_type": way}
-            assert observer.answer("UpdateFeatures", 1, timeout_ms=30_000, feature_updates=[update])["error_code"] == 0
-            assert (join(broker)["error_code"], describe(broker)["error_code"]) == (code, code)
+            update = {
+                "feature": "group.version",
+                "max_version_level": level,
+                "upgrade_type": way,
+            }
+            assert (
+                observer.answer(
+                    "UpdateFeatures", 1, timeout_ms=30_000, feature_updates=[update]
+                )["error_code"]
+                == 0
+            )
+            assert (join(broker)["error_code"], describe(broker)["error_code"]) == (
+                code,
+                code,
+            )
 
 
 def test_regular_expression_gives_each_member_the_topics_that_it_may_describe(tmp_path):
@@ -88,17 +140,38 @@ def test_regular_expression_gives_each_member_the_topics_that_it_may_describe(tm
         observer = observed(broker)
 
         def allow(host):
-            entry = {"resource_type": 2, "resource_name": TOPIC, "resource_pattern_type": 3, "principal": "User:*"}
-            observer.answer("CreateAcls", 2, creations=[{**entry, "host": host, "operation": 3, "permission_type": 3}])
+            entry = {
+                "resource_type": 2,
+                "resource_name": TOPIC,
+                "resource_pattern_type": 3,
+                "principal": "User:*",
+            }
+            observer.answer(
+                "CreateAcls",
+                2,
+                creations=[
+                    {**entry, "host": host, "operation": 3, "permission_type": 3}
+                ],
+            )
 
         def targets():
             group = describe(broker)
-            topics = [it["target_assignment"]["topic_partitions"] for it in group["members"]]
-            return group["group_state"] != "Assigning" and [sum(len(it["partitions"]) for it in each) for each in topics]
+            topics = [
+                it["target_assignment"]["topic_partitions"] for it in group["members"]
+            ]
+            return group["group_state"] != "Assigning" and [
+                sum(len(it["partitions"]) for it in each) for each in topics
+            ]
 
         allow("127.0.0.1")
         for member, source in (("a", ""), ("b", stranger)):
-            join(broker, member, source, subscribed_topic_names=[], subscribed_topic_regex="con.*")
+            join(
+                broker,
+                member,
+                source,
+                subscribed_topic_names=[],
+                subscribed_topic_regex="con.*",
+            )
         until(targets, 30, lambda: describe(broker))
         assert targets() == [4, 0]
         assert describe(broker, stranger)["error_code"] == 29

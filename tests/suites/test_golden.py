@@ -12,7 +12,15 @@ import pytest
 from harness.broker import KIND, REPO
 from harness.cluster import MILENA
 from harness.drivers import until
-from harness.golden import Writer, add_consumer_group, brokers, consumer_group, enable_authorizer, security, static_consumer
+from harness.golden import (
+    Writer,
+    add_consumer_group,
+    brokers,
+    consumer_group,
+    enable_authorizer,
+    security,
+    static_consumer,
+)
 from harness.inventory import differences, inventory
 from harness.releases import LAST
 
@@ -93,8 +101,14 @@ def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release)
         early = static_consumer(cluster, "early")
         assert "version not supported" in early.poll(60).error().str()
         early.close()
-        features = cluster.ask("ApiVersions", 4, client_software_name="a", client_software_version="1")
-        assert [it["max_version"] for it in features["supported_features"] if it["name"] == "group.version"] == [0]
+        features = cluster.ask(
+            "ApiVersions", 4, client_software_name="a", client_software_version="1"
+        )
+        assert [
+            it["max_version"]
+            for it in features["supported_features"]
+            if it["name"] == "group.version"
+        ] == [0]
         assert milena("cluster", "upgrade", "finalize").returncode == 0
         assert milena("security", "user", "add", "shop").returncode == 0
         meta = late.data / "meta.properties"

@@ -17,12 +17,25 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from harness.golden import Writer, add_consumer_group, add_security, brokers, consumer_group, enable_authorizer, security
+from harness.golden import (
+    Writer,
+    add_consumer_group,
+    add_security,
+    brokers,
+    consumer_group,
+    enable_authorizer,
+    security,
+)
 from harness.inventory import inventory
 
 
 def make(
-    binary: pathlib.Path, archive: pathlib.Path, nodes: int, killed: bool, users: bool, consumers: bool
+    binary: pathlib.Path,
+    archive: pathlib.Path,
+    nodes: int,
+    killed: bool,
+    users: bool,
+    consumers: bool,
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
@@ -69,7 +82,9 @@ if __name__ == "__main__":
     parser.add_argument(
         "--users", action="store_true", help="add a user, a quota and permissions"
     )
-    parser.add_argument("--consumers", action="store_true", help="add a group of the consumer protocol")
+    parser.add_argument(
+        "--consumers", action="store_true", help="add a group of the consumer protocol"
+    )
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
