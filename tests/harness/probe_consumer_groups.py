@@ -20,8 +20,8 @@ a ^a a$ .* a|b a* a+? a** a*+ a?? a{2} a{1,} a{,2} a{2,1} a{1001} a{01} {2} a{ (
 \x{61} \x6 \u0061 \Qa-\E1 \E \d \D \w+ \W \s \S \pL \PL \p{Lu} \p{^Lu} \p{Latin} \p{Greek} \p{Alpha} \p{Any} \ba
 a\B. a\z a\Z \C \< \- \_ \e \h [a-b]+ [b-a] [^a] []a] [^]a] [a-] [a-b-1]+ [a&&b] [a--b] [--1] [a~~b] [[a]b]
 [[:alpha:]] [[:^lower:]] [[:no:]] [\d-a] [a-\d] [\b] (?i)[^a] (?i)\p{Lu} () (|a) \b{start}a é|a
-""".split()
-TOKENS = r"a a b 1 - . * + ? | ( ) [ ] ^ {1,2} \w \d (?i) [ab] (a|b)".split()
+""".split()  # noqa: SIM905
+TOKENS = r"a a b 1 - . * + ? | ( ) [ ] ^ {1,2} \w \d (?i) [ab] (a|b)".split()  # noqa: SIM905
 
 
 def joining(**fields: Any) -> Fields:

@@ -135,7 +135,7 @@ fn a_setting_said_to_be_obeyed_is_read_somewhere() {
     let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut code = String::new();
     read_sources(&crates, &mut code);
-    let of_groups = crate::tables::resources::group::GROUP.iter().filter(|row| row.effect == Effect::Now);
+    let of_groups = resources::group::GROUP.iter().filter(|row| row.effect == Effect::Now);
     let fallbacks: BTreeSet<_> =
         TOPIC.iter().chain(of_groups).flat_map(|row| row.synonyms()).map(|synonym| synonym.name).collect();
     let unread: Vec<_> = all_rows()
