@@ -16,6 +16,7 @@ mod doctor;
 mod each;
 mod explain;
 mod group;
+mod group_members;
 mod group_offsets;
 mod group_reset;
 mod health;

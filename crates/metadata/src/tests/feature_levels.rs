@@ -37,7 +37,8 @@ fn levels_move_within_what_is_supported() {
         ),
         (
             one("group.version", 1, UpgradeType::Upgrade),
-            "Invalid update version 1 for feature group.version. Local controller 3 does not support this feature.",
+            "Invalid update version 1 for feature group.version. Earlier releases do not support this feature. It is \
+             enabled by milena cluster upgrade finalize.",
         ),
         (
             one("transaction.version", 3, UpgradeType::Upgrade),
@@ -99,4 +100,16 @@ fn cluster_of_an_earlier_release_takes_up_transactions_of_the_second_protocol() 
             (outcome, want) => assert_eq!((outcome.is_ok(), want), (false, None), "{level} {upgrade:?}"),
         }
     }
+}
+
+#[test]
+fn group_version_is_finalized_with_the_level_of_consumer_groups() {
+    let founded = |level| Image::default().with(1, &format(&Image::default(), "id", Some(level)).records);
+    assert_eq!([Level(3), Level(4)].map(|level| founded(level).feature("group.version")), [0, 1]);
+    let image = founded(Level(3));
+    let raise =
+        [FeatureUpdate { name: milena_levels::FEATURE.into(), level: 4, upgrade: UpgradeType::Upgrade }];
+    let records = update(&image, BrokerId(1), &raise, &[], false).unwrap().records;
+    assert!(Command::on(&image, records[1..].to_vec()).is_err(), "not without the level");
+    assert_eq!(image.with(2, &Command::on(&image, records).unwrap().records).feature("group.version"), 1);
 }
