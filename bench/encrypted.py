@@ -16,7 +16,7 @@ from host import back_memory, cpu_seconds, memory_mib
 from table import Bench
 
 GIB = float(1 << 30)
-# Both brokers and the client have it, and on most machines it costs the least.
+# Both brokers and the client have it.
 CIPHER = "TLS_AES_256_GCM_SHA384"
 # Large enough that librdkafka's Python costs less than the broker.
 RECORD = 10 * 1024
