@@ -2,6 +2,7 @@
 #
 # Clients on this machine: localhost:19092,localhost:29092,localhost:39092
 # Clients in containers:   kafka-1:9092,kafka-2:9092,kafka-3:9092
+# Console:                 http://localhost:19644
 # Metrics and readiness:   localhost:19644, 29644, 39644 (/metrics, /readyz, /livez)
 
 x-broker: &broker
@@ -19,6 +20,8 @@ x-environment: &environment
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  # Lets every browser that reaches the console read records and make changes, as every Kafka client can here.
+  # KAFKA_MILENA_CONSOLE_TRUST: all
 
 services:
   kafka-1:

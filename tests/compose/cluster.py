@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import time
+import urllib.request
 
 from client import Load, metadata, read_all, round_trip, until
 from engine import REPO
@@ -67,12 +68,20 @@ def leader_of(brokers, topic):
     return metadata(brokers).topics[topic].partitions[0].leader
 
 
+def console_shows_all_brokers(port):
+    """It must reach the other brokers from inside its container."""
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}/console/", timeout=30) as answer:
+        page = answer.read().decode()
+    return "3 of 3" in page and "does not answer" not in page
+
+
 def nothing_acknowledged_is_lost_when_a_broker_is_killed(engine):
     with started(engine, REPO / "docker-compose.yml", "--build") as cluster:
         until("all brokers are known", lambda: sorted(metadata(OURS).brokers) == [1, 2, 3])
         created = cluster.tool(1, TOPICS, "--create", "--topic", "orders", "--partitions", "3", "--replication-factor", "3", *INSIDE)
         assert created == "Created topic orders.", created
         until("all replicas are in sync", lambda: isr_sizes(OURS, "orders") == [3, 3, 3])
+        until("the console shows all brokers", lambda: console_shows_all_brokers(29644))
         load = Load(OURS, "orders")
         load.send_for(2)
         victim = leader_of(OURS, "orders")
