@@ -146,8 +146,6 @@ def test_regular_expression_follows_the_topics(cluster, topic, group):
         "CreatePartitions", 2, topics=[grown], timeout_ms=30_000, validate_only=False
     )
     group.wait_shared({topic: PARTITIONS, f"{topic}-1": 6}, *members)
-    # Java's client does not always give up a deleted topic in time (docs/groups.md).
-    members.pop(CLIENTS.index("java")).close()
     cluster.ask("DeleteTopics", 4, topic_names=[f"{topic}-1"], timeout_ms=30_000)
     group.wait_shared({topic: PARTITIONS}, *members)
     until(

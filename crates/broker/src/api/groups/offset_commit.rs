@@ -41,6 +41,11 @@ pub(crate) async fn answer(
                     });
                 }
                 Ok(_) => error_code = ErrorCode::UnknownTopicOrPartition.code(),
+                // Java's consumer commits before it gives up the partitions of a deleted topic. After UNKNOWN_TOPIC_ID it
+                // repeats that commit for a whole rebalance time-out.
+                Err(ErrorCode::UnknownTopicId) if !request.member_id.is_empty() => {
+                    error_code = ErrorCode::UnknownTopicOrPartition.code();
+                }
                 Err(code) => error_code = code.code(),
             }
             partitions.push(OffsetCommitResponsePartition { partition_index: index, error_code });
