@@ -3,7 +3,9 @@
 
 import re
 import shlex
+import signal
 import subprocess
+import time
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -133,6 +135,27 @@ def test_group_migrates_there_and_back_under_load(cluster, topic, group, load, c
     )
     group.check_single_owners()
     assert group.read_twice(written(load)) == 0
+
+
+def test_members_that_wait_in_a_rebalance_keep_their_partitions_when_the_group_migrates(
+    cluster, topic, group
+):
+    clients = (*CLIENTS, "franz-go", "franz-go")
+    *members, slow, leaving = [group.start(it, topic, "cooperative") for it in clients]
+    group.wait_shared({topic: PARTITIONS}, *members, slow, leaving)
+    slow.process.send_signal(signal.SIGSTOP)
+    leaving.close()
+    # The others join at their next heartbeat; no answer shows that they wait.
+    time.sleep(1)
+    members.append(group.start("confluent-kafka", topic))
+    until(
+        lambda: described(cluster, topic)["type"] == "consumer",
+        PATIENCE,
+        lambda: members,
+    )
+    slow.process.send_signal(signal.SIGCONT)
+    group.wait_shared({topic: PARTITIONS}, *members, slow)
+    group.check_single_owners()
 
 
 def test_regular_expression_follows_the_topics(cluster, topic, group):

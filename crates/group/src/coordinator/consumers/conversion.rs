@@ -116,6 +116,11 @@ impl Turn<'_> {
             return;
         }
         let mut group = classic.open(self, id);
+        // All clients repeat a join after NOT_COORDINATOR. After REBALANCE_IN_PROGRESS, Kafka's answer, franz-go drops its
+        // partitions without a commit.
+        for request in group.members.values_mut().filter_map(|it| it.awaiting_join.take()) {
+            self.refuse(request, Refusal::NotCoordinator);
+        }
         self.remove_all_members(&mut group, Refusal::RebalanceInProgress);
         for member_id in group.pending_joins.keys().cloned().collect::<Vec<_>>() {
             self.remove_pending(&mut group, &member_id);
