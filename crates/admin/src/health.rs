@@ -70,8 +70,8 @@ impl Health {
         self
     }
 
-    /// Partitions at their minimum are told but not held against the cluster: nothing fails yet, and they are under-replicated too.
-    /// So are those with a single replica where there could be more: somebody may have wanted that.
+    /// Partitions at `min.insync.replicas` are reported without counting as a fault: writes still succeed, and they already
+    /// count as under-replicated. Partitions with a single replica are only reported too, because that may be intended.
     fn judge(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Self {
         let fenced_brokers: Vec<i32> =
             members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
@@ -114,7 +114,7 @@ impl Health {
     }
 }
 
-/// What ails the metadata quorum.
+/// The problems of the metadata quorum.
 fn of_quorum(quorum: &Quorum) -> Vec<String> {
     let silent: Vec<String> = quorum.silent_voters().iter().map(i32::to_string).collect();
     let mut reasons = Vec::new();
