@@ -12,6 +12,7 @@ from harness.cluster import MILENA, Cluster
 from harness.configs import alter
 from harness.drivers import until
 from harness.inventory import COMPACTED
+from harness.share_groups import ShareGroup
 
 DAY_MS = 86_400_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -104,6 +105,11 @@ def consumer_group(cluster: Cluster) -> dict[str, object]:
     ]
     (group,) = json.loads(subprocess.check_output([MILENA, *words], timeout=60))
     return {key: group[key] for key in ("group_epoch", "assignment_epoch", "members")}
+
+
+def share_group(cluster: Cluster) -> ShareGroup:
+    """On a topic whose first records are deleted."""
+    return ShareGroup(cluster, "queue", "trimmed")
 
 
 class Writer:

@@ -15,8 +15,18 @@ from typing import Any
 from harness.broker import CACHE
 
 JAR = CACHE / "kafka-4.3.1/libs/kafka-clients-4.3.1.jar"
-NAMES = ("ConsumerGroupHeartbeat", "ConsumerGroupDescribe")
-NUMBERS = {"bool": ">?", "int8": ">b", "int16": ">h", "int32": ">i"}
+NAMES = (
+    "ConsumerGroupHeartbeat",
+    "ConsumerGroupDescribe",
+    "ShareGroupHeartbeat",
+    "ShareGroupDescribe",
+    "ShareFetch",
+    "ShareAcknowledge",
+    "DescribeShareGroupOffsets",
+    "AlterShareGroupOffsets",
+    "DeleteShareGroupOffsets",
+)
+NUMBERS = {"bool": ">?", "int8": ">b", "int16": ">h", "int32": ">i", "int64": ">q"}
 
 Fields = dict[str, Any]
 
@@ -53,13 +63,19 @@ class Layout:
         return {
             re.sub(r"(?<!^)(?=[A-Z])", "_", it["name"]).lower(): it
             for it in self.common.get(kind, field)["fields"]
-            if int(it["versions"].rstrip("+")) <= self.version
+            if self.has(it["versions"])
         }
+
+    def has(self, versions: str) -> bool:
+        """`versions` is one version, or the first one and a plus sign."""
+        first = int(versions.rstrip("+"))
+        return first <= self.version if "+" in versions else first == self.version
 
     def write(self, kind: str, field: Fields, value: Any) -> bytes:
         if kind in NUMBERS:
+            default = str(field.get("default", 0)).replace("false", "0")
             return struct.pack(
-                NUMBERS[kind], int(field.get("default", 0)) if value is None else value
+                NUMBERS[kind], int(default, 0) if value is None else value
             )
         if value is None:
             return b"\0"
@@ -88,12 +104,14 @@ class Layout:
             )[0]
         if kind == "uuid":
             return uuid.UUID(bytes=source.read(16))
-        if kind == "string" or kind.startswith("[]"):
+        if kind in ("string", "records") or kind.startswith("[]"):
             length = read_unsigned(source) - 1
             if length < 0:
                 return None
             if kind == "string":
                 return source.read(length).decode()
+            if kind == "records":
+                return source.read(length)
             return [self.read(kind[2:], field, source) for _ in range(length)]
         if (
             "nullableVersions" in field

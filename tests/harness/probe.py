@@ -12,7 +12,7 @@ import subprocess
 import time
 import uuid
 
-from harness import probe_consumer_groups, wire
+from harness import probe_consumer_groups, probe_share_groups, wire
 from harness.drivers import BY_NAME
 from harness.probe_transactions import transactions
 from harness.wire import Peer, Refused, batch, produce_fields
@@ -99,7 +99,7 @@ def without(answer, names):
 
 def observe(address):
     observer = Observer(address)
-    for part in (versions, topics, produce, fetch, list_offsets, configs, groups, offsets, admin, quotas, clients, transactions, consumer_groups):
+    for part in (versions, topics, produce, fetch, list_offsets, configs, groups, offsets, admin, quotas, clients, transactions, consumer_groups, share_groups):
         part(observer)
     return observer.seen
 
@@ -119,6 +119,10 @@ def consumer_groups(o):
     for name in probe_consumer_groups.MATCHED:
         make(o, name)
     probe_consumer_groups.consumer_groups(o)
+
+
+def share_groups(o):
+    probe_share_groups.share_groups(o, make)
 
 
 def versions(o):

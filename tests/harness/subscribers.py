@@ -16,13 +16,15 @@ Partition = tuple[str, int]
 class Subscriber:
     """One process."""
 
+    COMMAND = "subscribe"
+
     def __init__(self, client: str, *arguments: str) -> None:
         self.client = client
         self.owned: frozenset[Partition] = frozenset()
         self.changes: list[dict[str, Any]] = []
         self.records: list[tuple[int, int]] = []
         self.other_lines: collections.deque[str] = collections.deque(maxlen=4)
-        words = [*BY_NAME[client].command, "subscribe", *arguments]
+        words = [*BY_NAME[client].command, self.COMMAND, *arguments]
         self.process = subprocess.Popen(
             words,
             stdin=subprocess.PIPE,

@@ -33,6 +33,8 @@ CLASSES = {
     "kafka-acls": ("kafka.admin.AclCommand", "org.apache.kafka.tools.AclCommand"),
     "kafka-transactions": (None, "org.apache.kafka.tools.TransactionsCommand"),
     "kafka-groups": (None, "org.apache.kafka.tools.GroupsCommand"),
+    "kafka-share-groups": (None, "org.apache.kafka.tools.consumer.group.ShareGroupCommand"),
+    "kafka-console-share-consumer": (None, "org.apache.kafka.tools.consumer.ConsoleShareConsumer"),
     "kafka-storage": (None, "kafka.tools.StorageTool"),
 }
 VERSIONS = ("2.8.0", "4.3.1")

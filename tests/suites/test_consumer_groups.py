@@ -278,17 +278,15 @@ def test_examples_of_the_manual_run(cluster):
     )
     cluster.create("orders", 4)
     NEUTRAL.run("produce", cluster.bootstrap, "orders", "none", "all", 0, 1, lately())
-    (program,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
-    read = subprocess.check_output(
-        [NEUTRAL.command[0], "-c", program], text=True, timeout=PATIENCE
-    )
-    assert "value-0" in read
-    lines = (
-        "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
-        .replace("\\\n", "")
-        .splitlines()
-    )
-    assert lines
-    for line in lines:
-        words = shlex.split(line, comments=True)[1:]
-        subprocess.run([MILENA, *words], check=True, timeout=PATIENCE)
+    blocks = re.findall(r"```(python|sh)\n(.*?)```", page, re.DOTALL)
+    assert {language for language, _ in blocks} == {"python", "sh"}
+    for language, text in blocks:
+        if language == "python":
+            read = subprocess.check_output(
+                [NEUTRAL.command[0], "-c", text], text=True, timeout=PATIENCE
+            )
+            assert "value-0" in read
+            continue
+        for line in text.replace("\\\n", "").splitlines():
+            words = shlex.split(line, comments=True)[1:]
+            subprocess.run([MILENA, *words], check=True, timeout=PATIENCE)

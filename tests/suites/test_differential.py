@@ -16,7 +16,11 @@ from harness.broker import KIND, REPO, Broker
 from harness.probe import observe
 
 PAGE = REPO / "docs/compatibility.md"
-SETTINGS = {"group.initial.rebalance.delay.ms": "0"}
+SETTINGS = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.share.min.record.lock.duration.ms": "1000",
+    "share.coordinator.state.topic.num.partitions": "1",
+}
 # What Kafka's own server.properties sets and Milena is given too; where to listen and to store is each broker's own.
 OWN = ("listeners", "advertised.listeners", "log.dirs", "process.roles", "controller.quorum.voters", "controller.listener.names")
 ABSENT = "(absent)"

@@ -19,6 +19,7 @@ from harness.golden import (
     consumer_group,
     enable_authorizer,
     security,
+    share_group,
     static_consumer,
 )
 from harness.inventory import differences, inventory
@@ -49,12 +50,15 @@ def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archi
     if users := expected.pop("security", None):
         enable_authorizer(cluster)
     group = expected.pop("consumer_group", None)
+    unfinished = expected.pop("share_group", None)
     with cluster:
         assert differences(expected, inventory(cluster.bootstrap)) == []
         if users:
             assert security(cluster) == users
         if group:
             assert consumer_group(cluster) == group
+        if unfinished:
+            assert share_group(cluster).take_unfinished() == unfinished
 
 
 def test_the_last_release_takes_its_directory_back(tmp_path, last_release):
@@ -107,8 +111,8 @@ def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release)
         assert [
             it["max_version"]
             for it in features["supported_features"]
-            if it["name"] == "group.version"
-        ] == [0]
+            if it["name"] in ("group.version", "share.version")
+        ] == [0, 0]
         assert milena("cluster", "upgrade", "finalize").returncode == 0
         assert milena("security", "user", "add", "shop").returncode == 0
         meta = late.data / "meta.properties"
@@ -123,3 +127,5 @@ def test_level_rises_once_no_node_is_of_the_last_release(tmp_path, last_release)
         cluster.wait_all_alive()
         assert differences(expected, inventory(cluster.bootstrap)) == []
         add_consumer_group(cluster)
+        unfinished = share_group(cluster).leave_unfinished()
+        assert share_group(cluster).take_unfinished() == unfinished

@@ -11,10 +11,13 @@ import uuid
 import pytest
 
 from harness.broker import KIND, Broker
+from harness.share_sessions import ACCEPT, fetch_fields, partition_fields
 from harness.wire import Peer, Refused, batch, produce_fields
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
+    "group.share.assignment.interval.ms": "0",
+    "share.coordinator.state.topic.num.partitions": "1",
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     # The first entries are made by a client that nothing allows it yet.
     "allow.everyone.if.no.acl.found": "true",
@@ -29,7 +32,7 @@ OF_CLUSTER = ("none", "all", "create", "alter", "describe", "action", "describe-
 NO_ANSWER = "no answer"
 ZERO = uuid.UUID(int=0)
 # They differ between two clusters, or are worded otherwise.
-MASKED = {"throttle_time_ms", "error_message", "port", "cluster_id", "producer_id", "log_append_time_ms", "timestamp", "total_bytes", "usable_bytes", "log_dir", "member_id", "records"}
+MASKED = {"throttle_time_ms", "error_message", "acknowledge_error_message", "port", "cluster_id", "producer_id", "log_append_time_ms", "timestamp", "total_bytes", "usable_bytes", "log_dir", "member_id", "records"}
 
 
 def entry(kind, name, operation, host=STRANGER, permission=3):
@@ -99,6 +102,54 @@ def of_group(group):
     committed = {"partition_index": 0, "committed_offset": 0, "committed_leader_epoch": -1, "committed_metadata": ""}
     yield "OffsetCommit", 8, {"group_id": group, "generation_id_or_member_epoch": -1, "member_id": "", "topics": [{"name": "topic-all", "partitions": [committed]}]}
     yield "DescribeConfigs", 4, {"resources": [{"resource_type": 32, "resource_name": group, "configuration_keys": ["no.such"]}], "include_synonyms": False, "include_documentation": False}
+
+
+def of_share_offsets(group, topic):
+    """Requests about a share group without members, and its offsets in a topic."""
+    yield "AlterShareGroupOffsets", 0, {"group_id": group, "topics": [{"topic_name": topic, "partitions": [{"partition_index": 0, "start_offset": 0}]}]}
+    for topics in (None, [{"topic_name": topic, "partitions": [0]}]):
+        yield "DescribeShareGroupOffsets", 0, {"groups": [{"group_id": group, "topics": topics}]}
+    yield "ShareGroupHeartbeat", 1, {"group_id": group, "member_id": "m", "member_epoch": -1, "subscribed_topic_names": [topic]}
+    yield "ShareGroupDescribe", 1, {"group_ids": [group], "include_authorized_operations": True}
+    yield "DeleteShareGroupOffsets", 0, {"group_id": group, "topics": [{"topic_name": topic}]}
+
+
+def ask_in_share_session(address, group, topic_id, label, seen):
+    """A session lives as long as its connection. The member opens it without partitions, and asks for no records."""
+    member = {"group_id": group, "member_id": label[:36]}
+    accepted = partition_fields(topic_id, [(0, 0, ACCEPT)])
+    with Peer(address, source=STRANGER) as stranger:
+        for epoch, (name, fields) in enumerate(
+            [
+                ("ShareFetch", fetch_fields(topics=[])),
+                ("ShareAcknowledge", {"topics": accepted}),
+                ("ShareFetch", fetch_fields(topics=accepted, max_records=0, max_bytes=0)),
+            ]
+        ):
+            seen[f"{label}: {name} at epoch {epoch}"] = masked(stranger.ask(name, 2, **member, share_session_epoch=epoch, **fields))
+
+
+def observe_share_groups(administrator, address, ids, seen):
+    """Each permission on a topic with all on the group, and the reverse. Each group has offsets in its topic."""
+    cases = [(f"{name} on the topic of a share group", f"share-of-{name}", "all", name) for name in OF_TOPICS]
+    cases += [(f"{name} on a share group", f"share-{name}", name, "all") for name in OF_GROUPS]
+    change(administrator, "CreateAcls", creations=[entry(GROUP, group, OPERATIONS[name]) for _, group, name, _ in cases if name != "none"])
+    for label, group, _, name in cases:
+        topic = f"topic-{name}"
+        altered, version, fields = next(of_share_offsets(group, topic))
+        assert administrator.ask(altered, version, **fields)["error_code"] == 0
+        ask_in_share_session(address, group, ids[topic], label, seen)
+        ask(address, of_share_offsets(group, topic), label, seen)
+        member = {"group_id": group, "member_id": "m", "subscribed_topic_names": [topic]}
+        beat = administrator.ask("ShareGroupHeartbeat", 1, **member, member_epoch=0)
+        deadline = time.monotonic() + 30
+        while not (beat["assignment"] or {}).get("topic_partitions"):
+            assert time.monotonic() < deadline, beat
+            time.sleep(0.02)
+            beat = administrator.ask("ShareGroupHeartbeat", 1, **member, member_epoch=beat["member_epoch"])
+        with Peer(address, source=STRANGER) as stranger:
+            (described,) = stranger.ask("ShareGroupDescribe", 1, group_ids=[group], include_authorized_operations=False)["groups"]
+        seen[f"{label}: ShareGroupDescribe with a member"] = (described["error_code"], len(described["members"]))
 
 
 def of_transaction(name):
@@ -172,7 +223,7 @@ def observe(address):
         own = [entry(kind, name, 2, "127.0.0.1") for kind, name in ((TOPIC, "*"), (GROUP, "*"), (CLUSTER, "kafka-cluster"), (TRANSACTION, "*"))]
         change(administrator, "CreateAcls", creations=own)
         created = [{"name": f"topic-{name}", "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []} for name in OF_TOPICS]
-        administrator.ask("CreateTopics", 7, topics=created, timeout_ms=10_000, validate_only=False)
+        ids = {it["name"]: it["topic_id"] for it in administrator.ask("CreateTopics", 7, topics=created, timeout_ms=10_000, validate_only=False)["topics"]}
         for key_type in (0, 1):
             # Kafka creates the topics of its coordinators when they are asked for.
             while administrator.ask("FindCoordinator", 4, key_type=key_type, coordinator_keys=["group-all"])["coordinators"][0]["error_code"]:
@@ -197,6 +248,7 @@ def observe(address):
             ask(address, of_cluster(), f"{name} on the cluster", seen)
             cluster = {"resource_type_filter": CLUSTER, "resource_name_filter": None, "pattern_type_filter": 1, "principal_filter": None}
             change(administrator, "DeleteAcls", filters=[{**cluster, "host_filter": STRANGER, "operation": 1, "permission_type": 1}])
+        observe_share_groups(administrator, address, ids, seen)
         names = [f"topic-{name}" for name in OF_TOPICS]
         deletion = [("DeleteTopics", 5, {"topic_names": names, "timeout_ms": 5000})]
         ask(address, deletion, "topics that exist", seen)

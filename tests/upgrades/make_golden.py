@@ -25,6 +25,7 @@ from harness.golden import (
     consumer_group,
     enable_authorizer,
     security,
+    share_group,
 )
 from harness.inventory import inventory
 
@@ -36,6 +37,7 @@ def make(
     killed: bool,
     users: bool,
     consumers: bool,
+    shares: bool,
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
@@ -51,6 +53,8 @@ def make(
             expected = inventory(cluster.bootstrap)
             if consumers:
                 expected["consumer_group"] = consumer_group(cluster)
+            if shares:
+                expected["share_group"] = share_group(cluster).leave_unfinished()
             if users:
                 add_security(cluster)
                 expected["security"] = security(cluster)
@@ -85,6 +89,11 @@ if __name__ == "__main__":
     parser.add_argument(
         "--consumers", action="store_true", help="add a group of the consumer protocol"
     )
+    parser.add_argument(
+        "--shares",
+        action="store_true",
+        help="add a share group with accepted and released records",
+    )
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
@@ -93,4 +102,5 @@ if __name__ == "__main__":
         arguments.killed,
         arguments.users,
         arguments.consumers,
+        arguments.shares,
     )

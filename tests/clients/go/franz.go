@@ -12,6 +12,7 @@ import (
 
 var franz = commands{
 	"subscribe": franzSubscribe,
+	"share":     franzShare,
 	"transform": franzTransform,
 	"transact":  franzTransact,
 	"create": func(a []string) error {

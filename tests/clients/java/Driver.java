@@ -40,6 +40,7 @@ public class Driver {
                 case "consume" -> consume(a);
                 case "member" -> member(a);
                 case "subscribe" -> Subscriber.run(a);
+                case "share" -> new ShareMember().run(a);
                 case "transform" -> Transactions.transform(a);
                 case "transact" -> Transactions.transact(a);
                 case "offsets" -> offsets(a);

@@ -5,7 +5,7 @@ import sys
 import threading
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, AcknowledgeType, Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from common import librdkafka_security, main, now, pace, record, say, say_record, transactions
@@ -160,6 +160,49 @@ def subscribe(bootstrap: str, subscription: str, group: str, protocol: str, inst
     consumer.close()
 
 
+def share(bootstrap: str, topic: str, group: str, mode: str) -> None:
+    accepted: set[tuple[int, int]] = set()
+
+    def tell(partition: int, offset: int, **fact: object) -> None:
+        say(partition=partition, offset=offset, **fact, at=time.time_ns() // 1000)
+
+    def confirm(offsets: dict[TopicPartition, set[int]], failure: KafkaException | None) -> None:
+        places = accepted & {(it.partition, offset) for it, each in offsets.items() for offset in each}
+        accepted.difference_update(places)
+        for place in () if failure else sorted(places):
+            tell(*place, accepted=True)
+
+    def outcome(message: Message) -> AcknowledgeType:
+        if message.value() == b"release" or (message.value(), message.delivery_count()) == (b"release-once", 1):
+            return AcknowledgeType.RELEASE
+        return AcknowledgeType.REJECT if message.value() == b"reject" else AcknowledgeType.ACCEPT
+
+    explicit = mode != "implicit"
+    consumer = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": group, "share.acknowledgement.mode": "explicit" if explicit else mode})
+    consumer.set_acknowledgement_commit_callback(confirm)
+    consumer.subscribe([topic])
+    reading_input = threading.Thread(target=sys.stdin.read, daemon=True)
+    reading_input.start()
+    while reading_input.is_alive():
+        messages = list(consumer.poll(0.1))
+        poisoned = any(it.value() == b"poison" for it in messages)
+        for it in messages:
+            if it.error():
+                raise KafkaException(it.error())
+            tell(it.partition(), it.offset(), delivery=it.delivery_count())
+        if messages and mode == "hold":
+            reading_input.join()
+        for it in messages:
+            kind = AcknowledgeType.RELEASE if poisoned else outcome(it)
+            if kind == AcknowledgeType.ACCEPT:
+                accepted.add((it.partition(), it.offset()))
+            if explicit:
+                consumer.acknowledge(it, kind)
+        if explicit and messages:
+            consumer.commit_sync()
+    consumer.close()
+
+
 def transactional(bootstrap, transactional_id):
     producer = Producer(
         {
@@ -289,4 +332,4 @@ def delete(bootstrap, topic):
 
 
 if __name__ == "__main__":
-    main({f.__name__: f for f in (create, produce, load, consume, member, subscribe, transform, transact, offsets, configs, alter, delete)})
+    main({f.__name__: f for f in (create, produce, load, consume, member, subscribe, share, transform, transact, offsets, configs, alter, delete)})
