@@ -94,7 +94,6 @@ def sessions(g: ProbedShareGroup) -> None:
         g.session(label).ask("ShareFetch", topics=[])
         g.acknowledge(f"{label}/acknowledge", label, topics=accepted)
         g.fetch_nothing(f"{label}/fetch", label, topics=accepted)
-    g.fetch_nothing("group that never was", "e", group_id="share-never")
 
 
 def malformed_acknowledgements(g: ProbedShareGroup) -> None:

@@ -161,12 +161,19 @@ class ProbedShareGroup(ProbedGroup):
         ranges = []
         for partition in partitions_of(answer):
             own, sent = acquired(partition), offsets_in(partition.pop("records"))
-            del partition["acknowledge_error_message"]
+            del partition["acknowledge_error_message"], partition["current_leader"]
             partition["acquired_records"] = str(own)
             partition["has their bytes"] = all(
                 sent.issuperset(range(first, last + 1)) for first, last, _ in own
             )
             ranges += own
+        if not acknowledgements:
+            # Whether Kafka names a partition without news depends on what else holds it at the moment.
+            answer["responses"] = [
+                topic
+                for topic in answer["responses"]
+                if any(it["error_code"] or it["acquired_records"] != "[]" for it in topic["partitions"])
+            ]
         self.note(step, answer)
         return ranges
 
@@ -195,10 +202,11 @@ class ProbedShareGroup(ProbedGroup):
     def acknowledge(
         self, step: str, member: str, *acknowledgements: Acknowledgement, **fields: Any
     ) -> None:
-        self.note(
-            step,
-            self.session(member).ask("ShareAcknowledge", *acknowledgements, **fields),
-        )
+        answer = self.session(member).ask("ShareAcknowledge", *acknowledgements, **fields)
+        for partition in partitions_of(answer):
+            # It has a meaning only with NOT_LEADER_OR_FOLLOWER.
+            del partition["current_leader"]
+        self.note(step, answer)
 
     def offsets(
         self, step: str, topics: list[Fields] | None = None, version: int = 1

@@ -32,7 +32,7 @@ OF_CLUSTER = ("none", "all", "create", "alter", "describe", "action", "describe-
 NO_ANSWER = "no answer"
 ZERO = uuid.UUID(int=0)
 # They differ between two clusters, or are worded otherwise.
-MASKED = {"throttle_time_ms", "error_message", "acknowledge_error_message", "port", "cluster_id", "producer_id", "log_append_time_ms", "timestamp", "total_bytes", "usable_bytes", "log_dir", "member_id", "records"}
+MASKED = {"throttle_time_ms", "error_message", "port", "cluster_id", "producer_id", "log_append_time_ms", "timestamp", "total_bytes", "usable_bytes", "log_dir", "member_id", "records"}
 
 
 def entry(kind, name, operation, host=STRANGER, permission=3):
@@ -46,11 +46,11 @@ def change(peer, name, **fields):
     time.sleep(0.3)
 
 
-def masked(value):
+def masked(value, keys=MASKED):
     if isinstance(value, dict):
-        return {key: masked(each) for key, each in value.items() if key not in MASKED}
+        return {key: masked(each, keys) for key, each in value.items() if key not in keys}
     if isinstance(value, list):
-        return sorted((masked(each) for each in value), key=repr)
+        return sorted((masked(each, keys) for each in value), key=repr)
     if isinstance(value, uuid.UUID):
         return "no id" if value == ZERO else "an id"
     return value
@@ -115,18 +115,20 @@ def of_share_offsets(group, topic):
 
 
 def ask_in_share_session(address, group, topic_id, label, seen):
-    """A session lives as long as its connection. The member opens it without partitions, and asks for no records."""
+    """A session lives as long as its connection. The partition does not exist, which a client learns only with the permission."""
     member = {"group_id": group, "member_id": label[:36]}
-    accepted = partition_fields(topic_id, [(0, 0, ACCEPT)])
+    accepted = partition_fields(topic_id, [(0, 0, ACCEPT)], index=7)
+    # The leader has a meaning only with NOT_LEADER_OR_FOLLOWER.
+    keys = MASKED | {"acknowledge_error_message", "current_leader"}
     with Peer(address, source=STRANGER) as stranger:
         for epoch, (name, fields) in enumerate(
             [
                 ("ShareFetch", fetch_fields(topics=[])),
                 ("ShareAcknowledge", {"topics": accepted}),
-                ("ShareFetch", fetch_fields(topics=accepted, max_records=0, max_bytes=0)),
+                ("ShareFetch", fetch_fields(topics=accepted)),
             ]
         ):
-            seen[f"{label}: {name} at epoch {epoch}"] = masked(stranger.ask(name, 2, **member, share_session_epoch=epoch, **fields))
+            seen[f"{label}: {name} at epoch {epoch}"] = masked(stranger.ask(name, 2, **member, share_session_epoch=epoch, **fields), keys)
 
 
 def observe_share_groups(administrator, address, ids, seen):
@@ -140,6 +142,8 @@ def observe_share_groups(administrator, address, ids, seen):
         assert administrator.ask(altered, version, **fields)["error_code"] == 0
         ask_in_share_session(address, group, ids[topic], label, seen)
         ask(address, of_share_offsets(group, topic), label, seen)
+        # Kafka tells the id of a topic that the client may not read.
+        seen[f"{label}: {altered} 0"] = masked(seen[f"{label}: {altered} 0"], {"topic_id"})
         member = {"group_id": group, "member_id": "m", "subscribed_topic_names": [topic]}
         beat = administrator.ask("ShareGroupHeartbeat", 1, **member, member_epoch=0)
         deadline = time.monotonic() + 30
