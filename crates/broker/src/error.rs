@@ -64,6 +64,26 @@ impl Explained {
     }
 }
 
+impl From<ErrorCode> for Explained {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.message())
+    }
+}
+
+impl From<milena_share::Refusal> for Explained {
+    fn from(refusal: milena_share::Refusal) -> Self {
+        use milena_share::Refusal as R;
+        let code = match refusal {
+            R::Malformed(_) => ErrorCode::InvalidRequest,
+            R::NotHeld(_) | R::RenewalDisabled => ErrorCode::InvalidRecordState,
+            R::SessionNotFound => ErrorCode::ShareSessionNotFound,
+            R::InvalidSessionEpoch => ErrorCode::InvalidShareSessionEpoch,
+            R::SessionLimitReached => ErrorCode::ShareSessionLimitReached,
+        };
+        Self::new(code, refusal.to_string())
+    }
+}
+
 impl From<&MetadataRefusal> for Explained {
     fn from(refusal: &MetadataRefusal) -> Self {
         Self::new(refusal.code(), refusal.to_string())

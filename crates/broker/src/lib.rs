@@ -2,7 +2,8 @@
 //!
 //! A request passes [`network::connection`], which cuts frames and keeps the order of responses,
 //! [`network::dispatch`], which decodes, and its file in [`api`]. [`replicas::replica`] joins what `milena-partition`
-//! decides with what `milena-log` stores. [`controller`] and [`coordinators`] run the two replicated state machines.
+//! decides with what `milena-log` stores. [`controller`] and [`coordinators`] run the replicated state machines of metadata,
+//! groups and transactions. [`shares`] delivers records to share groups.
 
 mod access;
 mod api;
@@ -25,6 +26,7 @@ mod random;
 mod recent;
 mod replicas;
 mod settings;
+mod shares;
 #[cfg(test)]
 mod testing;
 mod view;

@@ -114,6 +114,22 @@ bugs! {
     C8;
     /// Classic members own nothing after their group has become a consumer group.
     C9;
+    /// An acknowledgement of a share consumer is confirmed before it is stored.
+    S1;
+    /// A leader that was replaced still writes the state of a share partition.
+    S2;
+    /// Offsets between stored ranges count as part of the next range (KAFKA-18494).
+    S3;
+    /// A member acknowledges records that another one holds.
+    S4;
+    /// A late write of a share partition undoes a newer one (KAFKA-19456).
+    S5;
+    /// A partition that is added to a topic of a share group begins at its latest offset (KAFKA-20742).
+    S6;
+    /// A record is delivered again beyond the limit of deliveries.
+    S7;
+    /// A share group keeps its progress over records that an unclean election has lost.
+    S8;
     /// The end of a transaction does not bump the epoch, so a late EndTxn ends the next one (KIP-890, KAFKA-17754).
     T1;
     /// Written markers are told by the transactional id alone, whatever transaction they ended (KAFKA-16352).

@@ -14,6 +14,7 @@ const SERVICES: &[&str] = &[
     "replica.proto",
     "transactions.proto",
     "balance.proto",
+    "share.proto",
 ];
 
 #[test]
@@ -27,7 +28,12 @@ fn code_of_the_messages_is_current() {
         Ok(())
     });
     // Contents are slices of the entry or the request that they came in.
-    for (name, file) in [("group", "group.proto"), ("txn", "txn.proto"), ("quorum", "raft.proto")] {
+    for (name, file) in [
+        ("group", "group.proto"),
+        ("share", "share_state.proto"),
+        ("txn", "txn.proto"),
+        ("quorum", "raft.proto"),
+    ] {
         check(name, &[file], |files, out| {
             prost_build::Config::new()
                 .bytes(["."])

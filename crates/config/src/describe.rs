@@ -132,6 +132,7 @@ fn resource<'a>(
 ) -> Vec<Entry> {
     let mut entries: Vec<Entry> = rows
         .into_iter()
+        .filter(|row| overrides.contains_key(row.name) || !tables::SHOWN_WHEN_SET.contains(&row.name))
         .map(|row| {
             let own = overrides.get(row.name).filter(|text| row.parse(text).is_ok()).map(|text| {
                 SynonymEntry { name: row.name.to_owned(), value: Some(text.trim().to_owned()), source }

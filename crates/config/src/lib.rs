@@ -46,7 +46,7 @@ pub use broker_config::{BrokerConfig, Layer};
 pub use check::Check;
 pub use error::{Invalid, StartError};
 pub use kind::{ConfigType, Value};
-pub use resource_config::{ClientMetricsConfig, GroupConfig};
+pub use resource_config::{ClientMetricsConfig, GroupConfig, OffsetReset};
 pub use roles::Roles;
 pub use setting::{Effect, Scope, Setting, Synonym, Unit};
 pub use topic_config::{CompressionType, TimestampType, TopicConfig};

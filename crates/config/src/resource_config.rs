@@ -1,13 +1,41 @@
 //! Typed views of groups and of clients' metrics subscriptions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::tables::resources::{client_metrics::CLIENT_METRICS, group::GROUP};
 use crate::topic_config::resolve;
 use crate::{BrokerConfig, Invalid, Overrides, Setting, Value};
 
-const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
-const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
+const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
+const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
+
+/// Where a share group starts in a topic that it has not read before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetReset {
+    /// After the last record.
+    Latest,
+    /// At the first record.
+    Earliest,
+    /// At the first record that is at most this old.
+    ByDuration(Duration),
+}
+
+impl OffsetReset {
+    fn parse(text: &str) -> Option<Self> {
+        match text.trim() {
+            "latest" => Some(Self::Latest),
+            "earliest" => Some(Self::Earliest),
+            text => iso_duration(text.strip_prefix("by_duration:")?).map(Self::ByDuration),
+        }
+    }
+}
+
+/// As Java's `Duration.parse`: days are 24 hours, and there are no months.
+fn iso_duration(text: &str) -> Option<Duration> {
+    let span = jiff::fmt::temporal::SpanParser::new().parse_span(text).ok()?;
+    span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+}
 
 /// Settings in force for one group.
 #[derive(Debug, Clone)]
@@ -28,9 +56,15 @@ impl GroupConfig {
         Self { values: resolve(GROUP, &overrides, broker) }
     }
 
-    /// Whether the group or the broker sets the heartbeat interval of the consumer protocol.
-    pub fn sets_heartbeat_interval(overrides: &Overrides, broker: &BrokerConfig) -> bool {
-        overrides.contains_key(HEARTBEAT_INTERVAL) || broker.is_set("group.consumer.heartbeat.interval.ms")
+    /// Whether the group or the broker sets the heartbeat interval for groups of this type, `consumer` or `share`.
+    pub fn sets_heartbeat_interval(group_type: &str, overrides: &Overrides, broker: &BrokerConfig) -> bool {
+        let name = format!("{group_type}.heartbeat.interval.ms");
+        overrides.contains_key(&name) || broker.is_set(&format!("group.{name}"))
+    }
+
+    /// `share.auto.offset.reset`. Earlier releases stored any text; such a one counts as the default.
+    pub fn share_offset_reset(&self) -> OffsetReset {
+        OffsetReset::parse(self.share_auto_offset_reset()).unwrap_or(OffsetReset::Latest)
     }
 
     /// Checks the overrides that change against the broker's bounds. The others may be older than the bounds.
@@ -46,14 +80,37 @@ impl GroupConfig {
             }
         }
         let config = Self::resolve(next, broker);
-        if (changes(SESSION_TIMEOUT) || changes(HEARTBEAT_INTERVAL))
-            && config.consumer_session_timeout_ms() <= config.consumer_heartbeat_interval_ms()
-        {
-            return Err(Invalid::Conflict(format!(
-                "{SESSION_TIMEOUT} must be greater than {HEARTBEAT_INTERVAL}"
-            )));
+        for (group_type, session_ms, interval_ms) in [
+            ("consumer", config.consumer_session_timeout_ms(), config.consumer_heartbeat_interval_ms()),
+            ("share", config.share_session_timeout_ms(), config.share_heartbeat_interval_ms()),
+        ] {
+            let (session, interval) =
+                (format!("{group_type}.session.timeout.ms"), format!("{group_type}.heartbeat.interval.ms"));
+            if (changes(&session) || changes(&interval)) && session_ms <= interval_ms {
+                return Err(Invalid::Conflict(format!("{session} must be greater than {interval}")));
+            }
+        }
+        let reset = config.share_auto_offset_reset();
+        if changes(AUTO_OFFSET_RESET) && OffsetReset::parse(reset).is_none() {
+            let reason = "expected earliest, latest, or by_duration: with an ISO 8601 duration such as PT1H";
+            return Err(Invalid::value(AUTO_OFFSET_RESET, reset, reason.to_owned()));
+        }
+        if changes(DEAD_LETTER_QUEUE) {
+            config.check_dead_letter_queue(broker)?;
         }
         Ok(())
+    }
+
+    /// Checks the name of the group's dead letter queue, if it has one.
+    pub fn check_dead_letter_queue(&self, broker: &BrokerConfig) -> Result<(), Invalid> {
+        let reason = match (self.dead_letter_queue(), broker.dead_letter_queue_prefix()) {
+            (name, _) if name.starts_with("__") => "the name must not begin with __".to_owned(),
+            (name, prefix) if name.is_empty() || name.starts_with(prefix) => return Ok(()),
+            (_, prefix) => {
+                format!("the name must begin with `{prefix}`; see errors.deadletterqueue.topic.name.prefix")
+            }
+        };
+        Err(Invalid::value(DEAD_LETTER_QUEUE, self.dead_letter_queue(), reason))
     }
 
     /// Checks a group's overrides as a whole, as they would be stored.
@@ -67,15 +124,15 @@ impl GroupConfig {
 }
 
 /// The group settings that the broker limits, each with its lowest and highest value.
-fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 3] {
+fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 9] {
     [
         (
-            HEARTBEAT_INTERVAL,
+            "consumer.heartbeat.interval.ms",
             broker.group_consumer_min_heartbeat_interval_ms(),
             broker.group_consumer_max_heartbeat_interval_ms(),
         ),
         (
-            SESSION_TIMEOUT,
+            "consumer.session.timeout.ms",
             broker.group_consumer_min_session_timeout_ms(),
             broker.group_consumer_max_session_timeout_ms(),
         ),
@@ -83,6 +140,36 @@ fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 3] {
             "consumer.assignment.interval.ms",
             broker.group_consumer_min_assignment_interval_ms(),
             broker.group_consumer_max_assignment_interval_ms(),
+        ),
+        (
+            "share.heartbeat.interval.ms",
+            broker.group_share_min_heartbeat_interval_ms(),
+            broker.group_share_max_heartbeat_interval_ms(),
+        ),
+        (
+            "share.session.timeout.ms",
+            broker.group_share_min_session_timeout_ms(),
+            broker.group_share_max_session_timeout_ms(),
+        ),
+        (
+            "share.assignment.interval.ms",
+            broker.group_share_min_assignment_interval_ms(),
+            broker.group_share_max_assignment_interval_ms(),
+        ),
+        (
+            "share.record.lock.duration.ms",
+            broker.group_share_min_record_lock_duration_ms(),
+            broker.group_share_max_record_lock_duration_ms(),
+        ),
+        (
+            "share.delivery.count.limit",
+            broker.group_share_min_delivery_count_limit(),
+            broker.group_share_max_delivery_count_limit(),
+        ),
+        (
+            "share.partition.max.record.locks",
+            broker.group_share_min_partition_max_record_locks(),
+            broker.group_share_max_partition_max_record_locks(),
         ),
     ]
 }

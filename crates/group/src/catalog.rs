@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use crate::GroupType;
 use crate::settings::GroupTimings;
 use crate::topic::TopicId;
 
@@ -21,8 +22,8 @@ pub trait Catalog: Send + Sync {
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool;
     /// Differs between two catalogs of one broker if `may_describe` may differ.
     fn permissions_version(&self) -> u64;
-    /// The settings in force for a consumer group.
-    fn timings(&self, group: &str) -> GroupTimings;
+    /// The settings in force for a consumer group or a share group.
+    fn timings(&self, group: &str, group_type: GroupType) -> GroupTimings;
 }
 
 /// A topic of a [`Catalog`].
@@ -80,7 +81,7 @@ impl Catalog for FixedCatalog {
         0
     }
 
-    fn timings(&self, _group: &str) -> GroupTimings {
+    fn timings(&self, _group: &str, _group_type: GroupType) -> GroupTimings {
         self.timings
     }
 }

@@ -4,7 +4,7 @@ use milena_levels::{Ability, NotWhole, whole};
 
 use crate::stored::{self, command::Kind};
 
-/// One entry of the `coordination` log. Only a [`Coordinator`](crate::Coordinator) makes them.
+/// One entry of the `coordination` log. A [`Coordinator`](crate::Coordinator) makes most of them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Command(pub(crate) Kind);
 
@@ -22,7 +22,11 @@ pub enum DecodeError {
 impl Command {
     /// What the cluster's level must allow before this is proposed; `None` if every release reads it.
     pub fn ability(&self) -> Option<Ability> {
-        match self.0 {
+        match &self.0 {
+            Kind::ChangeConsumerGroup(it) if it.header.is_some_and(|it| it.is_share_group) => {
+                Some(Ability::ShareGroups)
+            }
+            Kind::ChangeShareOffsets(_) | Kind::FormShareQuorum(_) => Some(Ability::ShareGroups),
             Kind::ChangeConsumerGroup(_) | Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
             Kind::FormGeneration(_)
             | Kind::StoreAssignment(_)
@@ -35,6 +39,16 @@ impl Command {
             | Kind::DeleteTopics(_)
             | Kind::TxnCommitOffsets(_) => None,
         }
+    }
+
+    /// Names the first voters of the Raft group `share`. Only the first such command counts.
+    pub fn found_share_quorum(founders: Vec<u64>) -> Self {
+        Self(Kind::FormShareQuorum(stored::ShareQuorum { founders, is_formed: false }))
+    }
+
+    /// Notes that the Raft group `share` has had a leader.
+    pub fn share_quorum_formed() -> Self {
+        Self(Kind::FormShareQuorum(stored::ShareQuorum { founders: Vec::new(), is_formed: true }))
     }
 
     /// Bytes for the Raft log.

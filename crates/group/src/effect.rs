@@ -21,7 +21,7 @@ pub enum Effect {
     Report(String, GroupChange),
 }
 
-/// What has happened to a consumer group.
+/// What has happened to a consumer group or a share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupChange {
     /// It has a new target assignment.
@@ -63,8 +63,10 @@ pub enum Reply {
     Sync(Result<Synced, Refusal>),
     /// Heartbeat.
     Heartbeat(Result<(), Refusal>),
-    /// ConsumerGroupHeartbeat.
+    /// ConsumerGroupHeartbeat or ShareGroupHeartbeat.
     ConsumerHeartbeat(Result<MemberUpdate, HeartbeatRefused>),
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets.
+    ShareOffsets(Result<(), Refusal>),
     /// LeaveGroup; members in the request's order.
     Leave(Result<Vec<LeftMember>, Refusal>),
     /// OffsetCommit: for the whole request, or per offset in the request's order.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::catalog::SharedCatalog;
 use crate::consumer::ConsumerHeartbeat;
 use crate::groups::Answer;
+use crate::share::{ChangeShareOffsets, ShareHeartbeat};
 use crate::topic::TopicId;
 
 /// The two clocks at one moment.
@@ -43,6 +44,10 @@ pub enum Event {
     Heartbeat(RequestId, Heartbeat),
     /// ConsumerGroupHeartbeat.
     ConsumerHeartbeat(RequestId, Box<ConsumerHeartbeat>),
+    /// ShareGroupHeartbeat. It is answered as a ConsumerGroupHeartbeat is.
+    ShareHeartbeat(RequestId, Box<ShareHeartbeat>),
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets.
+    ChangeShareOffsets(RequestId, ChangeShareOffsets),
     /// The cluster's metadata is this from now on. A new coordinator knows no topic until it gets the first.
     CatalogChanged(SharedCatalog),
     /// LeaveGroup.

@@ -1,4 +1,4 @@
-//! Classic groups, consumer groups (KIP-848) and committed offsets. No I/O, no clock, no random source.
+//! Classic groups, consumer groups (KIP-848), share groups (KIP-932) and committed offsets. No I/O, no clock, no random source.
 //!
 //! Two halves, after Kafka's `GroupCoordinator`:
 //!
@@ -35,6 +35,7 @@ mod offsets_topic;
 mod pattern;
 mod refusal;
 mod settings;
+mod share;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -55,12 +56,18 @@ pub use event::{
     CommitOffsets, DeleteGroup, DeleteOffsets, Event, Failure, Heartbeat, Join, Leave, LeavingMember, Now,
     OffsetToCommit, ProposalId, Protocol, RequestId, Sync,
 };
-pub use groups::{Answer, Committed, Groups, Record, RestoreError, group_of_offset};
+pub use groups::{
+    Answer, Committed, Groups, Record, RestoreError, ShareQuorum, group_of_offset, is_about_share_starts,
+};
 pub use in_transaction::CommitInTransaction;
 pub use offsets_topic::{OffsetRecord, OffsetRecords, java_hash, offsets_partition};
 pub use pattern::{InvalidPattern, TopicPattern};
 pub use refusal::Refusal;
 pub use settings::{GroupTimings, Migration, Settings};
+pub use share::{
+    ChangeShareOffsets, DescribedShareMember, SHARE_ASSIGNOR, ShareDescription, ShareHeartbeat, ShareStart,
+    StartFrom,
+};
 pub use topic::{PartitionSet, TopicId, by_topic};
 
 /// What a group is doing, under Kafka's names.
@@ -121,6 +128,8 @@ pub enum GroupType {
     Classic,
     /// ConsumerGroupHeartbeat: the coordinator assigns (KIP-848).
     Consumer,
+    /// ShareGroupHeartbeat: the coordinator assigns, and members share partitions (KIP-932).
+    Share,
 }
 
 impl GroupType {
@@ -129,6 +138,7 @@ impl GroupType {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Share => "share",
         }
     }
 }

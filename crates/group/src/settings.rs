@@ -15,6 +15,8 @@ pub struct Settings {
     pub max_group_size: usize,
     /// `group.consumer.max.size`: most members of one consumer group.
     pub max_consumer_group_size: usize,
+    /// `group.share.max.size`: most members of one share group.
+    pub max_share_group_size: usize,
     /// `group.consumer.assignors`; the first is the default.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
@@ -54,6 +56,7 @@ impl Default for Settings {
             initial_rebalance_delay_ms: 3_000,
             max_group_size: i32::MAX as usize,
             max_consumer_group_size: i32::MAX as usize,
+            max_share_group_size: 200,
             consumer_assignors: vec![Assignor::Uniform, Assignor::Range],
             migration: Migration { upgrades: true, downgrades: true },
             max_offset_metadata: 4_096,
@@ -87,7 +90,7 @@ impl Migration {
     }
 }
 
-/// The settings of one consumer group.
+/// The settings of one consumer group. A share group has the same, with `share.` in their names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupTimings {
     /// `consumer.session.timeout.ms`.

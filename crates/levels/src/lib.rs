@@ -37,6 +37,9 @@ pub enum Ability {
     DelegationTokens,
     /// Groups of the consumer protocol (KIP-848): their commands and records, and the feature `group.version`.
     ConsumerGroups,
+    /// Share groups (KIP-932): their commands, records, settings and calls between nodes, the Raft group `share`, and the
+    /// feature `share.version`.
+    ShareGroups,
 }
 
 /// What a level is made of.
@@ -81,13 +84,18 @@ pub static LEVELS: &[Row] = &[
             "groups of the consumer protocol, which an earlier release could not read",
         )],
     },
+    Row {
+        level: Level(5),
+        release: "0.5.0",
+        unlocks: &[(Ability::ShareGroups, "share groups, which an earlier release could not read")],
+    },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(4);
+    pub const NEWEST: Level = Level(5);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -174,9 +182,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(5), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(6), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 5, this release ({RELEASE}) knows levels up to 4: start a later release here, \
+            "the cluster writes at level 6, this release ({RELEASE}) knows levels up to 5: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);

@@ -21,6 +21,7 @@ pub mod replica;
 mod routes;
 pub mod security;
 mod service;
+pub mod share;
 pub mod transactions;
 
 /// Code generated from `proto/`, with one module per file.
@@ -47,6 +48,11 @@ mod generated {
 
     pub(crate) mod control {
         include!("generated/milena.control.rs");
+    }
+
+    /// `proto/share.proto`.
+    pub(crate) mod share {
+        include!("generated/milena.share.rs");
     }
 
     /// `proto/transactions.proto`.

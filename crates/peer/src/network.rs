@@ -56,6 +56,7 @@ pub(crate) enum Purpose {
     Control,
     Transactions,
     Balance,
+    Shares,
 }
 
 /// Connections to all other nodes. Clones share them.

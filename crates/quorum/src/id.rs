@@ -29,12 +29,15 @@ impl GroupId {
     pub const CLUSTER: GroupId = GroupId(0);
     /// Consumer groups, committed offsets and transactions.
     pub const COORDINATION: GroupId = GroupId(1);
+    /// How far share groups have come in their partitions.
+    pub const SHARE: GroupId = GroupId(2);
 
     /// The name used in files, logs and metrics.
     pub fn name(self) -> String {
         match self {
             GroupId::CLUSTER => "cluster".to_owned(),
             GroupId::COORDINATION => "coordination".to_owned(),
+            GroupId::SHARE => "share".to_owned(),
             GroupId(n) => format!("group-{n}"),
         }
     }

@@ -31,7 +31,7 @@ pub(crate) async fn follow(
     let mut beats = interval(every);
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let (leader, term, leads, idle, alone) = {
+        let (leader, term, leads, idle, alone, is_formed) = {
             let now = metrics.borrow_and_update();
             let term = now.vote.leader_id().term();
             let leads = now.state == ServerState::Leader && now.current_leader == Some(me);
@@ -39,10 +39,17 @@ pub(crate) async fn follow(
             let membership = now.membership_config.membership();
             let in_force = now.membership_config.log_id().map_or(0, |at| at.index());
             candidacy.in_force(in_force, membership.voter_ids().any(|voter| voter != me));
-            (now.current_leader, term, leads, idle, is_alone(me, membership))
+            (
+                now.current_leader,
+                term,
+                leads,
+                idle,
+                is_alone(me, membership),
+                membership.voter_ids().next().is_some(),
+            )
         };
-        // A node without peers neither sends heartbeats nor waits for them.
-        raft.runtime_config().tick(!alone);
+        // A node without peers neither sends heartbeats nor waits for them, and neither does a group before its formation.
+        raft.runtime_config().tick(is_formed && !alone);
         if alone && idle && raft.trigger().elect(false).await.is_err() {
             break;
         }

@@ -7,7 +7,7 @@ use crate::convert::{log_id_from, log_id_of, stored_membership_from};
 use crate::disk::{Disk, RealDisk, apart};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Inner, PROPOSED_KIB, Proposer};
-use crate::id::GroupId;
+use crate::id::{GroupId, NodeId};
 use crate::inbound::Inbound;
 use crate::inheritance;
 use crate::leadership::{follow, is_alone};
@@ -24,9 +24,8 @@ use crate::state::{
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
 use crate::wal::{Position, Recovery, Wal};
-use openraft::errors::{InitializeError, RaftError};
 use openraft::{Config, SnapshotPolicy};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -78,10 +77,29 @@ impl Node {
         group: GroupId,
         machine: M,
     ) -> Result<Proposer<M::Answer>, OpenError> {
+        self.start_with(group, machine, &self.inner.config.initial_voters).await
+    }
+
+    /// The same for a group that is formed later, by [`GroupHandle::form`] on this node or another. Until then it writes
+    /// and sends nothing.
+    pub async fn start_unformed<M: StateMachine>(
+        &self,
+        group: GroupId,
+        machine: M,
+    ) -> Result<Proposer<M::Answer>, OpenError> {
+        self.start_with(group, machine, &BTreeSet::new()).await
+    }
+
+    async fn start_with<M: StateMachine>(
+        &self,
+        group: GroupId,
+        machine: M,
+        founders: &BTreeSet<NodeId>,
+    ) -> Result<Proposer<M::Answer>, OpenError> {
         if !self.inner.started.lock().unwrap().insert(group) {
             return Err(OpenError::AlreadyRunning(group.name()));
         }
-        let handle = self.inner.start(group, Box::new(machine)).await?;
+        let handle = self.inner.start(group, Box::new(machine), founders).await?;
         self.inner.groups.lock().unwrap().push(handle.clone());
         Ok(Proposer::new(handle))
     }
@@ -160,6 +178,7 @@ impl NodeInner {
         &self,
         group: GroupId,
         mut machine: Box<dyn AnyMachine>,
+        founders: &BTreeSet<NodeId>,
     ) -> Result<GroupHandle, OpenError> {
         let failed = |reason: String| OpenError::Group { group: group.name(), reason };
         let loaded = self.load(group)?;
@@ -225,7 +244,7 @@ impl NodeInner {
         })?;
         self.inbound.add(group, raft.clone());
         let handle = self.handle(group, raft.clone(), keeper, applied, candidacy, unreadable);
-        if let Err(error) = self.wait_until_ready(group, &raft, &handle).await {
+        if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
             // The caller has no handle to stop the group that has already started.
             handle.shutdown().await;
             return Err(error);
@@ -235,11 +254,13 @@ impl NodeInner {
 
     async fn wait_until_ready(
         &self,
-        group: GroupId,
+        founders: &BTreeSet<NodeId>,
         raft: &Raft,
         handle: &GroupHandle,
     ) -> Result<(), OpenError> {
-        self.initialize(group, raft).await?;
+        if !founders.is_empty() {
+            handle.form(founders).await?;
+        }
         self.wait_until_leading(raft, handle).await
     }
 
@@ -376,22 +397,6 @@ impl NodeInner {
                 tracing::warn!(path = %file.display(), %error, "unfinished snapshot not deleted");
             }
         }
-    }
-
-    /// Forms the group if its log is empty and the configuration names its voters.
-    async fn initialize(&self, group: GroupId, raft: &Raft) -> Result<(), OpenError> {
-        let voters = &self.config.initial_voters;
-        if voters.is_empty() {
-            return Ok(());
-        }
-        let members: BTreeMap<_, ()> = voters.iter().map(|id| (*id, ())).collect();
-        let reason = match unless_ended(raft, raft.initialize(members)).await {
-            // Not allowed: the group was formed before.
-            Some(Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_)))) => return Ok(()),
-            Some(Err(error)) => error.to_string(),
-            None => "stopped".to_owned(),
-        };
-        Err(OpenError::Group { group: group.name(), reason })
     }
 
     /// Waits until a node without peers is elected, which happens as soon as it runs.

@@ -19,6 +19,7 @@ use crate::controller::cluster::Cluster;
 use crate::error::Explained;
 use crate::quotas::mutations::MutationQuota;
 use crate::quotas::{ClientQuotas, Quota};
+use crate::shares::ShareConnection;
 
 /// The bit field in the response to a client that did not ask for authorized operations (KIP-430).
 pub(crate) const NOT_ASKED: i32 = i32::MIN;
@@ -39,6 +40,8 @@ pub(crate) struct Session {
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Its traffic; known from its first request after ApiVersions.
     pub(crate) counters: OnceLock<Arc<ClientCounters>>,
+    /// Ends the share sessions that it has opened.
+    pub(crate) shares: OnceLock<ShareConnection>,
 }
 
 impl Session {
@@ -57,6 +60,7 @@ impl Session {
             access: Arc::clone(&services.access),
             quotas: Arc::clone(&services.quotas),
             counters: OnceLock::new(),
+            shares: OnceLock::new(),
         }
     }
 

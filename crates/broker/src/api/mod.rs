@@ -13,6 +13,7 @@ pub(crate) mod records;
 pub(crate) mod response;
 pub(crate) mod security;
 pub(crate) mod services;
+pub(crate) mod shares;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 

@@ -1,33 +1,47 @@
-//! A request that waits for partitions: Fetch for records, DeleteRecords for replicas.
+//! A request that waits for partitions: Fetch and ShareFetch for records, DeleteRecords for replicas.
 
 use std::sync::Arc;
 
 use crate::replicas::replica::Replica;
-use crate::replicas::waiters::Waiter;
+use crate::replicas::waiters::{Waiter, Waiters};
+use crate::shares::SharePartition;
 
 /// The registration of a request with partitions; it ends when dropped, for example when the client disconnects.
 pub(crate) struct Parked {
     waiter: Arc<Waiter>,
-    with: Vec<Arc<Replica>>,
+    replicas: Vec<Arc<Replica>>,
+    shares: Vec<Arc<SharePartition>>,
 }
 
 impl Parked {
     /// Registers the request with all partitions.
     pub(crate) fn with(partitions: impl Iterator<Item = Arc<Replica>>) -> Self {
-        let waiter = Arc::new(Waiter::default());
-        let with: Vec<_> = partitions.collect();
-        with.iter().for_each(|replica| replica.waiters.register(&waiter));
-        Self { waiter, with }
+        Self::with_shares(partitions.collect(), Vec::new())
+    }
+
+    /// Registers the request with share partitions and with their logs.
+    pub(crate) fn for_shares(shares: Vec<Arc<SharePartition>>) -> Self {
+        Self::with_shares(shares.iter().map(|it| Arc::clone(it.replica())).collect(), shares)
     }
 
     /// Completes when a partition has changed since the registration or the last call.
     pub(crate) async fn woken(&self) {
         self.waiter.woken().await;
     }
+
+    fn with_shares(replicas: Vec<Arc<Replica>>, shares: Vec<Arc<SharePartition>>) -> Self {
+        let parked = Self { waiter: Arc::default(), replicas, shares };
+        parked.lists().for_each(|waiters| waiters.register(&parked.waiter));
+        parked
+    }
+
+    fn lists(&self) -> impl Iterator<Item = &Waiters> {
+        self.replicas.iter().map(|it| &it.waiters).chain(self.shares.iter().map(|it| &it.waiters))
+    }
 }
 
 impl Drop for Parked {
     fn drop(&mut self) {
-        self.with.iter().for_each(|replica| replica.waiters.deregister(&self.waiter));
+        self.lists().for_each(|waiters| waiters.deregister(&self.waiter));
     }
 }

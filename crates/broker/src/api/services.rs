@@ -21,6 +21,7 @@ use crate::replicas::cleaner::CleanerMeters;
 use crate::replicas::data_dirs::DataDirs;
 use crate::replicas::partitions::Partitions;
 use crate::settings::Settings;
+use crate::shares::Shares;
 use crate::view::View;
 
 /// The parts of a running broker.
@@ -32,6 +33,7 @@ pub(crate) struct Services {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) coordination: Coordination,
+    pub(crate) shares: Arc<Shares>,
     pub(crate) transactions: TransactionCoordinator,
     /// Asks the coordinator of a transaction on behalf of partitions that this broker leads.
     pub(crate) enlister: Arc<Enlister>,
@@ -95,6 +97,7 @@ parts! {
     Arc<Partitions>: partitions;
     Arc<DataDirs>: data_dirs;
     Coordination: coordination;
+    Arc<Shares>: shares;
     TransactionCoordinator: transactions;
     Arc<Enlister>: enlister;
     ProducerIds: producer_ids;

@@ -168,7 +168,10 @@ fn store_address(addresses: &Addresses, peer: &Peer) {
 /// Sends changes of members to the leaders of the Raft groups.
 #[derive(Clone)]
 pub(crate) struct Members {
+    /// `cluster` and `coordination`.
     pub(crate) groups: [GroupHandle; 2],
+    /// Once it is formed, it has the members of `coordination`.
+    pub(crate) share: GroupHandle,
     pub(crate) addresses: Addresses,
     pub(crate) peers: Option<Peers>,
 }
@@ -190,15 +193,15 @@ pub enum MembersError {
 }
 
 impl Members {
-    /// Makes a change to both groups, one after the other.
+    /// Makes a change to all groups, one after the other.
     pub(crate) async fn change(&self, change: &Change) -> Result<(), MembersError> {
-        for group in &self.groups {
+        for group in self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())) {
             self.change_one(group, change).await?;
         }
         Ok(())
     }
 
-    /// Whether this node is a member of both groups, by its own information.
+    /// Whether this node is a member of `cluster` and `coordination`, by its own information.
     pub(crate) fn is_member(&self) -> bool {
         self.groups.iter().all(|group| {
             let (status, me) = (group.status(), group.node_id());

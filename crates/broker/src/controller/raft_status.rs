@@ -71,7 +71,7 @@ pub(crate) fn to_message(status: &GroupStatus) -> StatusResponse {
     }
 }
 
-fn from_message(group: GroupId, message: StatusResponse) -> GroupStatus {
+pub(crate) fn from_message(group: GroupId, message: StatusResponse) -> GroupStatus {
     let member = |member: MemberStatus| {
         let silent_for = member.silent_ms.map(Duration::from_millis);
         (NodeId(member.node), ReplicaStatus { matched_index: member.matched_index, silent_for })

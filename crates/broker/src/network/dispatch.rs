@@ -16,7 +16,7 @@ use crate::api::authorization::{Authorization, Authorized};
 use crate::api::context::{Caller, Context, Session};
 use crate::api::response::{Responder, Started, close};
 use crate::api::services::{Part, Services};
-use crate::api::{cluster, groups, records, security, topics, transactions};
+use crate::api::{cluster, groups, records, security, shares, topics, transactions};
 use crate::network::alternatives::Alternatives;
 use crate::network::frames::{FrameError, LOOKS_LIKE_TLS};
 use crate::network::request_clock::AnsweredRequest;
@@ -367,6 +367,23 @@ impl Dispatcher {
             }
             AnyRequest::ConsumerGroupDescribe(it) => {
                 self.later(context, it, groups::consumer_group_describe::answer)
+            }
+            AnyRequest::ShareGroupHeartbeat(it) => {
+                self.promptly(context, it, shares::share_group_heartbeat::answer)
+            }
+            AnyRequest::ShareGroupDescribe(it) => {
+                self.later(context, it, shares::share_group_describe::answer)
+            }
+            AnyRequest::ShareFetch(it) => shares::share_fetch::start(context.with(s), it),
+            AnyRequest::ShareAcknowledge(it) => shares::share_acknowledge::start(context.with(s), it),
+            AnyRequest::DescribeShareGroupOffsets(it) => {
+                self.later(context, it, shares::describe_share_group_offsets::answer)
+            }
+            AnyRequest::AlterShareGroupOffsets(it) => {
+                self.later(context, it, shares::alter_share_group_offsets::answer)
+            }
+            AnyRequest::DeleteShareGroupOffsets(it) => {
+                self.later(context, it, shares::delete_share_group_offsets::answer)
             }
         }
     }

@@ -8,6 +8,7 @@ use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint};
 use milena_peer::liveness::Lease;
+use milena_peer::share::share_partitions_service;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -46,6 +47,8 @@ use crate::quotas::ClientQuotas;
 use crate::replicas::cleaner::{LogCleaner, RunningCleaner};
 use crate::replicas::housekeeping::Housekeeping;
 use crate::replicas::lost_dirs::LostDirs;
+use crate::replicas::partitions::Partitions;
+use crate::shares::{PartitionService, Shares};
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -164,12 +167,14 @@ impl Broker {
             coordination_raft: member.quorum.coordination.handle(),
             disk: data_dir.health(),
         });
+        let shares = start_shares(member, &cluster, &partitions);
         let services = Arc::new(Services {
             access,
             quotas: Arc::new(ClientQuotas::new(&config, Arc::clone(&member.view))),
             cluster,
             partitions: Arc::clone(&partitions),
             coordination: coordinators.groups,
+            shares,
             transactions: coordinators.transactions,
             enlister: Arc::new(coordinators.enlister),
             producer_ids: coordinators.producer_ids,
@@ -271,7 +276,7 @@ impl Broker {
             controller: &cluster.controller,
             committed: &cluster.committed,
             everywhere: &cluster.everywhere,
-            groups: [&cluster.cluster_raft, &cluster.coordination_raft],
+            groups: [&cluster.cluster_raft, &cluster.coordination_raft, &cluster.members.share],
             coordination: &self.services.coordination,
         };
         controlled_shutdown.await_rebalances().await;
@@ -370,6 +375,21 @@ impl Broker {
 
 /// Bytes of requests of all clients that have not logged in.
 const LOGIN_MEMORY: usize = 8 << 20;
+
+/// Starts the delivery of records to share groups.
+fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Partitions>) -> Arc<Shares> {
+    let (coordinated, store) = (member.quorum.coordinated.clone(), member.quorum.shares.clone());
+    let shares = Arc::new(Shares::new(Arc::clone(cluster), Arc::clone(partitions), coordinated, store));
+    if let Some(peering) = &member.peering
+        && let Some(identity) = peering.identity()
+    {
+        let service = PartitionService { shares: Arc::clone(&shares), runtime: Handle::current() };
+        peering.routes.add(share_partitions_service(identity, Arc::new(service)));
+    }
+    let (stop, running) = (member.shutdown.clone(), Arc::clone(&shares).run());
+    member.tasks.spawn(async move { _ = stop.run_until_cancelled(running).await });
+    shares
+}
 
 /// Registers this process as the broker with its id.
 async fn register(member: &Member, endpoints: &[Endpoint]) -> Result<BrokerEpoch, StartError> {

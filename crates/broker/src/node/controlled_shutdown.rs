@@ -36,7 +36,7 @@ pub(crate) struct ControlledShutdown<'a> {
     pub(crate) controller: &'a Controller,
     pub(crate) committed: &'a Committed,
     pub(crate) everywhere: &'a AppliedEverywhere,
-    pub(crate) groups: [&'a GroupHandle; 2],
+    pub(crate) groups: [&'a GroupHandle; 3],
     pub(crate) coordination: &'a Coordination,
 }
 

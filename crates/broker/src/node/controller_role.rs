@@ -45,7 +45,7 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
     let stop = member.shutdown.clone();
     control.spawn(async move { stop.run_until_cancelled(following).await });
     let watches = member.watch(control)?;
-    let groups = member.quorum.groups();
+    let groups = member.members.groups.clone();
     member.startup.end(Arc::new(ControllerProbe {
         groups,
         committed,

@@ -54,7 +54,7 @@ impl DiskStall {
     pub(crate) fn follow(
         &self,
         liveness: &Liveness,
-        groups: [&GroupHandle; 2],
+        groups: [GroupHandle; 3],
         shutdown: &CancellationToken,
         control: &Handle,
     ) {
@@ -63,7 +63,7 @@ impl DiskStall {
             control.spawn(async move { shutdown.run_until_cancelled(task).await });
         };
         for group in groups {
-            spawn(Box::pin(hand_over(group.clone(), liveness.clone(), self.stalled.clone())));
+            spawn(Box::pin(hand_over(group, liveness.clone(), self.stalled.clone())));
         }
         spawn(Box::pin(report(liveness.clone(), self.stalled.clone())));
     }

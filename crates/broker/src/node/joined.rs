@@ -98,7 +98,8 @@ impl Joined {
             control.spawn(async move { closing.run_until_cancelled(guarding).await });
         }
         let members = Members {
-            groups: quorum.groups(),
+            groups: [quorum.cluster.handle(), quorum.coordination.handle()],
+            share: quorum.shares.raft.handle(),
             addresses: peering.as_ref().map(|it| it.join_service.addresses.clone()).unwrap_or_default(),
             peers: quorum.peers.clone(),
         };

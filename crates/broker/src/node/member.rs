@@ -1,4 +1,4 @@
-//! The part of a node that is independent of its roles: data directories, the two quorums, contact to the other nodes,
+//! The part of a node that is independent of its roles: data directories, the quorums, contact to the other nodes,
 //! and monitoring of the disks.
 
 use std::net::SocketAddr;
@@ -27,6 +27,7 @@ use crate::operations::http::{self, Startup};
 use crate::replicas::data_dirs::DataDirs;
 use crate::replicas::disk_space::DiskSpace;
 use crate::settings::Settings;
+use crate::shares::QuorumKeeper;
 use crate::view::View;
 
 /// A node that belongs to a cluster.
@@ -143,6 +144,14 @@ impl Member {
         );
         let stop = shutdown.clone();
         control.spawn(async move { stop.run_until_cancelled(removing).await });
+        let keeper = QuorumKeeper {
+            store: quorum.shares.clone(),
+            coordination: quorum.coordination.clone(),
+            coordinated: quorum.coordinated.clone(),
+            members: self.members.clone(),
+        };
+        let stop = shutdown.clone();
+        control.spawn(async move { stop.run_until_cancelled(keeper.run()).await });
         // A single node has no other one to which it could transfer anything.
         let Some(liveness) = &self.liveness else { return Ok(DiskWatches { space, stall: None }) };
         let settings = Arc::clone(&self.settings);
@@ -157,7 +166,7 @@ impl Member {
         space.follow(liveness, shutdown, control);
         let stall = DiskStall::watch(data_dirs.all().iter().map(|dir| &**dir), config);
         let stall = stall.map_err(StartError::DiskWatch)?;
-        stall.follow(liveness, [&quorum.cluster, &quorum.coordination], shutdown, control);
+        stall.follow(liveness, quorum.groups(), shutdown, control);
         Ok(DiskWatches { space, stall: Some(stall) })
     }
 
@@ -166,6 +175,7 @@ impl Member {
         tokio::select! {
             reason = self.quorum.cluster.stopped() => reason,
             reason = self.quorum.coordination.stopped() => reason,
+            reason = self.quorum.shares.raft.stopped() => reason,
         }
     }
 

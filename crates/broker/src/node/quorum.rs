@@ -1,4 +1,4 @@
-//! The two Raft groups of a node, with their state machines.
+//! The Raft groups of a node, with their state machines.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_config::BrokerConfig;
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
+use milena_peer::share::share_state_service;
 use milena_quorum::{GroupHandle, GroupId, Network, Node, NodeConfig, NodeId, Proposer, Timers};
 use tokio::runtime::Handle;
 
@@ -14,6 +15,7 @@ use crate::coordinators::groups::{Applied, CoordinationMachine, CoordinationStat
 use crate::node::formation::join_service::Groups;
 use crate::node::formation::{Membership, Peering};
 use crate::replicas::data_dir::DataDir;
+use crate::shares::{ShareMachine, ShareStore, StoredShares};
 
 /// Shortest configurable election time-out: a shorter one has no time for heartbeats.
 const SHORTEST_ELECTION_MS: u64 = 20;
@@ -25,17 +27,19 @@ pub(crate) struct Quorum {
     pub(crate) coordination: Proposer<Applied>,
     /// Replicated state of the group `coordination`.
     pub(crate) coordinated: CoordinationState,
+    /// The group `share`, which is formed for the first share group.
+    pub(crate) shares: ShareStore,
     /// Connections to other nodes; `None` on a node without peers.
     pub(crate) peers: Option<Peers>,
 }
 
 impl Quorum {
-    /// Both groups.
-    pub(crate) fn groups(&self) -> [GroupHandle; 2] {
-        [self.cluster.handle(), self.coordination.handle()]
+    /// All groups.
+    pub(crate) fn groups(&self) -> [GroupHandle; 3] {
+        [self.cluster.handle(), self.coordination.handle(), self.shares.raft.handle()]
     }
 
-    /// Starts both groups on the control runtime. With a single voter both have a leader when this returns.
+    /// Starts the groups on the control runtime. With a single voter those that are formed have a leader when this returns.
     pub(crate) async fn start(
         data_dir: &DataDir,
         config: &BrokerConfig,
@@ -61,11 +65,16 @@ impl Quorum {
             let node = Node::open(node_config).await?;
             let committed = Committed::new();
             let coordinated = CoordinationState::default();
-            let (cluster, coordination) = tokio::try_join!(
+            let states = StoredShares::default();
+            let (cluster, coordination, raft) = tokio::try_join!(
                 node.start(GroupId::CLUSTER, ClusterMachine::new(committed.clone())),
                 node.start(
                     GroupId::COORDINATION,
                     CoordinationMachine::new(coordinated.clone(), committed.clone())
+                ),
+                node.start_unformed(
+                    GroupId::SHARE,
+                    ShareMachine { states: Arc::clone(&states), metadata: committed.clone() }
                 ),
             )?;
             Ok::<_, milena_quorum::OpenError>(Self {
@@ -74,6 +83,7 @@ impl Quorum {
                 committed,
                 coordination,
                 coordinated,
+                shares: ShareStore { raft, states, peers: peers.clone() },
                 peers,
             })
         });
@@ -86,9 +96,13 @@ impl Quorum {
                 peers.protect(mode);
             }
             peering.serve_raft(quorum.node.inbound());
+            if let Some(identity) = peering.identity() {
+                peering.routes.add(share_state_service(identity, Arc::new(quorum.shares.clone())));
+            }
             peering.join_service.open(Groups {
                 cluster: quorum.cluster.clone(),
                 coordination: quorum.coordination.handle(),
+                share: quorum.shares.raft.handle(),
                 committed: quorum.committed.clone(),
                 peers: quorum.peers.clone(),
             });

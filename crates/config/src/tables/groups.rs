@@ -63,33 +63,39 @@ settings! { BrokerConfig part 4 GROUPS:
     group_consumer_regex_refresh_interval_ms: "group.consumer.regex.refresh.interval.ms", Int = 600_000, AtLeast(10_000), ReadOnly,
         Accepted("regular expressions are matched again whenever topics or ACLs change");
     /// Session time-out of share groups.
-    group_share_session_timeout_ms: "group.share.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
-    /// Heartbeat interval of share groups.
-    group_share_heartbeat_interval_ms: "group.share.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Later;
+    group_share_session_timeout_ms: "group.share.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
+    /// Longest heartbeat interval of share groups; unless it is set, a shorter one is used at low load.
+    group_share_heartbeat_interval_ms: "group.share.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Members of one share group.
-    group_share_max_size: "group.share.max.size", Int = 200, Between(1, 1000), ReadOnly, Later;
+    group_share_max_size: "group.share.max.size", Int = 200, Between(1, 1000), ReadOnly, Now;
     /// How often a record of a share group is delivered before it is given up.
-    group_share_delivery_count_limit: "group.share.delivery.count.limit", Int = 5, Between(2, 10), ReadOnly, Later;
+    group_share_delivery_count_limit: "group.share.delivery.count.limit", Int = 5, Between(2, 10), ReadOnly, Now;
     /// How long a share consumer holds a record before it is offered again.
-    group_share_record_lock_duration_ms: "group.share.record.lock.duration.ms", Int = 30_000, Between(1000, 60_000), ReadOnly, Later;
-    /// Records of one partition that a share group may hold locked.
-    group_share_partition_max_record_locks: "group.share.partition.max.record.locks", Int = 2000, Between(100, 10_000), ReadOnly, Later;
+    group_share_record_lock_duration_ms: "group.share.record.lock.duration.ms", Int = 30_000, Between(1000, 60_000), ReadOnly, Now;
+    /// Offsets of one partition that a share group works on at a time, from its first unfinished record on.
+    group_share_partition_max_record_locks: "group.share.partition.max.record.locks", Int = 2000, Between(100, 10_000), ReadOnly, Now;
     /// Share sessions kept at the same time.
-    group_share_max_share_sessions: "group.share.max.share.sessions", Int = 2000, AtLeast(1), ReadOnly, Later;
+    group_share_max_share_sessions: "group.share.max.share.sessions", Int = 2000, AtLeast(1), ReadOnly, Now;
     /// Partitions of `__share_group_state`.
-    share_coordinator_state_topic_num_partitions: "share.coordinator.state.topic.num.partitions", Int = 50, AtLeast(1), ReadOnly, Later;
+    share_coordinator_state_topic_num_partitions: "share.coordinator.state.topic.num.partitions", Int = 50, AtLeast(1), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// Replicas of `__share_group_state`.
-    share_coordinator_state_topic_replication_factor: "share.coordinator.state.topic.replication.factor", Short = 3, AtLeast(1), ReadOnly, Later;
+    share_coordinator_state_topic_replication_factor: "share.coordinator.state.topic.replication.factor", Short = 3, AtLeast(1), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// `min.insync.replicas` of `__share_group_state`.
-    share_coordinator_state_topic_min_isr: "share.coordinator.state.topic.min.isr", Short = 2, AtLeast(1), ReadOnly, Later;
+    share_coordinator_state_topic_min_isr: "share.coordinator.state.topic.min.isr", Short = 2, AtLeast(1), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// Segment size of `__share_group_state`.
-    share_coordinator_state_topic_segment_bytes: "share.coordinator.state.topic.segment.bytes", Int = 104_857_600, AtLeast(1), ReadOnly, Later;
+    share_coordinator_state_topic_segment_bytes: "share.coordinator.state.topic.segment.bytes", Int = 104_857_600, AtLeast(1), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// Threads of the share coordinator.
-    share_coordinator_threads: "share.coordinator.threads", Int = 1, AtLeast(1), ReadOnly, Later;
+    share_coordinator_threads: "share.coordinator.threads", Int = 1, AtLeast(1), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// Updates after which the share coordinator writes a whole snapshot.
-    share_coordinator_snapshot_update_records_per_snapshot: "share.coordinator.snapshot.update.records.per.snapshot", Int = 500, AtLeast(0), ReadOnly, Later;
-    /// Longest a write of the share coordinator may take.
-    share_coordinator_write_timeout_ms: "share.coordinator.write.timeout.ms", Int = 5000, AtLeast(1), ReadOnly, Later;
+    share_coordinator_snapshot_update_records_per_snapshot: "share.coordinator.snapshot.update.records.per.snapshot", Int = 500, AtLeast(0), ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
+    /// Longest an acknowledgement of a share consumer waits to be stored.
+    share_coordinator_write_timeout_ms: "share.coordinator.write.timeout.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Session time-out of streams groups.
     group_streams_session_timeout_ms: "group.streams.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
     /// Heartbeat interval of streams groups.
@@ -105,11 +111,11 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Largest assignment interval that a consumer group may be given.
     group_consumer_max_assignment_interval_ms: "group.consumer.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Now;
     /// Shortest time between two assignments of a share group.
-    group_share_assignment_interval_ms: "group.share.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Later;
+    group_share_assignment_interval_ms: "group.share.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Now;
     /// Smallest assignment interval that a share group may be given.
-    group_share_min_assignment_interval_ms: "group.share.min.assignment.interval.ms", Int = 0, AtLeast(0), ReadOnly, Later;
+    group_share_min_assignment_interval_ms: "group.share.min.assignment.interval.ms", Int = 0, AtLeast(0), ReadOnly, Now;
     /// Largest assignment interval that a share group may be given.
-    group_share_max_assignment_interval_ms: "group.share.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Later;
+    group_share_max_assignment_interval_ms: "group.share.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Now;
     /// Shortest time between two assignments of a streams group.
     group_streams_assignment_interval_ms: "group.streams.assignment.interval.ms", Int = 1000, AtLeast(0), ClusterWide, Later;
     /// Smallest assignment interval that a streams group may be given.
@@ -117,13 +123,13 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Largest assignment interval that a streams group may be given.
     group_streams_max_assignment_interval_ms: "group.streams.max.assignment.interval.ms", Int = 15_000, AtLeast(0), ReadOnly, Later;
     /// Smallest session time-out of a share group.
-    group_share_min_session_timeout_ms: "group.share.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
+    group_share_min_session_timeout_ms: "group.share.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Now;
     /// Smallest heartbeat interval of a share group.
-    group_share_min_heartbeat_interval_ms: "group.share.min.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Later;
+    group_share_min_heartbeat_interval_ms: "group.share.min.heartbeat.interval.ms", Int = 5000, AtLeast(1), ReadOnly, Now;
     /// Largest session time-out of a share group.
-    group_share_max_session_timeout_ms: "group.share.max.session.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Later;
+    group_share_max_session_timeout_ms: "group.share.max.session.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Now;
     /// Largest heartbeat interval of a share group.
-    group_share_max_heartbeat_interval_ms: "group.share.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Later;
+    group_share_max_heartbeat_interval_ms: "group.share.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Now;
     /// Smallest session time-out of a streams group.
     group_streams_min_session_timeout_ms: "group.streams.min.session.timeout.ms", Int = 45_000, AtLeast(1), ReadOnly, Later;
     /// Smallest heartbeat interval of a streams group.
@@ -133,19 +139,19 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Largest heartbeat interval of a streams group.
     group_streams_max_heartbeat_interval_ms: "group.streams.max.heartbeat.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Later;
     /// Smallest number of deliveries that a share group may be given.
-    group_share_min_delivery_count_limit: "group.share.min.delivery.count.limit", Int = 2, AtLeast(2), ReadOnly, Later;
+    group_share_min_delivery_count_limit: "group.share.min.delivery.count.limit", Int = 2, AtLeast(2), ReadOnly, Now;
     /// Smallest lock duration that a share group may be given.
-    group_share_min_record_lock_duration_ms: "group.share.min.record.lock.duration.ms", Int = 15_000, AtLeast(1000), ReadOnly, Later;
+    group_share_min_record_lock_duration_ms: "group.share.min.record.lock.duration.ms", Int = 15_000, AtLeast(1000), ReadOnly, Now;
     /// Smallest number of locked records of a partition that a share group may be given.
-    group_share_min_partition_max_record_locks: "group.share.min.partition.max.record.locks", Int = 100, AtLeast(100), ReadOnly, Later;
+    group_share_min_partition_max_record_locks: "group.share.min.partition.max.record.locks", Int = 100, AtLeast(100), ReadOnly, Now;
     /// Largest number of deliveries that a share group may be given.
-    group_share_max_delivery_count_limit: "group.share.max.delivery.count.limit", Int = 10, AtLeast(2), ReadOnly, Later;
+    group_share_max_delivery_count_limit: "group.share.max.delivery.count.limit", Int = 10, AtLeast(2), ReadOnly, Now;
     /// Largest lock duration that a share group may be given.
-    group_share_max_record_lock_duration_ms: "group.share.max.record.lock.duration.ms", Int = 60_000, AtLeast(1000), ReadOnly, Later;
+    group_share_max_record_lock_duration_ms: "group.share.max.record.lock.duration.ms", Int = 60_000, AtLeast(1000), ReadOnly, Now;
     /// Largest number of locked records of a partition that a share group may be given.
-    group_share_max_partition_max_record_locks: "group.share.max.partition.max.record.locks", Int = 4000, AtLeast(100), ReadOnly, Later;
+    group_share_max_partition_max_record_locks: "group.share.max.partition.max.record.locks", Int = 4000, AtLeast(100), ReadOnly, Now;
     /// Assignors of share groups.
-    group_share_assignors: "group.share.assignors", List = "simple", Any, ReadOnly, Later;
+    group_share_assignors: "group.share.assignors", List = "simple", Any, ReadOnly, Accepted("`simple` is the only assignor");
     /// Members of one streams group.
     group_streams_max_size: "group.streams.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Later;
     /// Largest number of standby replicas that a streams group may be given.
@@ -155,13 +161,20 @@ settings! { BrokerConfig part 4 GROUPS:
     /// Largest write buffer that Kafka's group coordinator keeps for reuse.
     group_coordinator_cached_buffer_max_bytes: "group.coordinator.cached.buffer.max.bytes", Int = 1_048_588, AtLeast(524_288), ClusterWide, Accepted("groups are one replicated state machine");
     /// Largest write buffer that the share coordinator keeps for reuse.
-    share_coordinator_cached_buffer_max_bytes: "share.coordinator.cached.buffer.max.bytes", Int = 1_048_588, AtLeast(524_288), ClusterWide, Later;
+    share_coordinator_cached_buffer_max_bytes: "share.coordinator.cached.buffer.max.bytes", Int = 1_048_588, AtLeast(524_288), ClusterWide,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// How long the share coordinator gathers writes; -1 decides by itself.
-    share_coordinator_append_linger_ms: "share.coordinator.append.linger.ms", Int = "-1", AtLeast(-1), ReadOnly, Later;
+    share_coordinator_append_linger_ms: "share.coordinator.append.linger.ms", Int = "-1", AtLeast(-1), ReadOnly,
+        Accepted("writes that arrive during a flush share the next one");
     /// Read size when Kafka loads the state of share groups.
     share_coordinator_load_buffer_size: "share.coordinator.load.buffer.size", Int = 5_242_880, AtLeast(1), ReadOnly, Accepted("a coordinator's state is always loaded");
     /// Codec of `__share_group_state`, as a number.
-    share_coordinator_state_topic_compression_codec: "share.coordinator.state.topic.compression.codec", Int = 0, Any, ReadOnly, Later;
+    share_coordinator_state_topic_compression_codec: "share.coordinator.state.topic.compression.codec", Int = 0, Any, ReadOnly,
+        Accepted("the state of share groups lies in the Raft group `share`");
     /// How often Kafka clears its list of waiting share fetches.
     share_fetch_purgatory_purge_interval_requests: "share.fetch.purgatory.purge.interval.requests", Int = 1000, Any, ReadOnly, Accepted("waiting requests leave their lists at once");
+    /// The name of a share group's dead letter queue must begin with this.
+    dead_letter_queue_prefix: "errors.deadletterqueue.topic.name.prefix", Text = "dlq.", Any, ClusterWide, Now;
+    /// Whether a dead letter queue that does not exist is created for its first record.
+    dead_letter_queue_auto_create: "errors.deadletterqueue.auto.create.topics.enable", Boolean = false, Any, ClusterWide, Now;
 }

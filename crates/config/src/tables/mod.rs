@@ -42,10 +42,15 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
     topic::TOPIC.iter().find(|row| row.name == name)
 }
 
-/// Settings that DescribeConfigs names only when somebody set them: Kafka's internal ones, those of its authorizer and
-/// of the list of remote segments, and quotas of replication, which exist only where they were altered.
+/// Settings that DescribeConfigs names only where they are set: Kafka's internal ones, those of its authorizer and of the
+/// list of remote segments, quotas of replication, and those of dead letter queues, which Kafka 4.3 would refuse.
 pub static SHOWN_WHEN_SET: &[&str] = &[
     "allow.everyone.if.no.acl.found",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.copy.record.enable",
+    "errors.deadletterqueue.group.enable",
+    "errors.deadletterqueue.topic.name",
+    "errors.deadletterqueue.topic.name.prefix",
     "follower.replication.throttled.rate",
     "group.consumer.regex.refresh.interval.ms",
     "leader.imbalance.per.broker.percentage",

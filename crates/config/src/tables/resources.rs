@@ -16,26 +16,34 @@ pub mod group {
             Resource(&[same("group.consumer.assignment.interval.ms")]), Now;
         /// Silence after which a member of a share group is removed.
         share_session_timeout_ms: "share.session.timeout.ms", Int = 45_000, AtLeast(1),
-            Resource(&[same("group.share.session.timeout.ms")]), Later;
+            Resource(&[same("group.share.session.timeout.ms")]), Now;
         /// Heartbeat interval told to members of a share group.
         share_heartbeat_interval_ms: "share.heartbeat.interval.ms", Int = 5_000, AtLeast(1),
-            Resource(&[same("group.share.heartbeat.interval.ms")]), Later;
+            Resource(&[same("group.share.heartbeat.interval.ms")]), Now;
         /// How long a share consumer holds a record before it is offered again.
         share_record_lock_duration_ms: "share.record.lock.duration.ms", Int = 30_000, AtLeast(1000),
-            Resource(&[same("group.share.record.lock.duration.ms")]), Later;
+            Resource(&[same("group.share.record.lock.duration.ms")]), Now;
         /// How often a record of a share group is delivered before it is given up.
         share_delivery_count_limit: "share.delivery.count.limit", Int = 5, AtLeast(2),
-            Resource(&[same("group.share.delivery.count.limit")]), Later;
-        /// Records of one partition that a share group may hold locked.
+            Resource(&[same("group.share.delivery.count.limit")]), Now;
+        /// Offsets of one partition that a share group works on at a time, from its first unfinished record on.
         share_partition_max_record_locks: "share.partition.max.record.locks", Int = 2000, AtLeast(100),
-            Resource(&[same("group.share.partition.max.record.locks")]), Later;
+            Resource(&[same("group.share.partition.max.record.locks")]), Now;
         /// Whether share consumers may renew a lock.
-        share_renew_acknowledge_enable: "share.renew.acknowledge.enable", Boolean = true, Any, Resource(&[]), Later;
+        share_renew_acknowledge_enable: "share.renew.acknowledge.enable", Boolean = true, Any, Resource(&[]), Now;
         /// Where a new share group starts: `latest`, `earliest`, or `by_duration:` with an ISO duration.
-        share_auto_offset_reset: "share.auto.offset.reset", Text = "latest", Any, Resource(&[]), Later;
+        share_auto_offset_reset: "share.auto.offset.reset", Text = "latest", Any, Resource(&[]), Now;
         /// Whether a share group reads records of open and aborted transactions.
         share_isolation_level: "share.isolation.level", Text = "read_uncommitted",
-            OneOf(&["read_uncommitted", "read_committed"]), Resource(&[]), Later;
+            OneOf(&["read_uncommitted", "read_committed"]), Resource(&[]), Now;
+        /// Shortest time between two assignments of a share group.
+        share_assignment_interval_ms: "share.assignment.interval.ms", Int = 1_000, AtLeast(0),
+            Resource(&[same("group.share.assignment.interval.ms")]), Now;
+        /// The topic that gets the records which a share group gives up; empty for none.
+        dead_letter_queue: "errors.deadletterqueue.topic.name", Text = "", Any, Resource(&[]), Now;
+        /// Whether dead letters have the key, value and headers of their records, or only name them.
+        dead_letter_queue_copies_records: "errors.deadletterqueue.copy.record.enable", Boolean = false, Any,
+            Resource(&[]), Now;
         /// Silence after which a member of a streams group is removed.
         streams_session_timeout_ms: "streams.session.timeout.ms", Int = 45_000, AtLeast(1),
             Resource(&[same("group.streams.session.timeout.ms")]), Later;

@@ -99,4 +99,6 @@ settings! { TopicConfig part 0 TOPIC:
     /// When no in-sync replica is left, elect one that may lack records: availability bought with loss.
     unclean_leader_election_enable: "unclean.leader.election.enable", Boolean = false, Any,
         Resource(&[same("unclean.leader.election.enable")]), Now;
+    /// Whether share groups may use the topic as their dead letter queue.
+    is_dead_letter_queue: "errors.deadletterqueue.group.enable", Boolean = false, Any, Resource(&[]), Now;
 }

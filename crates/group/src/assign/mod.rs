@@ -1,6 +1,7 @@
 //! Server-side assignors: pure functions from subscriptions and the former target to the next target.
 
 mod range;
+pub(crate) mod simple;
 #[cfg(test)]
 mod tests;
 mod uniform;

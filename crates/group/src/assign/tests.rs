@@ -58,6 +58,41 @@ proptest! {
     }
 
     #[test]
+    fn simple_shares_partitions_evenly_and_keeps_its_result(
+        sizes in vec(1..7, 1..3), members in 1..30_usize, owners in vec(0..12_usize, 48),
+    ) {
+        let topics = subscription(&sizes, u8::MAX);
+        let assign = |before: &[PartitionSet]| {
+            let member = |target| Subscriber { instance_id: None, subscription: 0, target };
+            simple::assign(std::slice::from_ref(&topics), &before.iter().map(member).collect::<Vec<_>>())
+        };
+        let targets = assign(&former(&sizes, &owners, members));
+        for fewer in [&targets[..], &assign(&targets[members / 3..])] {
+            let sharing = fewer.len().div_ceil(partitions(&topics).count());
+            for partition in partitions(&topics) {
+                prop_assert_eq!(fewer.iter().filter(|it| it.contains(&partition)).count(), sharing);
+            }
+            let loads = fewer.iter().map(PartitionSet::len);
+            let (least, most) = (loads.clone().min().unwrap(), loads.max().unwrap());
+            prop_assert!(least >= 1 && most <= least + 1, "{least} to {most}");
+        }
+        prop_assert_eq!(assign(&targets), targets);
+    }
+
+    #[test]
+    fn simple_gives_each_member_a_part_of_each_of_its_topics(sizes in vec(1..7, 1..5), masks in vec(0..16_u8, 2..8)) {
+        let subscriptions: Vec<_> = masks.iter().map(|mask| subscription(&sizes, *mask)).collect();
+        let none = PartitionSet::new();
+        let members = (0..masks.len()).map(|subscription| Subscriber { instance_id: None, subscription, target: &none });
+        let targets = simple::assign(&subscriptions, &members.collect::<Vec<_>>());
+        for (target, topics) in targets.iter().zip(&subscriptions) {
+            prop_assert!(crate::by_topic(target.iter().copied()).iter().map(|it| &it.0).eq(topics.keys()));
+        }
+        let given: PartitionSet = targets.into_iter().flatten().collect();
+        prop_assert_eq!(given, subscriptions.iter().flat_map(partitions).collect::<PartitionSet>());
+    }
+
+    #[test]
     fn uniform_moves_no_more_than_balance_needs(
         sizes in vec(1..12, 1..5), members in 1..9_usize, owners in vec(0..5_usize, 48),
     ) {

@@ -44,7 +44,7 @@ pub struct ConsumerHeartbeat {
     pub owned: Option<PartitionSet>,
 }
 
-/// A successful ConsumerGroupHeartbeat.
+/// A successful ConsumerGroupHeartbeat or ShareGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberUpdate {
     /// Id of the answered member.
@@ -57,7 +57,14 @@ pub struct MemberUpdate {
     pub assignment: Option<PartitionSet>,
 }
 
-/// A refused ConsumerGroupHeartbeat.
+impl MemberUpdate {
+    /// The answer to a member that has left with this epoch.
+    pub(crate) fn left(member_id: &str, member_epoch: i32) -> Self {
+        Self { member_id: member_id.to_owned(), member_epoch, heartbeat_interval_ms: 0, assignment: None }
+    }
+}
+
+/// A refused ConsumerGroupHeartbeat or ShareGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeartbeatRefused {
     /// Why.

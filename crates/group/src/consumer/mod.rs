@@ -1,6 +1,9 @@
 //! A group of the consumer protocol (KIP-848) as a value: members, epochs, and which member owns which partition.
 //!
 //! The replicated state holds one for each such group. The coordinator decides on a copy and proposes the difference.
+//!
+//! The members of a share group have the same form. They have a target and own nothing, so they are always at the
+//! assignment epoch.
 
 mod messages;
 mod ownership;
@@ -15,12 +18,15 @@ pub use messages::{ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH,
 pub(crate) use ownership::Ownership;
 pub(crate) use subscriptions::{Patterns, ResolvedSubscriptions, TopicsHash};
 
-use crate::GroupState;
 use crate::assign::Assignor;
 use crate::fence::{Claim, Roster};
 use crate::refusal::Refusal;
 use crate::stored::{ConsumerGroupHeader, MemberProfile};
-use crate::topic::TopicId;
+use crate::topic::{PartitionSet, TopicId};
+use crate::{GroupState, GroupType};
+
+/// The epoch of a group before its first member. A member epoch of 0 would mean a join.
+pub(crate) const FIRST_EPOCH: i32 = 1;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ConsumerGroup {
@@ -55,6 +61,14 @@ impl ConsumerGroup {
     /// A group without members.
     pub fn new(header: ConsumerGroupHeader) -> Self {
         Self { header, ..Self::default() }
+    }
+
+    pub fn is_share_group(&self) -> bool {
+        self.header.is_share_group
+    }
+
+    pub fn group_type(&self) -> GroupType {
+        if self.is_share_group() { GroupType::Share } else { GroupType::Consumer }
     }
 
     pub fn member(&self, id: &str) -> Option<&ConsumerMember> {
@@ -117,6 +131,15 @@ impl ConsumerGroup {
         }
     }
 
+    /// The partitions of a member that gets another target.
+    pub fn retargeted(&self, member: &ConsumerMember, target: PartitionSet) -> Ownership {
+        match self.is_share_group() {
+            // It is sent its partitions until it reports an epoch of the next target.
+            true => Ownership { target, ..Ownership::at(self.header.assignment_epoch.saturating_add(1)) },
+            false => member.ownership.with_target(target, self.epoch_of(member)),
+        }
+    }
+
     /// Whether the target is older than the group epoch.
     pub fn is_assigning(&self) -> bool {
         self.header.group_epoch > self.header.assignment_epoch
@@ -128,6 +151,7 @@ impl ConsumerGroup {
         };
         match () {
             () if self.is_empty() => GroupState::Empty,
+            () if self.is_share_group() => GroupState::Stable,
             () if self.is_assigning() => GroupState::Assigning,
             () if self.members().all(|(_, it)| is_reconciled(it)) => GroupState::Stable,
             () => GroupState::Reconciling,

@@ -1,4 +1,4 @@
-//! DeleteGroups, OffsetDelete, and the coordinator's own housekeeping: expired offsets, deleted topics.
+//! DeleteGroups, changes of offsets by operators, and the coordinator's own housekeeping: expired offsets, deleted topics.
 
 use bytes::Bytes;
 use milena_bugs::{Bug, is_on};
@@ -11,6 +11,7 @@ use super::{LiveGroups, desk::Desk};
 use crate::event::{DeleteOffsets, Now, RequestId};
 use crate::groups::{Groups, Membership, Subscription};
 use crate::refusal::Refusal;
+use crate::share::ChangeShareOffsets;
 use crate::stored::{self, command::Kind};
 use crate::topic::TopicId;
 use crate::{CONSUMER_PROTOCOL_TYPE, ClassicState};
@@ -117,6 +118,21 @@ impl Turn<'_> {
             before.into_iter().filter_map(|it| it.or_else(|| decided.next())).collect()
         });
         self.reply(request, crate::Reply::DeleteOffsets(reply));
+    }
+
+    /// The log decides whether the group has members. `is_classic`: classic members are joining a group of this id.
+    pub fn change_share_offsets(&mut self, request: RequestId, change: ChangeShareOffsets, is_classic: bool) {
+        if !self.admit(request, Waiter::ShareOffsets) {
+            return;
+        }
+        match () {
+            () if change.group.is_empty() => self.refuse(request, Refusal::InvalidGroupId),
+            () if is_classic => self.refuse(request, Refusal::GroupIdNotFound),
+            () => {
+                let command = Kind::ChangeShareOffsets(change.into_stored(self.now.unix_ms));
+                self.propose(Target::ShareOffsets(request), command);
+            }
+        }
     }
 
     /// Offsets of a topic that no longer exists would otherwise stay until they expire.

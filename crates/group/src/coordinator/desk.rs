@@ -21,7 +21,7 @@ pub(super) struct Desk {
     pub settings: Settings,
     pub catalog: SharedCatalog,
     pub timers: Timers,
-    /// Members of all consumer groups.
+    /// Members of all consumer groups and share groups.
     pub consumer_members: usize,
     /// Member ids given out and not yet used, over all groups.
     pub pending_members: usize,
@@ -38,6 +38,7 @@ pub(super) enum Target {
     ConsumerGroup(Arc<str>),
     /// Of a consumer group.
     DeleteGroup(RequestId),
+    ShareOffsets(RequestId),
     Commits(Batch),
     /// Verdicts reached already, and `None` where the log decides.
     DeleteOffsets(RequestId, Vec<Option<Result<(), Refusal>>>),
@@ -55,6 +56,7 @@ pub(super) enum Waiter {
     CommitOffsets,
     DeleteOffsets,
     DeleteGroup,
+    ShareOffsets,
 }
 
 impl Waiter {
@@ -79,6 +81,7 @@ impl Waiter {
             Self::CommitOffsets => Reply::CommitOffsets(Err(refusal)),
             Self::DeleteOffsets => Reply::DeleteOffsets(Err(refusal)),
             Self::DeleteGroup => Reply::DeleteGroup(Err(refusal)),
+            Self::ShareOffsets => Reply::ShareOffsets(Err(refusal)),
         }
     }
 }

@@ -167,6 +167,13 @@ impl Turn<'_> {
             Event::Join(request, join) => self.on_join(live, request, join),
             Event::Heartbeat(request, heartbeat) => self.on_heartbeat(live, request, &heartbeat),
             Event::ConsumerHeartbeat(request, heartbeat) => consumers.found(self, live, request, &heartbeat),
+            Event::ShareHeartbeat(request, heartbeat) => {
+                consumers.found_share_group(self, live, request, &heartbeat)
+            }
+            Event::ChangeShareOffsets(request, change) => {
+                let is_classic = self.classic(live, consumers, &change.group).is_some();
+                self.change_share_offsets(request, change, is_classic);
+            }
             Event::CatalogChanged(catalog) => {
                 self.desk.catalog = catalog;
                 consumers.catalog_changed(self);

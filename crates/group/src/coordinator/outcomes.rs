@@ -56,6 +56,9 @@ impl Turn<'_> {
             (Some(Target::DeleteGroup(request)), Answer::GroupDeleted(it)) => {
                 self.reply(request, Reply::DeleteGroup(it))
             }
+            (Some(Target::ShareOffsets(request)), Answer::ShareOffsets(it)) => {
+                self.reply(request, Reply::ShareOffsets(it))
+            }
             (None | Some(Target::Housekeeping), _) => {}
             (Some(target), answer) => unreachable!("answer {answer:?} to {target:?}"),
         }
@@ -80,9 +83,11 @@ impl Turn<'_> {
         };
         match target {
             Some(Target::Commits(batch)) => commits.failed(self, batch, refusal),
-            Some(Target::DeleteOffsets(request, _) | Target::DeleteGroup(request)) => {
-                self.refuse(request, refusal)
-            }
+            Some(
+                Target::DeleteOffsets(request, _)
+                | Target::DeleteGroup(request)
+                | Target::ShareOffsets(request),
+            ) => self.refuse(request, refusal),
             Some(Target::ConsumerGroup(id)) => consumers.decided(self, live, &id, Err(refusal)),
             Some(Target::Group(id)) => {
                 let mut group = live.open(self, &id);

@@ -78,6 +78,43 @@ pub struct ConsumerGroupHeader {
     /// Position in the metadata log at that time.
     #[prost(uint64, tag = "6")]
     pub metadata_index: u64,
+    /// A share group (KIP-932). Its members have a target and own nothing. Level 5, as are all messages about share groups.
+    #[prost(bool, tag = "7")]
+    pub is_share_group: bool,
+}
+/// Where a share group starts in a topic. How far it has come since is in the Raft group `share`, under the state epoch:
+/// the log index of the entry that chose the start. Stored under `s/<group id>/<topic id>`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareTopic {
+    /// 0 until a member has subscribed.
+    #[prost(uint64, tag = "1")]
+    pub state_epoch: u64,
+    /// The topic's partitions at that time. Later ones are read from their beginning.
+    #[prost(int32, tag = "2")]
+    pub first_partitions: i32,
+    /// Sorted by partition.
+    #[prost(message, repeated, tag = "3")]
+    pub chosen: ::prost::alloc::vec::Vec<ChosenStart>,
+}
+/// A start offset that an operator has chosen.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChosenStart {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    #[prost(uint64, tag = "3")]
+    pub state_epoch: u64,
+}
+/// The Raft group `share` is formed for the first share group. Stored under `q`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareQuorum {
+    /// Its first voters. Every node that forms it must name the same.
+    #[prost(uint64, repeated, tag = "1")]
+    pub founders: ::prost::alloc::vec::Vec<u64>,
+    /// It has had a leader, and must never be formed again.
+    #[prost(bool, tag = "2")]
+    pub is_formed: bool,
 }
 /// What a member of a consumer group says of itself. Stored under `m/<length><group id><member id>`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -361,6 +398,39 @@ pub struct ChangeConsumerGroup {
     pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<MemberChange>,
+    /// Of a share group with a new target. Those that the group knows stay as they are.
+    #[prost(message, repeated, tag = "5")]
+    pub subscribed: ::prost::alloc::vec::Vec<SubscribedTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubscribedTopic {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partitions: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartOffset {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+}
+/// AlterShareGroupOffsets and DeleteShareGroupOffsets. Refused if the group has members.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeShareOffsets {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    #[prost(bool, tag = "3")]
+    pub creates_group: bool,
+    #[prost(message, repeated, tag = "4")]
+    pub altered: ::prost::alloc::vec::Vec<StartOffset>,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub deleted_topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConvertToClassic {
@@ -372,7 +442,10 @@ pub struct ConvertToClassic {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    #[prost(oneof = "command::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 16")]
+    #[prost(
+        oneof = "command::Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16"
+    )]
     pub kind: ::core::option::Option<command::Kind>,
 }
 /// Nested message and enum types in `Command`.
@@ -401,6 +474,10 @@ pub mod command {
         ChangeConsumerGroup(super::ChangeConsumerGroup),
         #[prost(message, tag = "11")]
         ConvertToClassic(super::ConvertToClassic),
+        #[prost(message, tag = "12")]
+        ChangeShareOffsets(super::ChangeShareOffsets),
+        #[prost(message, tag = "13")]
+        FormShareQuorum(super::ShareQuorum),
         #[prost(message, tag = "16")]
         TxnCommitOffsets(super::TxnCommitOffsets),
     }

@@ -1,4 +1,4 @@
-//! Groups of the consumer protocol, as the log tells them. A change of a group's type is one entry.
+//! The members of consumer groups and share groups, as the log tells them. A change of a group's type is one entry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,11 +7,12 @@ use milena_bugs::{Bug, is_on};
 use milena_state::Changes;
 use prost::Message;
 
-use super::records::{MEMBER_PARTITIONS, MEMBER_PROFILE, group_key, header_key, member_key};
+use super::records::{MEMBER_PARTITIONS, MEMBER_PROFILE, group_key, header_key, member_key, share_topic_key};
 use super::{Answer, Entry, Groups, Membership};
 use crate::consumer::{ConsumerGroup, Ownership};
 use crate::refusal::Refusal;
-use crate::stored;
+use crate::share::ShareGroup;
+use crate::{GroupType, stored};
 
 impl Groups {
     /// Whether a member may fetch the group's offsets. Only consumer groups check, and only clients that name a member.
@@ -34,11 +35,19 @@ impl Groups {
     ) -> Answer {
         let (id, header) = (&command.group, command.header.unwrap_or_default());
         let is_current = self.revision(id) == header.revision || is_on(Bug::C6);
-        if !is_current || !(has_single_owners(self.consumer_group(id), command) || is_on(Bug::C1)) {
+        // A commit creates a classic group at revision 0.
+        let is_of_type =
+            self.group_type(id).is_none_or(|it| (it == GroupType::Share) == header.is_share_group);
+        if !is_current
+            || !is_of_type
+            || !(has_single_owners(self.consumer_group(id), command) || is_on(Bug::C1))
+        {
             return Answer::Stale;
         }
-        let group = self.entries.entry(id.clone()).or_default().consumer_group(id, changes);
-        group.store_header(id, stored::ConsumerGroupHeader { revision: index, ..header }, changes);
+        let entry = self.entries.entry(id.clone()).or_default();
+        entry.store_header(id, stored::ConsumerGroupHeader { revision: index, ..header }, changes);
+        entry.subscribe(id, index, &command.subscribed, changes);
+        let group = entry.members(id, changes);
         for member_id in &command.removed {
             group.remove(member_id);
             remove_member_keys(id, member_id, changes);
@@ -85,21 +94,38 @@ fn remove_member_keys(group: &str, member_id: &str, changes: &mut Changes) {
 }
 
 impl Entry {
-    /// The consumer group; a group of another type is replaced by an empty one.
-    pub(super) fn consumer_group(&mut self, id: &str, changes: &mut Changes) -> &mut ConsumerGroup {
-        if !matches!(self.membership, Membership::Consumer(_)) {
+    /// Makes the group one of the header's type.
+    pub(super) fn store_header(
+        &mut self,
+        id: &str,
+        header: stored::ConsumerGroupHeader,
+        changes: &mut Changes,
+    ) {
+        if header.is_share_group && !matches!(self.membership, Membership::Share(_)) {
+            self.membership = Membership::Share(ShareGroup::default());
+        }
+        self.members(id, changes).header = header;
+        changes.put(header_key(id), header.encode_to_vec());
+    }
+
+    /// The members of a consumer group or a share group. A classic group is replaced by an empty consumer group.
+    pub(super) fn members(&mut self, id: &str, changes: &mut Changes) -> &mut ConsumerGroup {
+        if matches!(self.membership, Membership::Classic(_)) {
             self.remove_membership_keys(id, changes);
             self.membership = Membership::Consumer(ConsumerGroup::default());
         }
-        let Membership::Consumer(group) = &mut self.membership else { unreachable!("set above") };
-        group
+        match &mut self.membership {
+            Membership::Consumer(members) | Membership::Share(ShareGroup { members, .. }) => members,
+            Membership::Classic(_) => unreachable!("replaced above"),
+        }
     }
 
     /// Removes all stored pairs of the group but its offsets.
     pub(super) fn remove_membership_keys(&self, id: &str, changes: &mut Changes) {
         match &self.membership {
             Membership::Classic(_) => changes.remove(group_key(id)),
-            Membership::Consumer(group) => {
+            Membership::Consumer(group) | Membership::Share(ShareGroup { members: group, .. }) => {
+                self.share_topic_ids().for_each(|topic_id| changes.remove(share_topic_key(id, topic_id)));
                 group.members().for_each(|(member_id, _)| remove_member_keys(id, member_id, changes));
                 changes.remove(header_key(id));
             }
@@ -108,16 +134,6 @@ impl Entry {
 }
 
 impl ConsumerGroup {
-    pub(super) fn store_header(
-        &mut self,
-        id: &str,
-        header: stored::ConsumerGroupHeader,
-        changes: &mut Changes,
-    ) {
-        changes.put(header_key(id), header.encode_to_vec());
-        self.header = header;
-    }
-
     pub(super) fn store_member(&mut self, id: &str, change: &stored::MemberChange, changes: &mut Changes) {
         let mut member = self.remove(&change.member_id).unwrap_or_default();
         if let Some(profile) = &change.profile {

@@ -51,6 +51,7 @@ impl Subscription {
         let record = match membership {
             Membership::Classic(record) => record,
             Membership::Consumer(group) => return Ok(Self::of_consumers(group)),
+            Membership::Share(_) => return Err(Refusal::GroupIdNotFound),
         };
         if record.phase() == Phase::Empty {
             return Ok(Self::Topics(BTreeSet::new()));
@@ -118,9 +119,11 @@ impl Groups {
 }
 
 impl Entry {
-    /// A group without members and offsets, also such that a transaction may bring.
+    /// A group without members and offsets, also such that a transaction may bring. A share group stays until it is
+    /// deleted, as in Kafka.
     fn is_nothing(&self) -> bool {
-        self.membership.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
+        let is_share_group = matches!(self.membership, Membership::Share(_));
+        !is_share_group && self.membership.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
     /// Partitions whose offset has expired at `now_ms`.
@@ -151,6 +154,7 @@ impl Entry {
             // The topics of a new regular expression are not in the target yet.
             Membership::Consumer(group) if group.is_assigning() => return None,
             Membership::Consumer(group) => return Some((i64::MIN, Subscription::of_consumers(group))),
+            Membership::Share(_) => return None,
         };
         match (&record.protocol_type, record.state()) {
             _ if is_on(Bug::G6) => Some((i64::MIN, nothing_spared)),

@@ -3,6 +3,7 @@
 use crate::consumer::ConsumerGroup;
 use crate::fence::{Claim, check_commit, check_txn_commit};
 use crate::refusal::Refusal;
+use crate::share::ShareGroup;
 use crate::stored::{self, Phase};
 use crate::topic::TopicId;
 use crate::{CONSUMER_PROTOCOL_TYPE, GroupState, GroupType};
@@ -12,6 +13,8 @@ use crate::{CONSUMER_PROTOCOL_TYPE, GroupState, GroupType};
 pub(crate) enum Membership {
     Classic(stored::Group),
     Consumer(ConsumerGroup),
+    /// It has no committed offsets, and never changes its type.
+    Share(ShareGroup),
 }
 
 impl Default for Membership {
@@ -25,6 +28,7 @@ impl Membership {
         match self {
             Self::Classic(_) => GroupType::Classic,
             Self::Consumer(_) => GroupType::Consumer,
+            Self::Share(_) => GroupType::Share,
         }
     }
 
@@ -33,6 +37,7 @@ impl Membership {
         match self {
             Self::Classic(record) => record.protocol_type(),
             Self::Consumer(_) => CONSUMER_PROTOCOL_TYPE,
+            Self::Share(_) => GroupType::Share.name(),
         }
     }
 
@@ -40,7 +45,7 @@ impl Membership {
     pub fn revision(&self) -> u64 {
         match self {
             Self::Classic(record) => record.revision,
-            Self::Consumer(group) => group.header.revision,
+            Self::Consumer(group) | Self::Share(ShareGroup { members: group, .. }) => group.header.revision,
         }
     }
 
@@ -48,28 +53,28 @@ impl Membership {
     pub fn time_ms(&self) -> i64 {
         match self {
             Self::Classic(record) => record.phase_time_ms,
-            Self::Consumer(group) => group.header.time_ms,
+            Self::Consumer(group) | Self::Share(ShareGroup { members: group, .. }) => group.header.time_ms,
         }
     }
 
     pub fn state(&self) -> GroupState {
         match self {
             Self::Classic(record) => record.state().into(),
-            Self::Consumer(group) => group.state(),
+            Self::Consumer(group) | Self::Share(ShareGroup { members: group, .. }) => group.state(),
         }
     }
 
     pub fn len(&self) -> usize {
         match self {
             Self::Classic(record) => record.members.len(),
-            Self::Consumer(group) => group.len(),
+            Self::Consumer(group) | Self::Share(ShareGroup { members: group, .. }) => group.len(),
         }
     }
 
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Classic(record) => record.phase() == Phase::Empty,
-            Self::Consumer(group) => group.is_empty(),
+            Self::Consumer(group) | Self::Share(ShareGroup { members: group, .. }) => group.is_empty(),
         }
     }
 
@@ -82,6 +87,7 @@ impl Membership {
         match self {
             Self::Classic(record) => check_commit(record, record.state(), record.generation, claim),
             Self::Consumer(group) => group.check_commit(claim, partitions),
+            Self::Share(_) => Err(Refusal::GroupIdNotFound),
         }
     }
 
@@ -98,6 +104,7 @@ impl Membership {
                 Err(Refusal::StaleMemberEpoch) => Err(Refusal::IllegalGeneration),
                 verdict => verdict,
             },
+            Self::Share(_) => Err(Refusal::IllegalGeneration),
         }
     }
 }

@@ -7,6 +7,7 @@ mod membership;
 mod offsets;
 mod pending;
 mod records;
+mod shares;
 
 use std::collections::BTreeMap;
 
@@ -16,11 +17,13 @@ use prost::Message;
 pub(crate) use expiry::Subscription;
 pub(crate) use kinds::Membership;
 pub use offsets::Committed;
-pub use records::{Record, RestoreError, group_of_offset};
+pub use records::{Record, RestoreError, group_of_offset, is_about_share_starts};
+pub use shares::ShareQuorum;
 
 use crate::command::Command;
 use crate::consumer::ConsumerGroup;
 use crate::refusal::Refusal;
+use crate::share::ShareGroup;
 use crate::stored::{self, command::Kind};
 use crate::topic::TopicId;
 use crate::{GroupState, GroupType};
@@ -34,6 +37,7 @@ use pending::PendingOffset;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Groups {
     entries: BTreeMap<String, Entry>,
+    share_quorum: Option<stored::ShareQuorum>,
 }
 
 /// One group: a membership always, offsets perhaps.
@@ -61,6 +65,10 @@ pub enum Answer {
     OffsetsPending(Result<(), Refusal>),
     /// For all, or one verdict per partition.
     OffsetsDeleted(Result<Vec<Result<(), Refusal>>, Refusal>),
+    /// Whether the start offsets of a share group were changed.
+    ShareOffsets(Result<(), Refusal>),
+    /// The command cannot be refused.
+    Noted,
     /// Whether the group was deleted.
     GroupDeleted(Result<(), Refusal>),
     /// What expiry or a topic's deletion took away.
@@ -96,6 +104,10 @@ impl Groups {
             Kind::DeleteTopics(it) => self.delete_topics(it, changes),
             Kind::ChangeConsumerGroup(it) => self.change_consumer_group(index, it, changes),
             Kind::ConvertToClassic(it) => self.convert_to_classic(index, it, changes),
+            Kind::ChangeShareOffsets(it) => {
+                Answer::ShareOffsets(self.change_share_offsets(index, it, changes))
+            }
+            Kind::FormShareQuorum(it) => self.form_share_quorum(it, changes),
             Kind::TxnCommitOffsets(it) => Answer::OffsetsPending(self.commit_pending(index, it, changes)),
         }
     }
@@ -144,5 +156,13 @@ impl Groups {
     pub(crate) fn consumer_group(&self, group: &str) -> Option<&ConsumerGroup> {
         let Membership::Consumer(group) = self.membership(group)? else { return None };
         Some(group)
+    }
+
+    /// The members of a group in which the coordinator assigns: a consumer group or a share group.
+    pub(crate) fn assigned_members(&self, group: &str) -> Option<&ConsumerGroup> {
+        match self.membership(group)? {
+            Membership::Classic(_) => None,
+            Membership::Consumer(members) | Membership::Share(ShareGroup { members, .. }) => Some(members),
+        }
     }
 }

@@ -97,7 +97,7 @@ impl Groups {
     pub fn topic_ids(&self) -> BTreeSet<TopicId> {
         let of = |entry: &'_ Entry| {
             let pending: BTreeSet<TopicId> = entry.pending.keys().map(|(id, ..)| *id).collect();
-            entry.offsets.keys().copied().chain(pending).collect::<Vec<_>>()
+            entry.offsets.keys().copied().chain(pending).chain(entry.share_topic_ids()).collect::<Vec<_>>()
         };
         self.entries.values().flat_map(of).collect()
     }
@@ -183,6 +183,7 @@ impl Groups {
         for topic_id in command.topic_ids.iter().filter_map(|id| TopicId::from_stored(id)) {
             for (group, entry) in &mut self.entries {
                 entry.drop_pending_of_topic(group, topic_id, changes);
+                entry.set_share_topic(group, topic_id, None, changes);
                 let Some(topic) = entry.offsets.remove(&topic_id) else { continue };
                 for partition in topic.partitions.into_keys() {
                     changes.remove(offset_key(group, topic_id, partition));

@@ -5,7 +5,8 @@
 //! has a fixed length, so a group id may hold any character.
 //!
 //! A consumer group has `c/<group id>` in place of `g/`, and two pairs for each member: `m/` and `p/`, followed by the
-//! length of the group id in 4 bytes big-endian, the group id and the member id.
+//! length of the group id in 4 bytes big-endian, the group id and the member id. A share group has the same, and
+//! `s/<group id>/<topic id>` for each of its topics. `q` holds the `ShareQuorum`.
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
@@ -19,6 +20,9 @@ use crate::topic::TopicId;
 
 pub(super) const MEMBER_PROFILE: &[u8] = b"m/";
 pub(super) const MEMBER_PARTITIONS: &[u8] = b"p/";
+
+pub(super) const SHARE_QUORUM: &[u8] = b"q";
+const SHARE_TOPIC: &[u8] = b"s/";
 
 const TAIL: usize = 1 + 16 + 4;
 const PENDING_TAIL: usize = TAIL + 8;
@@ -42,11 +46,14 @@ pub enum RestoreError {
     OrphanedOffsets(usize),
 }
 
-/// What one part of a group is from now on.
+/// What one part of the state is from now on.
 #[derive(Debug)]
-pub struct Record {
-    group: String,
-    part: Part,
+pub struct Record(Subject);
+
+#[derive(Debug)]
+enum Subject {
+    Group(String, Part),
+    ShareQuorum(stored::ShareQuorum),
 }
 
 #[derive(Debug)]
@@ -54,6 +61,7 @@ enum Part {
     Group(stored::Group),
     Header(stored::ConsumerGroupHeader),
     Member(Box<stored::MemberChange>),
+    ShareTopic(TopicId, stored::ShareTopic),
     Offset(TopicId, i32, stored::Offset),
     Pending(TopicId, i32, i64, stored::PendingOffset),
 }
@@ -62,15 +70,18 @@ impl Replicated for Groups {
     type Record = Record;
     type Error = RestoreError;
 
-    fn replay(&mut self, Record { group, part }: Record, changes: &mut Changes) {
+    fn replay(&mut self, Record(subject): Record, changes: &mut Changes) {
+        let (group, part) = match subject {
+            Subject::Group(group, part) => (group, part),
+            Subject::ShareQuorum(quorum) => return self.set_share_quorum(quorum, changes),
+        };
         let entry = self.entries.entry(group.clone()).or_default();
         match part {
             Part::Group(record) => entry.set(&group, record, changes),
-            Part::Header(header) => {
-                entry.consumer_group(&group, changes).store_header(&group, header, changes)
-            }
-            Part::Member(member) => {
-                entry.consumer_group(&group, changes).store_member(&group, &member, changes)
+            Part::Header(header) => entry.store_header(&group, header, changes),
+            Part::Member(member) => entry.members(&group, changes).store_member(&group, &member, changes),
+            Part::ShareTopic(topic_id, topic) => {
+                entry.set_share_topic(&group, topic_id, Some(topic), changes)
             }
             Part::Offset(topic_id, partition, stored) => {
                 let topic = stored.topic.clone();
@@ -98,6 +109,12 @@ impl Replicated for Groups {
                 }
                 (group, Part::Member(Box::new(member)))
             }
+            Key::ShareTopic(group, topic_id) => {
+                (group, Part::ShareTopic(topic_id, whole(&*value).map_err(malformed)?))
+            }
+            Key::ShareQuorum => {
+                return Ok(vec![Record(Subject::ShareQuorum(whole(&*value).map_err(malformed)?))]);
+            }
             Key::Offset(group, topic_id, partition) => {
                 (group, Part::Offset(topic_id, partition, whole(&*value).map_err(malformed)?))
             }
@@ -105,7 +122,7 @@ impl Replicated for Groups {
                 (group, Part::Pending(topic_id, partition, producer_id, whole(&*value).map_err(malformed)?))
             }
         };
-        Ok(vec![Record { group: group.to_owned(), part }])
+        Ok(vec![Record(Subject::Group(group.to_owned(), part))])
     }
 }
 
@@ -131,6 +148,8 @@ enum Key<'a> {
     Group(&'a str),
     Header(&'a str),
     Member(&'a str, &'a str),
+    ShareTopic(&'a str, TopicId),
+    ShareQuorum,
     Offset(&'a str, TopicId, i32),
     Pending(&'a str, TopicId, i32, i64),
 }
@@ -148,6 +167,16 @@ impl<'a> Key<'a> {
             let (group, member_id) =
                 std::str::from_utf8(ids).ok()?.split_at_checked(u32::from_be_bytes(*length) as usize)?;
             return Some(Self::Member(group, member_id));
+        }
+        if key == SHARE_QUORUM {
+            return Some(Self::ShareQuorum);
+        }
+        if let Some(rest) = key.strip_prefix(SHARE_TOPIC) {
+            let (group, topic_id) = rest.split_last_chunk()?;
+            return Some(Self::ShareTopic(
+                std::str::from_utf8(group.strip_suffix(b"/")?).ok()?,
+                TopicId(*topic_id),
+            ));
         }
         if let Some(rest) = key.strip_prefix(b"t/") {
             let (group, tail) = rest.split_at_checked(rest.len().checked_sub(PENDING_TAIL)?)?;
@@ -168,7 +197,13 @@ pub fn group_of_offset(key: &[u8]) -> Option<&str> {
     match Key::parse(key)? {
         Key::Offset(group, ..) => Some(group),
         Key::Group(_) | Key::Header(_) | Key::Member(..) | Key::Pending(..) => None,
+        Key::ShareTopic(..) | Key::ShareQuorum => None,
     }
+}
+
+/// Whether the pair under this key says where a share group starts, or is the [`ShareQuorum`](super::ShareQuorum).
+pub fn is_about_share_starts(key: &[u8]) -> bool {
+    key.starts_with(SHARE_TOPIC) || key == SHARE_QUORUM
 }
 
 /// A slash, topic id and partition.
@@ -187,6 +222,10 @@ pub(super) fn header_key(group: &str) -> Vec<u8> {
 
 pub(super) fn member_key(prefix: &[u8], group: &str, member_id: &str) -> Vec<u8> {
     [prefix, &(group.len() as u32).to_be_bytes(), group.as_bytes(), member_id.as_bytes()].concat()
+}
+
+pub(super) fn share_topic_key(group: &str, topic_id: TopicId) -> Vec<u8> {
+    [SHARE_TOPIC, group.as_bytes(), b"/", &topic_id.0].concat()
 }
 
 pub(super) fn offset_key(group: &str, topic_id: TopicId, partition: i32) -> Vec<u8> {

@@ -241,6 +241,8 @@ fn render_command(command: &Command) -> String {
         }
         Kind::ConvertToClassic(it) => format!("convert {}", it.group),
         Kind::DeleteTopics(it) => format!("forget {} topics", it.topic_ids.len()),
+        Kind::ChangeShareOffsets(it) => format!("change share offsets of {}", it.group),
+        Kind::FormShareQuorum(_) => "form the share quorum".to_owned(),
         Kind::TxnCommitOffsets(it) => format!("pend {} offsets of {}", it.offsets.len(), it.group),
     }
 }

@@ -388,13 +388,16 @@ fn render_reply(reply: &Reply) -> String {
             left.collect::<Vec<_>>().join(" ")
         }
         Reply::ConsumerHeartbeat(it) => format!("{it:?}"),
-        Reply::Heartbeat(Ok(())) | Reply::DeleteGroup(Ok(())) => "ok".to_owned(),
+        Reply::Heartbeat(Ok(())) | Reply::DeleteGroup(Ok(())) | Reply::ShareOffsets(Ok(())) => {
+            "ok".to_owned()
+        }
         Reply::CommitOffsets(Ok(it)) | Reply::DeleteOffsets(Ok(it)) => each(it),
         Reply::Sync(Err(it))
         | Reply::Heartbeat(Err(it))
         | Reply::Leave(Err(it))
         | Reply::CommitOffsets(Err(it))
         | Reply::DeleteOffsets(Err(it))
+        | Reply::ShareOffsets(Err(it))
         | Reply::DeleteGroup(Err(it)) => format!("refused {it:?}"),
     }
 }

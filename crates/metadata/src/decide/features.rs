@@ -4,7 +4,7 @@ use milena_levels::Level;
 
 use crate::decide::Decision;
 use crate::decide::upgrade::{self, Member};
-use crate::records::{ClusterFormatted, FeatureSet, GROUP_VERSION};
+use crate::records::{ClusterFormatted, FeatureSet, GROUP_VERSION, SHARE_VERSION};
 use crate::{BrokerId, Image, Record, Refusal};
 
 /// A feature with the levels that this release can run at.
@@ -38,6 +38,7 @@ pub static SUPPORTED: &[Feature] = &[
     Feature { name: GROUP_VERSION, min: 0, max: 1, initial: 1 },
     // 30 is 4.3-IV0.
     Feature { name: "metadata.version", min: 30, max: 30, initial: 30 },
+    Feature { name: SHARE_VERSION, min: 0, max: 1, initial: 1 },
     Feature { name: "transaction.version", min: 0, max: 2, initial: 2 },
 ];
 

@@ -32,6 +32,8 @@ impl Kind for ConfigSet {
             Resource::Group(_) if self.name == "consumer.assignment.interval.ms" => {
                 Some(Ability::ConsumerGroups)
             }
+            Resource::Group(_) if self.name == "share.assignment.interval.ms" => Some(Ability::ShareGroups),
+            _ if self.name.starts_with("errors.deadletterqueue.") => Some(Ability::ShareGroups),
             _ => self.name.starts_with("milena.balance.").then_some(Ability::Balancing),
         }
     }

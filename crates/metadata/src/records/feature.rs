@@ -10,6 +10,8 @@ use crate::stored::{DecodeError, number, proto, text};
 
 /// The feature that enables the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// The feature that enables share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
 
 /// A feature's level is final.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,11 +26,13 @@ impl Kind for FeatureSet {
     type Message = proto::FeatureSet;
 
     fn ability(&self) -> Option<Ability> {
-        if self.name == GROUP_VERSION && self.level > 0 {
-            return Some(Ability::ConsumerGroups);
+        match self.name.as_str() {
+            GROUP_VERSION if self.level > 0 => Some(Ability::ConsumerGroups),
+            SHARE_VERSION if self.level > 0 => Some(Ability::ShareGroups),
+            // Stands for the kinds to come, in tests.
+            "of.level.2" if cfg!(test) => Some(Ability::MarkedDirectories),
+            _ => None,
         }
-        // Stands for the kinds to come, in tests.
-        (cfg!(test) && self.name == "of.level.2").then_some(Ability::MarkedDirectories)
     }
 
     fn to_message(&self) -> proto::FeatureSet {

@@ -18,7 +18,7 @@ mod quota;
 mod topic;
 mod user;
 
-pub use feature::GROUP_VERSION;
+pub use feature::{GROUP_VERSION, SHARE_VERSION};
 
 use bytes::Bytes;
 use milena_levels::Ability;

@@ -6,15 +6,33 @@
 
 use super::GroupHandle;
 use crate::answered::unless_ended;
-use crate::error::ChangeError;
+use crate::error::{ChangeError, OpenError};
 use crate::id::NodeId;
 use crate::types::Types;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl GroupHandle {
+    /// Forms the group, unless this node has a log or has voted. All nodes that call this must name the same voters.
+    pub async fn form(&self, voters: &BTreeSet<NodeId>) -> Result<(), OpenError> {
+        let (raft, members) =
+            (&self.inner.raft, voters.iter().map(|id| (*id, ())).collect::<BTreeMap<_, _>>());
+        let reason = match unless_ended(raft, raft.initialize(members)).await {
+            // Not allowed: the group was formed before.
+            Some(Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_)))) => return Ok(()),
+            Some(Err(error)) => error.to_string(),
+            None => "stopped".to_owned(),
+        };
+        Err(OpenError::Group { group: self.id().name(), reason })
+    }
+
+    /// Whether this node knows voters of the group.
+    pub fn is_formed(&self) -> bool {
+        !self.status().voters.is_empty()
+    }
+
     /// Adds a learner, a member without a vote; waits until it has nearly caught up. The network must already be able
     /// to reach it. Only the leader can do this.
     pub async fn add_learner(&self, node: NodeId) -> Result<(), ChangeError> {

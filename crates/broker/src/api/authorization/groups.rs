@@ -37,8 +37,22 @@ const GROUP: ResourceType = ResourceType::Group;
 const TOPIC: ResourceType = ResourceType::Topic;
 
 /// Judges a request of a member.
-fn member<R>(caller: &Caller, group: &Text, refuse: impl FnOnce(i16) -> R) -> Authorization<R> {
+pub(super) fn member<R>(caller: &Caller, group: &Text, refuse: impl FnOnce(i16) -> R) -> Authorization<R> {
     refused(caller, Operation::Read, GROUP, group)
+        .map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
+}
+
+/// Judges a heartbeat that may name the topics of its subscription.
+pub(super) fn subscriber<R>(
+    caller: &Caller,
+    group: &Text,
+    topics: &Option<Vec<Text>>,
+    refuse: impl FnOnce(i16) -> R,
+) -> Authorization<R> {
+    refused(caller, Operation::Read, GROUP, group)
+        .or_else(|| {
+            topics.iter().flatten().find_map(|topic| refused(caller, Operation::Describe, TOPIC, topic))
+        })
         .map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
 }
 
@@ -70,10 +84,7 @@ impl Authorized for ConsumerGroupHeartbeatRequest {
     /// The coordinator leaves out the matches of a regular expression that the client may not describe.
     fn authorize(&mut self, caller: &Caller) -> Authorization<ConsumerGroupHeartbeatResponse> {
         let refuse = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-        let mut topics = self.subscribed_topic_names.iter().flatten();
-        refused(caller, Operation::Read, GROUP, &self.group_id)
-            .or_else(|| topics.find_map(|topic| refused(caller, Operation::Describe, TOPIC, topic)))
-            .map_or(Authorization::Allowed, |code| Authorization::Refused(refuse(code)))
+        subscriber(caller, &self.group_id, &self.subscribed_topic_names, refuse)
     }
 }
 

@@ -3,12 +3,13 @@
 //! The dispatcher asks here before a handler begins. What the client may not do is taken out of the request and refused in
 //! the response; the handler sees the rest. Names are judged before anything is looked up, so that a refusal does not tell
 //! whether a topic exists. Requests whose parts cannot be taken out are judged in their handlers: Produce, Fetch,
-//! Metadata, DescribeTopicPartitions and FindCoordinator.
+//! ShareFetch, ShareAcknowledge, Metadata, DescribeTopicPartitions and FindCoordinator.
 
 mod cluster;
 mod groups;
 mod records;
 mod security;
+mod shares;
 mod topics;
 mod transactions;
 

@@ -35,7 +35,7 @@ pub(crate) async fn answer(
 }
 
 /// Why there is no group of this id and type, in the words that Kafka's tools print.
-pub(super) fn not_found(coordination: &Coordination, group: &str, wanted: GroupType) -> Text {
+pub(crate) fn not_found(coordination: &Coordination, group: &str, wanted: GroupType) -> Text {
     match coordination.known().contains(group) {
         true => format!("Group {group} is not a {} group.", wanted.name()).into(),
         false => format!("Group {group} not found.").into(),

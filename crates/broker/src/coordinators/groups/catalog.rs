@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_config::{BrokerConfig, GroupConfig};
-use milena_group::{Catalog, CatalogTopic, GroupTimings, SharedCatalog, TopicId};
+use milena_group::{Catalog, CatalogTopic, GroupTimings, GroupType, SharedCatalog, TopicId};
 use milena_metadata::{Image, Resource, Topic};
 use milena_security::{Acls, Client, Operation, ResourceType};
 use milena_wire::Uuid;
@@ -89,19 +89,34 @@ impl Catalog for ImageCatalog {
         self.acl_changes
     }
 
-    fn timings(&self, group: &str) -> GroupTimings {
+    fn timings(&self, group: &str, group_type: GroupType) -> GroupTimings {
         let overrides = self.image.overrides(&Resource::Group(group.to_owned()));
         let config = GroupConfig::resolve(&overrides, &self.config);
-        let session_timeout_ms = config.consumer_session_timeout_ms();
+        let (session_timeout_ms, interval_ms, assignment_interval_ms) = match group_type {
+            GroupType::Share => (
+                config.share_session_timeout_ms(),
+                config.share_heartbeat_interval_ms(),
+                config.share_assignment_interval_ms(),
+            ),
+            GroupType::Classic | GroupType::Consumer => (
+                config.consumer_session_timeout_ms(),
+                config.consumer_heartbeat_interval_ms(),
+                config.consumer_assignment_interval_ms(),
+            ),
+        };
         GroupTimings {
             session_timeout_ms,
-            heartbeat_interval_ms: match config.consumer_heartbeat_interval_ms() {
+            heartbeat_interval_ms: match interval_ms {
                 interval_ms if interval_ms < session_timeout_ms => interval_ms,
                 // Earlier releases start with such settings, so this one does too.
                 _ => (session_timeout_ms / 3).max(1),
             },
-            is_interval_set: GroupConfig::sets_heartbeat_interval(&overrides, &self.config),
-            assignment_interval_ms: config.consumer_assignment_interval_ms(),
+            is_interval_set: GroupConfig::sets_heartbeat_interval(
+                group_type.name(),
+                &overrides,
+                &self.config,
+            ),
+            assignment_interval_ms,
         }
     }
 }

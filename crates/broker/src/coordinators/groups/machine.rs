@@ -11,6 +11,7 @@ use milena_group::Groups;
 use milena_levels::LaterRelease;
 use milena_quorum::{Changes, StateMachine, Unreadable};
 use milena_txn::{Command, KEY_PREFIX, MarkersOutcome, Settled, Transactions};
+use tokio::sync::watch;
 use tracing::error;
 
 use super::ChangedGroups;
@@ -47,6 +48,8 @@ pub(crate) struct CoordinationState {
     pub(crate) completions: Completions,
     /// Groups whose committed offsets have changed.
     pub(crate) moved: Arc<ChangedGroups>,
+    /// Signals that a share group starts elsewhere, or that the Raft group `share` is further in its formation.
+    pub(crate) share_starts: watch::Sender<()>,
 }
 
 /// Applies the log of the Raft group to [`CoordinationState`].
@@ -179,6 +182,7 @@ impl StateMachine for CoordinationMachine {
         *self.state.groups.write().unwrap() = groups;
         *self.state.transactions.write().unwrap() = transactions;
         self.state.moved.replaced();
+        self.state.share_starts.send_replace(());
         Ok(())
     }
 
@@ -196,7 +200,11 @@ impl StateMachine for CoordinationMachine {
                 self.apply_transaction(index, &command, offsets.as_ref(), changes)
             }
         };
-        changes.as_slice()[unchanged..].iter().for_each(|(key, _)| self.state.moved.changed(key));
+        let changed = &changes.as_slice()[unchanged..];
+        changed.iter().for_each(|(key, _)| self.state.moved.changed(key));
+        if changed.iter().any(|(key, _)| milena_group::is_about_share_starts(key)) {
+            self.state.share_starts.send_replace(());
+        }
         Ok(answer)
     }
 

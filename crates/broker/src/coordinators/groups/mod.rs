@@ -14,8 +14,9 @@ use std::sync::{Arc, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use milena_group::{
-    CommitOffsets, ConsumerDescription, ConsumerHeartbeat, DeleteGroup, DeleteOffsets, Event, Groups,
-    Heartbeat, HeartbeatRefused, Join, Leave, MemberUpdate, Refusal, Reply, RequestId, Sync, TopicId,
+    ChangeShareOffsets, CommitOffsets, ConsumerDescription, ConsumerHeartbeat, DeleteGroup, DeleteOffsets,
+    Event, Groups, Heartbeat, HeartbeatRefused, Join, Leave, MemberUpdate, Refusal, Reply, RequestId,
+    ShareHeartbeat, Sync, TopicId,
 };
 use milena_quorum::GroupHandle;
 use tokio::sync::{mpsc, oneshot};
@@ -107,9 +108,32 @@ impl Coordination {
         &self,
         heartbeat: Box<ConsumerHeartbeat>,
     ) -> Result<MemberUpdate, HeartbeatRefused> {
-        match self.call_in_time(|id| Event::ConsumerHeartbeat(id, heartbeat)).await? {
+        self.member_update(|id| Event::ConsumerHeartbeat(id, heartbeat)).await
+    }
+
+    /// ShareGroupHeartbeat; waits for the log if the group is changing.
+    pub(crate) async fn share_heartbeat(
+        &self,
+        heartbeat: Box<ShareHeartbeat>,
+    ) -> Result<MemberUpdate, HeartbeatRefused> {
+        self.member_update(|id| Event::ShareHeartbeat(id, heartbeat)).await
+    }
+
+    async fn member_update(
+        &self,
+        event: impl FnOnce(RequestId) -> Event,
+    ) -> Result<MemberUpdate, HeartbeatRefused> {
+        match self.call_in_time(event).await? {
             Some(Reply::ConsumerHeartbeat(result)) => result,
             _ => Err(Refusal::NotCoordinator.into()),
+        }
+    }
+
+    /// AlterShareGroupOffsets or DeleteShareGroupOffsets.
+    pub(crate) async fn change_share_offsets(&self, change: ChangeShareOffsets) -> Result<(), Refusal> {
+        match self.call_in_time(|id| Event::ChangeShareOffsets(id, change)).await? {
+            Some(Reply::ShareOffsets(result)) => result,
+            _ => Err(Refusal::NotCoordinator),
         }
     }
 

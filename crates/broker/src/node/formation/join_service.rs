@@ -40,6 +40,7 @@ pub(crate) enum StartState {
 pub(crate) struct Groups {
     pub(crate) cluster: Proposer<milena_metadata::Outcome>,
     pub(crate) coordination: GroupHandle,
+    pub(crate) share: GroupHandle,
     pub(crate) committed: Committed,
     pub(crate) peers: Option<Peers>,
 }
@@ -114,7 +115,9 @@ impl JoinService {
 
     fn group(&self, group: u32) -> Option<&GroupHandle> {
         let groups = self.groups.get()?;
-        [&*groups.cluster, &groups.coordination].into_iter().find(|handle| u32::from(handle.id().0) == group)
+        [&*groups.cluster, &groups.coordination, &groups.share]
+            .into_iter()
+            .find(|handle| u32::from(handle.id().0) == group)
     }
 
     fn peers(&self) -> Vec<Peer> {
@@ -147,9 +150,10 @@ impl JoinService {
             leads && tokio::time::timeout(CONFIRMATION_TIMEOUT, confirmed).await.unwrap_or_default();
         let image = groups.committed.image();
         answer.set_stage(Stage::Formed);
-        // A voter of either group must not return without its log.
+        // A voter of any group must not return without its log.
         let mut voters = groups.cluster.status().voters;
         voters.extend(groups.coordination.status().voters);
+        voters.extend(groups.share.status().voters);
         answer.voters = voters
             .into_iter()
             .map(|id| Peer { node: id.0, address: self.addresses.get(id).unwrap_or_default() })

@@ -161,7 +161,7 @@ fn members(page: &mut Page, services: &Services, report: &LagReport) {
     let of_type = |wanted| groups.iter().filter(move |(.., group_type)| *group_type == Some(wanted));
     let mut family =
         page.family("kafka_server_group_coordinator_metrics_group_count", Kind::Gauge, "Groups by protocol.");
-    for group_type in [GroupType::Classic, GroupType::Consumer] {
+    for group_type in [GroupType::Classic, GroupType::Consumer, GroupType::Share] {
         family.sample(&[("protocol", &group_type.name())], of_type(group_type).count());
     }
     let name = "kafka_server_group_coordinator_metrics_consumer_group_count";

@@ -19,6 +19,7 @@ use super::groups;
 use super::peers;
 use super::quotas;
 use super::requests;
+use super::shares;
 use crate::api::services::Services;
 use crate::clock;
 use crate::controller::raft_leadership::is_followed;
@@ -41,6 +42,7 @@ pub(crate) fn render(services: &Services, scrape: Scrape) -> String {
     partitions::render(&mut page, services, &image);
     transactions(&mut page, services);
     groups::render(&mut page, services);
+    shares::render(&mut page, &services.shares);
     disks::render(&mut page, services);
     cleaner(&mut page, services);
     let cluster = &services.cluster;

@@ -17,6 +17,7 @@ pub(crate) mod progress;
 mod quotas;
 mod readiness;
 mod requests;
+mod shares;
 mod startup;
 mod viewers;
 

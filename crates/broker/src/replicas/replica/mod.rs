@@ -220,7 +220,14 @@ impl Replica {
 
     /// Whether this replica is the leader.
     pub(crate) fn is_leader(&self) -> bool {
-        self.with(|state| state.replica.role() == Role::Leader).unwrap_or(false)
+        self.leading_epoch().is_some()
+    }
+
+    /// The leader epoch, if this replica is the leader.
+    pub(crate) fn leading_epoch(&self) -> Option<i32> {
+        self.with(|state| {
+            (state.replica.role() == Role::Leader).then(|| state.replica.leadership().leader_epoch.0)
+        })?
     }
 
     /// Whether replication on `side` counts for a replication quota.

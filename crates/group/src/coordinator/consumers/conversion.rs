@@ -9,7 +9,7 @@ use prost::Message;
 use super::classic_members::{classic_assignment, classic_profile, existing, is_common_protocol, protocols};
 use super::live::LiveConsumerGroup;
 use crate::consumer::{
-    ConsumerGroup, ConsumerHeartbeat, ConsumerMember, HeartbeatRefused, JOIN_EPOCH, Ownership,
+    ConsumerGroup, ConsumerHeartbeat, ConsumerMember, FIRST_EPOCH, HeartbeatRefused, JOIN_EPOCH, Ownership,
 };
 use crate::consumer_protocol::read_assignment;
 use crate::coordinator::LiveGroups;
@@ -22,9 +22,6 @@ use crate::event::Join;
 use crate::refusal::Refusal;
 use crate::stored::{self, Phase};
 use crate::{CONSUMER_PROTOCOL_TYPE, GroupType};
-
-/// The epoch of a group before its first member. A member epoch of 0 would mean a join.
-const FIRST_EPOCH: i32 = 1;
 
 impl Turn<'_> {
     /// The consumer group that this heartbeat would join, where there is no group or a classic one.

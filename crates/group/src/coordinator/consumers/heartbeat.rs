@@ -86,10 +86,11 @@ impl Turn<'_> {
 
     /// A member hears of a change only in an answer, so the interval is as short as the load allows: at rest, one
     /// heartbeat per millisecond over all groups.
-    fn heartbeat_interval_ms(&self, group: &LiveConsumerGroup, member: &ConsumerMember) -> i32 {
+    pub(super) fn heartbeat_interval_ms(&self, group: &LiveConsumerGroup, member: &ConsumerMember) -> i32 {
         let is_unsettled = group.assigned_at.is_some_and(|at| self.now.monotonic_ms < at + UNSETTLED_MS);
+        let is_at_target = group.state.is_share_group() || member.ownership.is_at_target();
         let wanted = match () {
-            () if group.state.is_assigning() || !member.ownership.is_at_target() => {
+            () if group.state.is_assigning() || !is_at_target => {
                 WAITING_INTERVAL_MS.max(group.state.len() / WAITING_RATE)
             }
             () if group.timings.is_interval_set => usize::MAX,
@@ -116,7 +117,7 @@ impl Turn<'_> {
         } else {
             self.dismiss(group, id);
         }
-        Ok(MemberUpdate { member_id: id.clone(), member_epoch, heartbeat_interval_ms: 0, assignment: None })
+        Ok(MemberUpdate::left(id, member_epoch))
     }
 }
 

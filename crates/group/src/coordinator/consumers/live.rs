@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use prost::Message;
 
+use crate::assign::SubscribedTopics;
 use crate::consumer::{ConsumerGroup, ConsumerMember, Ownership, Patterns};
 use crate::coordinator::timers::Alarm;
 use crate::effect::{GroupChange, Reply};
 use crate::event::{Event, RequestId};
 use crate::settings::GroupTimings;
 use crate::stored;
+use crate::topic::TopicId;
 
 #[derive(Debug, Default)]
 pub(super) struct LiveConsumerGroup {
@@ -58,6 +60,8 @@ pub(super) struct Decisions {
     pub members: BTreeSet<Arc<str>>,
     /// Size of the new profiles.
     pub profile_bytes: usize,
+    /// The topics of a share group's new target.
+    pub subscribed: SubscribedTopics,
     /// The classic group that replaces the consumer group.
     pub classic: Option<stored::Group>,
     /// Sent once the entry is committed.
@@ -106,15 +110,20 @@ impl LiveConsumerGroup {
         self.decisions();
     }
 
-    /// The command that makes `members` of the applied group what they are here.
+    /// The command that makes the applied group what it is here.
     pub fn difference(
         &self,
         applied: Option<&ConsumerGroup>,
-        members: &BTreeSet<Arc<str>>,
+        decisions: &Decisions,
     ) -> stored::ChangeConsumerGroup {
         let (group, header) = (self.id.to_string(), Some(self.state.header));
         let mut command = stored::ChangeConsumerGroup { group, header, ..Default::default() };
-        for id in members {
+        let topic = |(id, count): (&TopicId, &i32)| stored::SubscribedTopic {
+            topic_id: id.to_stored(),
+            partitions: *count,
+        };
+        command.subscribed.extend(decisions.subscribed.iter().map(topic));
+        for id in &decisions.members {
             let before = applied.and_then(|it| it.member(id));
             let Some(ConsumerMember { profile, ownership }) = self.state.member(id) else {
                 command.removed.extend(before.map(|_| id.to_string()));

@@ -1,4 +1,4 @@
-//! What members of both protocols share in a consumer group: joining, changing, leaving, and their timers.
+//! What the members of consumer groups and share groups have in common: joining, changing, leaving, and their timers.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Turn<'_> {
             let resolved =
                 ResolvedSubscriptions::of([&*profile].into_iter(), &mut group.patterns, &*self.desk.catalog);
             let kept = ownership.target.iter().filter(|it| resolved.distinct[0].contains_key(&it.0));
-            ownership = ownership.with_target(kept.copied().collect(), group.state.epoch_of(&before));
+            ownership = group.state.retargeted(&before, kept.copied().collect());
             group.raise_epoch("a subscription changed");
         }
         // Permissions may depend on the address.
@@ -72,17 +72,19 @@ impl Turn<'_> {
         is_new: bool,
         bytes: usize,
     ) -> Result<(), HeartbeatRefused> {
-        let (most, most_bytes) =
-            (self.desk.settings.max_consumer_group_size, self.desk.settings.max_entry_bytes / PROFILES_PART);
+        let (settings, is_share_group) = (&self.desk.settings, group.state.is_share_group());
+        let most =
+            if is_share_group { settings.max_share_group_size } else { settings.max_consumer_group_size };
+        let most_bytes = settings.max_entry_bytes / PROFILES_PART;
         if is_new && group.state.len() >= most {
-            let message =
-                format!("the group has reached its limit of {most} members; raise group.consumer.max.size");
+            let setting = format!("group.{}.max.size", group.state.group_type().name());
+            let message = format!("the group has reached its limit of {most} members; raise {setting}");
             return Err(Refusal::GroupMaxSizeReached.because(message));
         }
         if bytes > most_bytes {
-            let message = format!(
-                "the subscription takes {bytes} bytes, at most {most_bytes} are stored; use a regular expression"
-            );
+            let remedy = if is_share_group { "name fewer topics" } else { "use a regular expression" };
+            let message =
+                format!("the subscription takes {bytes} bytes, at most {most_bytes} are stored; {remedy}");
             return Err(Refusal::GroupMaxSizeReached.because(message));
         }
         // The profiles of a group that has just been converted are within the limit of classic groups.
@@ -135,7 +137,7 @@ impl Turn<'_> {
     pub(super) fn refresh_timings(&self, group: &mut LiveConsumerGroup) {
         let index = self.desk.catalog.index();
         if group.timings_index.replace(index) != Some(index) {
-            group.timings = self.desk.catalog.timings(&group.id);
+            group.timings = self.desk.catalog.timings(&group.id, group.state.group_type());
         }
     }
 

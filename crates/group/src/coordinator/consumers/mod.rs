@@ -1,4 +1,5 @@
-//! The coordinator of consumer groups (KIP-848): which requests are theirs, and how their decisions reach the log.
+//! The coordinator of consumer groups (KIP-848) and share groups (KIP-932): which requests are theirs, and how their
+//! decisions reach the log. The two differ in their heartbeats and assignors.
 //!
 //! A request is decided at once, on a copy of its group. One entry per group is on its way at a time; all that is decided
 //! meanwhile becomes the next entry. An answer waits until the decisions before it are committed. If an entry fails, the
@@ -10,6 +11,7 @@ mod describe;
 mod heartbeat;
 mod live;
 mod members;
+mod share_heartbeat;
 mod target;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,10 +25,11 @@ use super::LiveGroups;
 use super::desk::{Target, Turn, Waiter};
 use super::timers::{Alarm, ConsumerTimer, Timer};
 use crate::GroupType;
-use crate::consumer::{ConsumerHeartbeat, TopicsHash};
+use crate::consumer::{ConsumerHeartbeat, HeartbeatRefused, MemberUpdate, TopicsHash};
 use crate::effect::{Effect, Reply};
 use crate::event::{Event, RequestId};
 use crate::refusal::Refusal;
+use crate::share::ShareHeartbeat;
 use crate::stored::{self, command::Kind};
 use live::LiveConsumerGroup;
 
@@ -37,7 +40,7 @@ const TOPIC_CHECK_INTERVAL_MS: u64 = 250;
 /// Groups that are loaded or checked in one millisecond, so that clients are served in between.
 const GROUPS_PER_MS: u64 = 10;
 
-/// Consumer groups with members, or with decisions on the way.
+/// Consumer groups and share groups with members, or with decisions on the way.
 #[derive(Debug, Default)]
 pub(super) struct ConsumerGroups {
     live: BTreeMap<Arc<str>, Box<LiveConsumerGroup>>,
@@ -54,7 +57,7 @@ impl ConsumerGroups {
         let groups = turn
             .groups
             .memberships()
-            .filter(|(_, it)| it.group_type() == GroupType::Consumer && !it.is_empty());
+            .filter(|(_, it)| it.group_type() != GroupType::Classic && !it.is_empty());
         for (count, (id, _)) in (0..).zip(groups) {
             let at = turn.now.monotonic_ms + count / GROUPS_PER_MS;
             turn.desk
@@ -80,6 +83,7 @@ impl ConsumerGroups {
     pub fn take(&mut self, turn: &mut Turn<'_>, classic: &mut LiveGroups, event: Event) -> Option<Event> {
         let (request, id) = match &event {
             Event::ConsumerHeartbeat(request, it) => (*request, &it.group),
+            Event::ShareHeartbeat(request, it) => (*request, &it.group),
             Event::Join(request, it) => (*request, &it.group),
             Event::Sync(request, it) => (*request, &it.group),
             Event::Heartbeat(request, it) => (*request, &it.group),
@@ -103,15 +107,40 @@ impl ConsumerGroups {
         request: RequestId,
         heartbeat: &ConsumerHeartbeat,
     ) {
+        let group = turn.first_consumer_group(classic, heartbeat);
+        self.begin(turn, classic, request, group, |turn, group| turn.consumer_heartbeat(group, heartbeat));
+    }
+
+    /// The same for a share consumer.
+    pub fn found_share_group(
+        &mut self,
+        turn: &mut Turn<'_>,
+        classic: &mut LiveGroups,
+        request: RequestId,
+        heartbeat: &ShareHeartbeat,
+    ) {
+        let group = turn.first_share_group(classic, heartbeat);
+        self.begin(turn, classic, request, group, |turn, group| turn.share_heartbeat(group, heartbeat));
+    }
+
+    /// Keeps a new group if its first member may `join` it.
+    fn begin(
+        &mut self,
+        turn: &mut Turn<'_>,
+        classic: &mut LiveGroups,
+        request: RequestId,
+        group: Result<Box<LiveConsumerGroup>, HeartbeatRefused>,
+        join: impl FnOnce(&mut Turn<'_>, &mut LiveConsumerGroup) -> Result<MemberUpdate, HeartbeatRefused>,
+    ) {
         if !turn.admit(request, Waiter::ConsumerHeartbeat) {
             return;
         }
-        let mut group = match turn.first_consumer_group(classic, heartbeat) {
+        let mut group = match group {
             Ok(group) => group,
             Err(refused) => return turn.reply(request, Reply::ConsumerHeartbeat(Err(refused))),
         };
         turn.start_sessions(&mut group);
-        match turn.consumer_heartbeat(&mut group, heartbeat) {
+        match join(turn, &mut group) {
             Ok(update) => {
                 turn.retire_classic(classic, &group.id);
                 turn.reply_when_decided(&mut group, request, Reply::ConsumerHeartbeat(Ok(update)));
@@ -196,7 +225,7 @@ impl ConsumerGroups {
         self.settle(turn, group);
     }
 
-    /// Takes the group out to work on it; `settle` puts it back. `None` if it is no consumer group.
+    /// Takes the group out to work on it; `settle` puts it back. `None` if it is classic or does not exist.
     fn open(
         &mut self,
         turn: &mut Turn<'_>,
@@ -212,7 +241,7 @@ impl ConsumerGroups {
             turn.stop_timers(&mut group);
             classic.find(turn, id);
         }
-        let state = turn.groups.consumer_group(id)?.clone();
+        let state = turn.groups.assigned_members(id)?.clone();
         turn.retire_classic(classic, id);
         let mut group = LiveConsumerGroup::new(id, state, turn.now.monotonic_ms);
         group.must_check_topics = true;
@@ -257,8 +286,30 @@ fn waiter(event: &Event, group: &Arc<str>) -> Waiter {
     }
 }
 
+/// The refusal of a request that is meant for a group of another type. A share group never changes its type.
+fn of_other_type(group_type: GroupType, event: &Event, group: &Arc<str>) -> Option<Reply> {
+    let not_found = |wanted| Reply::ConsumerHeartbeat(Err(wrong_type(group, group_type, wanted)));
+    match (group_type == GroupType::Share, event) {
+        (false, Event::ShareHeartbeat(..)) => Some(not_found(GroupType::Share)),
+        (false, _) | (true, Event::ShareHeartbeat(..) | Event::DeleteGroup(..)) => None,
+        (true, Event::ConsumerHeartbeat(..)) => Some(not_found(GroupType::Consumer)),
+        (true, Event::Join(..)) => Some(waiter(event, group).refused(Refusal::InconsistentGroupProtocol)),
+        (true, _) => Some(waiter(event, group).refused(Refusal::UnknownMemberId)),
+    }
+}
+
+fn wrong_type(group: &str, found: GroupType, wanted: GroupType) -> HeartbeatRefused {
+    let (found, wanted) = (found.name(), wanted.name());
+    Refusal::GroupIdNotFound.because(format!(
+        "Group {group:.250} is not a {wanted} group. It is a {found} group; use another group.id, or delete it first"
+    ))
+}
+
 impl Turn<'_> {
     fn decide(&mut self, group: &mut LiveConsumerGroup, request: RequestId, event: Event) {
+        if let Some(reply) = of_other_type(group.state.group_type(), &event, &group.id) {
+            return self.reply(request, reply);
+        }
         if let Event::Join(_, join) = &event
             && let Err(refusal) = self.prepare_for_classic_join(group, join)
         {
@@ -269,6 +320,7 @@ impl Turn<'_> {
         }
         let reply = match event {
             Event::ConsumerHeartbeat(_, it) => Reply::ConsumerHeartbeat(self.consumer_heartbeat(group, &it)),
+            Event::ShareHeartbeat(_, it) => Reply::ConsumerHeartbeat(self.share_heartbeat(group, &it)),
             Event::Join(_, it) => Reply::Join(self.classic_join(group, &it)),
             Event::Sync(_, it) => Reply::Sync(self.classic_sync(group, &it)),
             Event::Heartbeat(_, it) => Reply::Heartbeat(self.classic_heartbeat(group, &it)),
@@ -306,7 +358,7 @@ impl Turn<'_> {
                 record: Some(stored::Group { revision: group.state.header.revision, ..record }),
             }),
             None => Kind::ChangeConsumerGroup(
-                group.difference(self.groups.consumer_group(&group.id), &decisions.members),
+                group.difference(self.groups.assigned_members(&group.id), &decisions),
             ),
         };
         self.propose(Target::ConsumerGroup(Arc::clone(&group.id)), command);

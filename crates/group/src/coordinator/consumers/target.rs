@@ -1,4 +1,4 @@
-//! When a consumer group gets a new target assignment.
+//! When a consumer group or a share group gets a new target assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_bugs::{Bug, is_on};
 
 use super::live::LiveConsumerGroup;
-use crate::assign::Subscriber;
+use crate::assign::{Subscriber, simple};
 use crate::consumer::ResolvedSubscriptions;
 use crate::coordinator::desk::Turn;
 use crate::effect::GroupChange;
@@ -68,11 +68,16 @@ impl Turn<'_> {
                 subscription,
                 target: &it.ownership.target,
             });
-        let assignor = state.assignor(&self.desk.settings.consumer_assignors);
-        let targets = assignor.assign(&resolved.distinct, &subscribers.collect::<Vec<_>>());
+        let subscribers: Vec<_> = subscribers.collect();
+        let targets = match state.is_share_group() {
+            true => simple::assign(&resolved.distinct, &subscribers),
+            false => state
+                .assignor(&self.desk.settings.consumer_assignors)
+                .assign(&resolved.distinct, &subscribers),
+        };
         let changed: Vec<_> = (state.members().zip(targets))
             .filter(|((_, it), target)| it.ownership.target != *target)
-            .map(|((id, it), target)| (Arc::clone(id), it.ownership.with_target(target, state.epoch_of(it))))
+            .map(|((id, it), target)| (Arc::clone(id), state.retargeted(it, target)))
             .collect();
         let report = GroupChange::Assigned {
             epoch: state.header.group_epoch,
@@ -82,6 +87,12 @@ impl Turn<'_> {
         };
         for (id, ownership) in changed {
             group.set_ownership(&id, ownership);
+        }
+        if group.state.is_share_group() {
+            // An entry may gather two targets. Partitions that only the second has were added to the topic.
+            for (topic, partitions) in resolved.distinct.into_iter().flatten() {
+                group.decisions().subscribed.entry(topic).or_insert(partitions);
+            }
         }
         let header = &mut group.state.header;
         header.assignment_epoch = header.group_epoch;

@@ -1,0 +1,156 @@
+//! Writes the records that a share group has given up to its dead letter queue (KIP-1191).
+//!
+//! A record is first stored as given up, then written to the queue, then finished. A new leader repeats the second step, so
+//! the queue may get a record twice. While the queue cannot be written the record stays in the window.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use milena_config::TopicConfig;
+use milena_metadata::decide::topics::{self, NewTopic};
+use milena_metadata::{Image, Resource};
+use milena_share::{DeadLetterFormat, GivenUp};
+use milena_wire::ErrorCode;
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::Shares;
+use super::partition::SharePartition;
+use super::settings::ShareSettings;
+use crate::replicas::replica::FetchRefusal;
+use crate::{clock, random};
+
+/// The pause after a failure doubles from the first to the last of these.
+const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+/// Most bytes read from the log for one batch.
+const READ_BYTES: usize = 1 << 20;
+/// The largest batch that nodes send each other.
+const MAX_BATCH_BYTES: usize = milena_quorum::MAX_COMMAND;
+/// Most ranges of records for one batch.
+const MAX_RANGES: usize = 1_000;
+const CREATE_TIMEOUT_MS: i32 = 5_000;
+
+/// Whether the caller must run [`write_all`]: records wait, and no earlier call is at work.
+pub(super) fn begins(partition: &Arc<SharePartition>) -> bool {
+    partition.look(|window| window.given_up().next().is_some()) == Some(true)
+        && !partition.is_writing_dead_letters.swap(true, Ordering::AcqRel)
+}
+
+/// Works until no record waits, or the partition is retired.
+pub(super) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
+    let (mut pause, mut logged) = (PAUSES[0], String::new());
+    let waiting = || partition.look(|it| (it.given_up().take(MAX_RANGES).collect::<Vec<_>>(), it.version()));
+    while let Some((given_up, version)) = waiting().filter(|(given_up, _)| !given_up.is_empty()) {
+        let settings = shares.settings(&partition.id.group);
+        if partition.confirmation(version).stored(Instant::now() + settings.write_timeout).await.is_err() {
+            continue;
+        }
+        match write(shares, &partition, &settings, &given_up).await {
+            Ok(end) => {
+                // Records between these may have been given up meanwhile.
+                let written = given_up.iter().map(|it| it.offsets.start..it.offsets.end.min(end));
+                partition.change(|window| written.for_each(|offsets| window.dead_lettered(offsets)));
+                pause = PAUSES[0];
+            }
+            Err(cause) => {
+                // The first failure is often a change of leaders.
+                if pause > PAUSES[0] && cause != logged {
+                    log_failure(&partition, settings.config.dead_letter_queue(), &cause);
+                    logged = cause;
+                }
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(PAUSES[1]);
+            }
+        }
+    }
+    partition.is_writing_dead_letters.store(false, Ordering::Release);
+}
+
+fn log_failure(partition: &SharePartition, queue: &str, cause: &str) {
+    let (group, queue) = (format!("{:.250}", partition.id.group), format!("{queue:.250}"));
+    let (topic, partition) = (&*partition.replica().topic, partition.id.partition);
+    warn!(
+        event = "group",
+        group,
+        topic,
+        partition,
+        queue,
+        cause,
+        "dead letters not written; the share group keeps them, and stops in this partition when its window is full"
+    );
+}
+
+/// Writes one batch. Returns the offset below which `given_up` are done, or why none is.
+async fn write(
+    shares: &Shares,
+    partition: &Arc<SharePartition>,
+    settings: &ShareSettings,
+    given_up: &[GivenUp],
+) -> Result<i64, String> {
+    let name = settings.config.dead_letter_queue();
+    if name.is_empty() {
+        return Ok(i64::MAX);
+    }
+    let image = with_queue(shares, settings).await?;
+    let queue = image
+        .topic(name)
+        .ok_or("the topic does not exist; create it with errors.deadletterqueue.group.enable=true")?;
+    let config =
+        TopicConfig::resolve(&image.overrides(&Resource::Topic(name.to_owned())), &shares.cluster.settings());
+    if !config.is_dead_letter_queue() {
+        return Err(
+            "the topic does not take dead letters; set errors.deadletterqueue.group.enable=true on it".into(),
+        );
+    }
+    let first = given_up[0].offsets.start;
+    let log = partition.read(first, READ_BYTES, false).map_err(|refusal| {
+        if matches!(refusal, FetchRefusal::OutOfRange) {
+            partition.follow_log_start();
+        }
+        format!("the record cannot be read: {}", refusal.code().message())
+    })?;
+    let format = DeadLetterFormat {
+        group: &partition.id.group,
+        topic: &partition.replica().topic,
+        partition: partition.id.partition,
+        copies_records: settings.config.dead_letter_queue_copies_records(),
+        max_batch_bytes: (config.max_message_bytes() as usize).min(MAX_BATCH_BYTES),
+        now_ms: clock::unix_ms(),
+    };
+    let letters = format.batch(given_up, &log.records);
+    if letters.end <= first {
+        return Err("the record is not readable yet".into());
+    }
+    if let Some(batch) = letters.batch {
+        match shares
+            .append_dead_letters(queue.id, partition.id.partition % queue.partitions.len() as i32, batch)
+            .await
+        {
+            ErrorCode::None => shares.meters.dead_letters.add(letters.count as u64),
+            code => return Err(code.message().to_owned()),
+        }
+    }
+    Ok(letters.end)
+}
+
+/// The metadata, after the queue was created if the settings ask for that.
+async fn with_queue(shares: &Shares, settings: &ShareSettings) -> Result<Arc<Image>, String> {
+    let (cluster, name) = (&shares.cluster, settings.config.dead_letter_queue());
+    let broker = Arc::clone(&cluster.settings());
+    settings.config.check_dead_letter_queue(&broker).map_err(|error| error.to_string())?;
+    if cluster.view.image().topic(name).is_none() && broker.dead_letter_queue_auto_create() {
+        let create = |image: &Image| {
+            let mut queue = NewTopic::automatic(name, &broker, image.live_brokers().count());
+            queue.configs.push(("errors.deadletterqueue.group.enable".into(), Some("true".into())));
+            topics::create(image, &broker, &[queue], false, &mut random::word)
+        };
+        let created = cluster.change(CREATE_TIMEOUT_MS, create).await.map_err(|error| error.message)?;
+        if let Some((_, Err(refusal))) =
+            created.first().filter(|_| cluster.view.image().topic(name).is_none())
+        {
+            return Err(refusal.to_string());
+        }
+    }
+    Ok(Arc::clone(&cluster.view.image()))
+}

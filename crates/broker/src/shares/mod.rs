@@ -1,0 +1,176 @@
+//! Share groups on the leaders of partitions: share sessions, the windows of records, and their way to the Raft group
+//! `share`.
+//!
+//! `milena-share` decides. Members and start offsets belong to the group coordinator, whose state every broker has.
+
+mod dead_letters;
+mod machine;
+mod meters;
+mod partition;
+mod quorum;
+mod reading;
+mod service;
+mod settings;
+mod store;
+mod upkeep;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_group::TopicId;
+use milena_share::{ConnectionId, Member, Sessions, SharePartitionId};
+use milena_wire::ErrorCode;
+use tokio::sync::{Notify, watch};
+
+pub(crate) use machine::{ShareMachine, StoredShares};
+pub(crate) use partition::{Confirmation, SharePartition, now_ms};
+pub(crate) use quorum::QuorumKeeper;
+pub(crate) use reading::{Budget, Taken};
+pub(crate) use service::PartitionService;
+pub(crate) use settings::ShareSettings;
+pub(crate) use store::ShareStore;
+
+use crate::controller::cluster::Cluster;
+use crate::controller::raft_status;
+use crate::coordinators::groups::CoordinationState;
+use crate::replicas::partitions::{Partitions, TopicRef};
+use meters::ShareMeters;
+use partition::{Tenure, WriteQueue};
+
+/// Longest wait of a new session for the coordinator's latest state.
+const CATCH_UP_TIME: Duration = Duration::from_millis(500);
+
+/// The share partitions that this broker leads, and the sessions of their members.
+pub(crate) struct Shares {
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) store: ShareStore,
+    pub(crate) meters: ShareMeters,
+    cluster: Arc<Cluster>,
+    coordinated: CoordinationState,
+    /// Each is loaded by its first request.
+    loaded: Mutex<BTreeMap<SharePartitionId, Arc<SharePartition>>>,
+    has_loaded: Notify,
+    queue: Arc<WriteQueue>,
+    sessions: Mutex<Sessions>,
+    next_connection: AtomicU64,
+}
+
+/// Held by a connection that has opened share sessions. When it is dropped they end, and their records are released.
+pub(crate) struct ShareConnection {
+    pub(crate) id: ConnectionId,
+    shares: Arc<Shares>,
+}
+
+impl Shares {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        partitions: Arc<Partitions>,
+        coordinated: CoordinationState,
+        store: ShareStore,
+    ) -> Self {
+        Self {
+            partitions,
+            store,
+            meters: ShareMeters::default(),
+            cluster,
+            coordinated,
+            loaded: Mutex::default(),
+            has_loaded: Notify::new(),
+            queue: Arc::default(),
+            sessions: Mutex::default(),
+            next_connection: AtomicU64::new(0),
+        }
+    }
+
+    /// Stores changes, expires locks and writes dead letters, until the future is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::join!(writer::run(&self), upkeep::run(&self));
+    }
+
+    /// The settings in force for a group.
+    pub(crate) fn settings(&self, group: &str) -> ShareSettings {
+        ShareSettings::of(group, &self.cluster.view.image(), &self.cluster.settings())
+    }
+
+    pub(crate) fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        self.sessions.lock().unwrap()
+    }
+
+    pub(crate) fn connection(self: &Arc<Self>) -> ShareConnection {
+        let id = ConnectionId(self.next_connection.fetch_add(1, Ordering::Relaxed));
+        ShareConnection { id, shares: Arc::clone(self) }
+    }
+
+    /// The share partition, which is loaded if need be. `None` while the group has no start in it.
+    pub(crate) fn partition(&self, id: &SharePartitionId) -> Result<Option<Arc<SharePartition>>, ErrorCode> {
+        let Some(tenure) = self.tenure(id)? else { return Ok(None) };
+        let mut loaded = self.loaded.lock().unwrap();
+        if let Some(partition) = loaded.get(id).filter(|it| it.is_current(&tenure)) {
+            return Ok(Some(Arc::clone(partition)));
+        }
+        let partition = SharePartition::load(id.clone(), tenure, &self.queue);
+        if let Some(former) = loaded.insert(id.clone(), Arc::clone(&partition)) {
+            former.retire();
+        }
+        self.has_loaded.notify_one();
+        Ok(Some(partition))
+    }
+
+    /// All share partitions that are loaded, in the order of their groups.
+    pub(crate) fn all(&self) -> Vec<Arc<SharePartition>> {
+        self.loaded.lock().unwrap().values().cloned().collect()
+    }
+
+    /// Releases the records of a member whose session has ended.
+    pub(crate) fn release_all_of(&self, member: &Member) {
+        let held: Vec<_> = {
+            let loaded = self.loaded.lock().unwrap();
+            let from_group = loaded.range(SharePartitionId::first_of(Arc::clone(&member.group))..);
+            from_group.take_while(|(id, _)| id.group == member.group).map(|(_, it)| Arc::clone(it)).collect()
+        };
+        let limits = self.settings(&member.group).limits;
+        for partition in held {
+            partition.change(|window| window.release_all_of(&member.id, &limits));
+        }
+    }
+
+    /// Changes when the start of any share group changes.
+    pub(crate) fn start_changes(&self) -> watch::Receiver<()> {
+        self.coordinated.share_starts.subscribe()
+    }
+
+    /// Waits a moment until this broker knows every change of start offsets that was confirmed before the call. Without a
+    /// coordinator none can be made, and members go on.
+    pub(crate) async fn learn_starts(&self) {
+        let caught_up =
+            raft_status::catch_up(&self.cluster.coordination_raft, self.cluster.members.peers.as_ref());
+        let _ = tokio::time::timeout(CATCH_UP_TIME, caught_up).await;
+    }
+
+    /// On what terms this broker leads the share partition now.
+    fn tenure(&self, id: &SharePartitionId) -> Result<Option<Tenure>, ErrorCode> {
+        let replica = self.partitions.find(&TopicRef::Id(id.topic_id), id.partition)?;
+        let leader_epoch = replica.leading_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let groups = self.coordinated.groups.read().unwrap();
+        let start = groups.share_start(&id.group, TopicId(id.topic_id.0), id.partition);
+        Ok(start.map(|start| Tenure { replica, leader_epoch, start }))
+    }
+
+    fn unload(&self, partition: &Arc<SharePartition>) {
+        let mut loaded = self.loaded.lock().unwrap();
+        if loaded.get(&partition.id).is_some_and(|it| Arc::ptr_eq(it, partition)) {
+            loaded.remove(&partition.id);
+        }
+        partition.retire();
+    }
+}
+
+impl Drop for ShareConnection {
+    fn drop(&mut self) {
+        let members = self.shares.sessions().disconnected(self.id);
+        members.iter().for_each(|member| self.shares.release_all_of(member));
+    }
+}

@@ -1,0 +1,142 @@
+//! Reads the log for a share fetch, and offers its batches to the window.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use milena_log::AbortedTransaction;
+use milena_records::{BatchHeader, batches};
+use milena_share::{Acquisition, Batch, Limits, Window};
+use milena_wire::ErrorCode;
+
+use super::partition::{SharePartition, now_ms};
+use super::settings::ShareSettings;
+use crate::replicas::replica::{FetchFrom, FetchRefusal, Fetched};
+
+/// Fewest bytes of a read.
+const MIN_READ_BYTES: usize = 4 << 10;
+/// Most reads of one partition before the fetch turns to its others. Aborted records may fill many.
+const MAX_READS: u32 = 10;
+
+/// What a response may still take.
+pub(crate) struct Budget {
+    pub(crate) records: i64,
+    pub(crate) max_bytes: usize,
+    /// Bytes of the batches taken so far.
+    pub(crate) bytes: usize,
+}
+
+/// What a fetch has taken of one partition.
+pub(crate) struct Taken {
+    pub(crate) acquisition: Acquisition,
+    pub(crate) batches: Vec<Bytes>,
+}
+
+impl Budget {
+    pub(crate) fn is_spent(&self) -> bool {
+        self.records <= 0 || !self.fits(1)
+    }
+
+    /// The first batch always fits.
+    fn fits(&self, bytes: usize) -> bool {
+        self.bytes == 0 || self.bytes + bytes <= self.max_bytes
+    }
+}
+
+impl SharePartition {
+    /// Acquires what is available now, within the budget.
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        taken: &mut Taken,
+        budget: &mut Budget,
+        settings: &ShareSettings,
+    ) -> Result<(), ErrorCode> {
+        self.used_ms.store(now_ms(), Ordering::Relaxed);
+        let mut record_bytes = self.reading.lock().await;
+        let mut before = None;
+        for round in 0..MAX_READS {
+            let next = self.look(|window| window.next_offset(&taken.acquisition, &settings.limits)).flatten();
+            let Some(offset) = next.filter(|_| !budget.is_spent() && next != before) else { return Ok(()) };
+            before = next;
+            let expected = record_bytes.saturating_mul(budget.records.min(settings.limits.window) as usize);
+            let max_bytes = expected.max(MIN_READ_BYTES << round).min(budget.max_bytes);
+            let fetched = match self.read(offset, max_bytes, settings.read_committed) {
+                Ok(fetched) => fetched,
+                // Beyond the end of the log the group waits: an operator has chosen that start.
+                Err(FetchRefusal::OutOfRange) => {
+                    self.follow_log_start();
+                    continue;
+                }
+                Err(refusal @ FetchRefusal::Storage) => return Err(refusal.code()),
+                Err(_) => return Err(ErrorCode::NotLeaderOrFollower),
+            };
+            let records =
+                self.change(|window| offer(window, offset, &fetched, taken, budget, &settings.limits));
+            *record_bytes = records.flatten().unwrap_or(*record_bytes);
+        }
+        self.waiters.wake();
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Finishes the records that have left the log.
+    pub(super) fn follow_log_start(self: &Arc<Self>) {
+        let log_start = self.replica().log_start().0;
+        self.change(|window| window.discard_below(log_start));
+    }
+
+    /// Reads at least one batch, if there is one.
+    pub(super) fn read(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        read_committed: bool,
+    ) -> Result<Fetched, FetchRefusal> {
+        let current_leader_epoch = self.tenure.leader_epoch;
+        let from = FetchFrom {
+            offset,
+            max_bytes,
+            current_leader_epoch,
+            last_fetched_epoch: -1,
+            from_follower: false,
+        };
+        self.replica().fetch(&from, read_committed, true)
+    }
+}
+
+/// Offers the batches that were read from `offset`. Returns the bytes per offset of the last one that was taken.
+fn offer(
+    window: &mut Window,
+    mut offset: i64,
+    fetched: &Fetched,
+    taken: &mut Taken,
+    budget: &mut Budget,
+    limits: &Limits,
+) -> Option<usize> {
+    window.discard_below(fetched.log_start.0);
+    let (now_ms, mut record_bytes) = (now_ms(), None);
+    for (header, bytes) in batches(&fetched.records).map_while(Result::ok) {
+        if budget.is_spent() || !budget.fits(bytes.len()) {
+            break;
+        }
+        let offsets = header.base_offset.0..header.next_offset().0;
+        let batch = Batch { offsets, is_deliverable: is_deliverable(&header, &fetched.aborted) };
+        let count = window.acquire(&mut taken.acquisition, (offset, &batch), budget.records, limits, now_ms);
+        if count > 0 {
+            (budget.records, budget.bytes) = (budget.records - count, budget.bytes + bytes.len());
+            record_bytes = Some(bytes.len().div_ceil((batch.offsets.end - batch.offsets.start) as usize));
+            taken.batches.push(bytes);
+        }
+        offset = batch.offsets.end;
+    }
+    record_bytes
+}
+
+fn is_deliverable(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
+    let includes = |it: &AbortedTransaction| {
+        it.producer_id == header.producer_id
+            && (it.first_offset..=it.last_offset).contains(&header.base_offset)
+    };
+    let is_aborted = header.is_transactional() && aborted.iter().any(includes);
+    header.record_count > 0 && !header.is_control() && !is_aborted
+}

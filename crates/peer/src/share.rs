@@ -1,0 +1,125 @@
+//! Both sides of `proto/share.proto`. The calls have their own connection, so that they delay neither Raft nor changes of
+//! the metadata.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_quorum::{NodeId, Unreachable};
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, async_trait};
+
+use crate::MAX_MESSAGE;
+use crate::generated::share::share_partitions_client::SharePartitionsClient;
+use crate::generated::share::share_partitions_server::{SharePartitions, SharePartitionsServer};
+use crate::generated::share::share_state_client::ShareStateClient;
+use crate::generated::share::share_state_server::{ShareState, ShareStateServer};
+pub use crate::generated::share::{
+    AppendDeadLettersRequest, AppendDeadLettersResponse, InspectRequest, InspectResponse, Inspected,
+    Partition, StoreRequest, StoreResponse,
+};
+use crate::identity::Identity;
+use crate::network::{Call, Peers, Purpose};
+
+/// A node that may lead the Raft group `share`.
+#[async_trait]
+pub trait Storing: Send + Sync + 'static {
+    /// Proposes a command.
+    async fn store(&self, request: StoreRequest) -> StoreResponse;
+}
+
+/// A broker that leads partitions.
+#[async_trait]
+pub trait Leading: Send + Sync + 'static {
+    /// Tells the offsets of partitions, and the records that a share group has in flight in them.
+    async fn inspect(&self, request: InspectRequest) -> InspectResponse;
+
+    /// Appends a batch to a dead letter queue, and waits for its in-sync replicas.
+    async fn append_dead_letters(&self, request: AppendDeadLettersRequest) -> AppendDeadLettersResponse;
+}
+
+/// The service of every node, for [`crate::Routes::add`].
+pub fn share_state_service(identity: Identity, node: Arc<dyn Storing>) -> ShareStateServer<impl ShareState> {
+    ShareStateServer::new(Service { identity, inner: node }).max_decoding_message_size(MAX_MESSAGE)
+}
+
+/// The service of brokers, for [`crate::Routes::add`].
+pub fn share_partitions_service(
+    identity: Identity,
+    broker: Arc<dyn Leading>,
+) -> SharePartitionsServer<impl SharePartitions> {
+    SharePartitionsServer::new(Service { identity, inner: broker }).max_decoding_message_size(MAX_MESSAGE)
+}
+
+struct Service<T: ?Sized> {
+    identity: Identity,
+    inner: Arc<T>,
+}
+
+#[async_trait]
+impl ShareState for Service<dyn Storing> {
+    async fn store(&self, request: Request<StoreRequest>) -> Result<Response<StoreResponse>, Status> {
+        self.identity.check(&request)?;
+        Ok(Response::new(self.inner.store(request.into_inner()).await))
+    }
+}
+
+#[async_trait]
+impl SharePartitions for Service<dyn Leading> {
+    async fn inspect(&self, request: Request<InspectRequest>) -> Result<Response<InspectResponse>, Status> {
+        self.identity.check(&request)?;
+        Ok(Response::new(self.inner.inspect(request.into_inner()).await))
+    }
+
+    async fn append_dead_letters(
+        &self,
+        request: Request<AppendDeadLettersRequest>,
+    ) -> Result<Response<AppendDeadLettersResponse>, Status> {
+        self.identity.check(&request)?;
+        Ok(Response::new(self.inner.append_dead_letters(request.into_inner()).await))
+    }
+}
+
+impl Peers {
+    /// Proposes a command to the leader `to` of the Raft group `share`. After an [`Unreachable`] it may or may not take
+    /// effect.
+    pub async fn store_shares(
+        &self,
+        to: NodeId,
+        request: StoreRequest,
+        patience: Duration,
+    ) -> Result<StoreResponse, Unreachable> {
+        let call = self.call(to, Purpose::Shares);
+        let request = call.request(request);
+        // The answer has the state of each share partition that is taken over.
+        let mut client = ShareStateClient::new(call.channel()?).max_decoding_message_size(usize::MAX);
+        call.within(patience, client.store(request)).await
+    }
+
+    /// Asks the leader `to` of partitions about a share group.
+    pub async fn inspect_shares(
+        &self,
+        to: NodeId,
+        request: InspectRequest,
+        patience: Duration,
+    ) -> Result<InspectResponse, Unreachable> {
+        let call = self.call(to, Purpose::Shares);
+        let request = call.request(request);
+        call.within(patience, client(&call)?.inspect(request)).await
+    }
+
+    /// Sends a batch to the leader `to` of a dead letter queue. After an [`Unreachable`] it may or may not be written.
+    pub async fn append_dead_letters(
+        &self,
+        to: NodeId,
+        request: AppendDeadLettersRequest,
+        patience: Duration,
+    ) -> Result<AppendDeadLettersResponse, Unreachable> {
+        let call = self.call(to, Purpose::Shares);
+        let request = call.request(request);
+        call.within(patience, client(&call)?.append_dead_letters(request)).await
+    }
+}
+
+fn client(call: &Call) -> Result<SharePartitionsClient<Channel>, Unreachable> {
+    Ok(SharePartitionsClient::new(call.channel()?).max_decoding_message_size(MAX_MESSAGE))
+}

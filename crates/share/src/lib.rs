@@ -1,0 +1,39 @@
+//! Delivery of records to share groups (KIP-932). No I/O, no clock, no random source.
+//!
+//! Members and their assignments belong to `milena-group`. This crate has the rest:
+//!
+//! - [`Window`] is the state of each record that a group is working on, on the leader of the partition.
+//! - [`ShareStates`] is the replicated copy of all windows, without locks. [`LeaderState`] ties a window to it.
+//! - [`Sessions`] are the share sessions of one broker.
+//!
+//! Invariants:
+//!
+//! - At most one member holds a record.
+//! - Acquiring a record writes nothing. A new leader finds every held record available.
+//! - An acknowledgement is confirmed only after it is stored, and a stored acceptance is never undone, except by an
+//!   operator or by the loss of the record.
+#![warn(missing_docs)]
+
+mod acknowledgement;
+mod dead_letter;
+mod key;
+mod leader;
+mod refusal;
+mod session;
+mod states;
+mod window;
+
+/// Messages of `proto/share_state.proto`.
+#[allow(missing_docs)]
+pub mod message {
+    include!("generated/milena.share_state.v1.rs");
+}
+
+pub use acknowledgement::{Acknowledgement, AcknowledgementBatch, Verdict};
+pub use dead_letter::{DeadLetterFormat, DeadLetters};
+pub use key::SharePartitionId;
+pub use leader::LeaderState;
+pub use refusal::Refusal;
+pub use session::{CLOSE_EPOCH, ConnectionId, Member, OPEN_EPOCH, Sessions};
+pub use states::{ShareStates, UnreadableState};
+pub use window::{Acquired, Acquisition, Batch, Cause, GivenUp, InFlight, Limits, Window};

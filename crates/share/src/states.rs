@@ -1,0 +1,188 @@
+//! The replicated state of the Raft group `share`: the progress of every share partition.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use milena_bugs::{Bug, is_on};
+use milena_levels::{NotWhole, whole};
+use milena_state::{Changes, Replicated};
+use prost::Message;
+
+use crate::message::{Answer, Command, PartitionState, Progress, Remove, TakeOver, TakenOver, Write};
+use crate::{SharePartitionId, Window};
+
+/// A function of the log alone.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ShareStates {
+    partitions: BTreeMap<SharePartitionId, PartitionState>,
+}
+
+/// A stored pair is not what this crate wrote.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum UnreadableState {
+    /// It names no share partition.
+    #[error("unknown key {0:?}")]
+    Key(Vec<u8>),
+    /// Its value does not decode.
+    #[error("a value does not decode: {0}")]
+    Value(#[from] NotWhole),
+}
+
+impl ShareStates {
+    /// Applies the committed command at log position `index`. What does not fit the state changes nothing.
+    pub fn apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Answer {
+        let written = command.writes.iter().map(|it| self.write(it, changes).is_some()).collect();
+        let taken_over =
+            command.take_overs.iter().map(|it| TakenOver { state: self.take_over(index, it, changes) });
+        let answer = Answer { written, taken_over: taken_over.collect() };
+        command.removes.iter().for_each(|it| self.remove(it, changes));
+        answer
+    }
+
+    /// The state of one share partition.
+    pub fn get(&self, id: &SharePartitionId) -> Option<&PartitionState> {
+        self.partitions.get(id)
+    }
+
+    /// The states of all.
+    pub fn iter(&self) -> impl Iterator<Item = (&SharePartitionId, &PartitionState)> {
+        self.partitions.iter()
+    }
+
+    /// `None` if the writer is fenced. A write that is repeated, or overtaken by a later one, succeeds without effect.
+    fn write(&mut self, write: &Write, changes: &mut Changes) -> Option<()> {
+        let id = SharePartitionId::from_message(&write.key)?;
+        let state = self.partitions.get(&id).filter(|it| it.owner == write.owner || is_on(Bug::S2))?;
+        if state.version < write.version || is_on(Bug::S5) {
+            let (progress, seen_in_epoch) = (write.progress.clone(), Some(state.leader_epoch));
+            let state = PartitionState { version: write.version, progress, seen_in_epoch, ..*state };
+            self.replay((id, Some(state)), changes);
+        }
+        Some(())
+    }
+
+    fn take_over(&mut self, index: u64, it: &TakeOver, changes: &mut Changes) -> Option<PartitionState> {
+        let id = SharePartitionId::from_message(&it.key)?;
+        let before = match self.partitions.get(&id) {
+            Some(state) if it.leader_epoch < state.leader_epoch || it.state_epoch < state.state_epoch => {
+                return None;
+            }
+            Some(state) if it.state_epoch == state.state_epoch => state.clone(),
+            _ => PartitionState {
+                state_epoch: it.state_epoch,
+                progress: Some(Progress { start_offset: it.start_offset?, ranges: Vec::new() }),
+                seen_in_epoch: (!it.is_chosen_by_operator).then_some(it.leader_epoch),
+                ..PartitionState::default()
+            },
+        };
+        let state = PartitionState { leader_epoch: it.leader_epoch, owner: index, version: 0, ..before };
+        self.replay((id, Some(state.clone())), changes);
+        Some(state)
+    }
+
+    fn remove(&mut self, remove: &Remove, changes: &mut Changes) {
+        let is_meant =
+            |id: &_| self.partitions.get(id).is_some_and(|it| it.state_epoch <= remove.state_epoch);
+        if let Some(id) = SharePartitionId::from_message(&remove.key).filter(is_meant) {
+            self.replay((id, None), changes);
+        }
+    }
+}
+
+impl Replicated for ShareStates {
+    type Record = (SharePartitionId, Option<PartitionState>);
+    type Error = UnreadableState;
+
+    fn replay(&mut self, (id, state): Self::Record, changes: &mut Changes) {
+        changes.set(id.to_stored(), || state.as_ref().map(|it| it.encode_to_vec().into()));
+        match state {
+            Some(state) => self.partitions.insert(id, state),
+            None => self.partitions.remove(&id),
+        };
+    }
+
+    fn read(key: &[u8], value: Bytes) -> Result<Vec<Self::Record>, UnreadableState> {
+        let id = SharePartitionId::from_stored(key).ok_or_else(|| UnreadableState::Key(key.to_vec()))?;
+        Ok(vec![(id, Some(whole(value)?))])
+    }
+}
+
+impl PartitionState {
+    /// The stored window.
+    pub fn window(&self) -> Window {
+        self.progress.as_ref().map_or_else(|| Window::new(0), Window::from_progress)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_wire::Uuid;
+
+    use super::*;
+
+    fn id() -> SharePartitionId {
+        SharePartitionId { group: "g".into(), topic_id: Uuid([7; 16]), partition: 3 }
+    }
+
+    fn take_over(state_epoch: u64, leader_epoch: i32, start_offset: Option<i64>) -> Command {
+        let key = id().to_message();
+        let it = TakeOver { key, state_epoch, leader_epoch, start_offset, is_chosen_by_operator: false };
+        Command { take_overs: vec![it], ..Command::default() }
+    }
+
+    fn write(owner: u64, version: u64, start_offset: i64) -> Command {
+        let progress = Some(Progress { start_offset, ranges: Vec::new() });
+        Command {
+            writes: vec![Write { key: id().to_message(), owner, version, progress }],
+            ..Command::default()
+        }
+    }
+
+    fn remove(state_epoch: u64) -> Command {
+        Command { removes: vec![Remove { key: id().to_message(), state_epoch }], ..Command::default() }
+    }
+
+    #[test]
+    fn only_the_newest_owner_writes_and_the_store_gives_the_same_state() {
+        let (mut states, mut pairs) = (ShareStates::default(), BTreeMap::new());
+        let steps = [
+            (take_over(5, 1, None), false, None),
+            (take_over(5, 1, Some(10)), true, Some(10)),
+            (write(2, 2, 30), true, Some(30)),
+            // Overtaken.
+            (write(2, 1, 20), true, Some(30)),
+            // The start offset counts only once.
+            (take_over(5, 2, Some(99)), true, Some(30)),
+            (write(2, 3, 40), false, Some(30)),
+            (take_over(5, 1, Some(10)), false, Some(30)),
+            (write(5, 1, 50), true, Some(50)),
+            // An operator has moved the start offset back.
+            (take_over(6, 2, Some(0)), true, Some(0)),
+            (write(5, 2, 60), false, Some(0)),
+            (take_over(5, 3, Some(10)), false, Some(0)),
+            (remove(5), false, Some(0)),
+            (remove(6), false, None),
+            (write(9, 1, 70), false, None),
+        ];
+        for (index, (command, succeeds, start)) in (1..).zip(steps) {
+            let mut changes = Changes::default();
+            let answer = states.apply(index, &command, &mut changes);
+            let has_succeeded =
+                answer.written == [true] || answer.taken_over.iter().any(|it| it.state.is_some());
+            assert_eq!(
+                (has_succeeded, states.get(&id()).map(|it| it.window().start())),
+                (succeeds, start),
+                "{index}"
+            );
+            for (key, value) in changes.take() {
+                match value {
+                    Some(value) => pairs.insert(key, value),
+                    None => pairs.remove(&key),
+                };
+            }
+            let mut restored = ShareStates::default();
+            restored.replay_stored(pairs.clone()).unwrap();
+            assert_eq!(restored, states, "{index}");
+        }
+    }
+}

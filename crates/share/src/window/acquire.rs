@@ -1,0 +1,158 @@
+//! A fetch acquires records: the leader reads batches from the log and offers them to the window, one after the other.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{Limits, Lock, State, Window};
+
+/// Most offsets by which the last batch may exceed the limit of the window. It keeps the stored form below a MiB.
+const MAX_OVERRUN: i64 = 100_000;
+
+/// A batch of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Batch {
+    /// From its base offset up to its last one.
+    pub offsets: Range<i64>,
+    /// False for a transaction marker, a batch without records, or aborted records that the group does not read.
+    pub is_deliverable: bool,
+}
+
+/// Neighbouring offsets that a fetch has acquired.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acquired {
+    /// The offsets. A compacted batch lacks records at some.
+    pub offsets: Range<i64>,
+    /// 1 for the first delivery.
+    pub delivery_count: i16,
+}
+
+/// What one fetch has acquired of one partition so far. Its offsets ascend, so that no batch is sent twice.
+#[derive(Debug, Clone)]
+pub struct Acquisition {
+    member: Arc<str>,
+    /// The limit of records is exact; otherwise a fetch takes all that is available of its last batch.
+    is_strict: bool,
+    acquired: Vec<Acquired>,
+    /// The end of the last batch with acquired records.
+    sent_until: i64,
+    /// It has records that come alone, or has left such for the next fetch.
+    is_complete: bool,
+}
+
+impl Acquisition {
+    /// Nothing is acquired yet.
+    pub fn new(member: Arc<str>, is_strict: bool) -> Self {
+        Self { member, is_strict, acquired: Vec::new(), sent_until: i64::MIN, is_complete: false }
+    }
+
+    /// In ascending order.
+    pub fn acquired(&self) -> &[Acquired] {
+        &self.acquired
+    }
+
+    /// Whether the fetch takes nothing more of this partition.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    fn push(&mut self, offsets: Range<i64>, delivery_count: i16) {
+        match self.acquired.last_mut() {
+            Some(last) if (last.offsets.end, last.delivery_count) == (offsets.start, delivery_count) => {
+                last.offsets.end = offsets.end
+            }
+            _ => self.acquired.push(Acquired { offsets, delivery_count }),
+        }
+    }
+}
+
+impl Window {
+    /// The offset from which to read the log for this fetch; `None` if the window has nothing for it.
+    pub fn next_offset(&self, fetch: &Acquisition, limits: &Limits) -> Option<i64> {
+        if fetch.is_complete {
+            return None;
+        }
+        let mut runs = self.within(fetch.sent_until..self.end());
+        let available = runs.find(|(_, state)| matches!(state, State::Available(_)));
+        let new = (self.room(limits) > 0 && fetch.sent_until <= self.end()).then(|| self.end());
+        available.map(|(offsets, _)| offsets.start).or(new)
+    }
+
+    /// Acquires what is available of a batch, about `wanted` offsets at most, and returns their number.
+    ///
+    /// `batch` is the first one that a read from `read_from` finds, so the offsets between them have no records.
+    pub fn acquire(
+        &mut self,
+        fetch: &mut Acquisition,
+        (read_from, batch): (i64, &Batch),
+        wanted: i64,
+        limits: &Limits,
+        now_ms: u64,
+    ) -> i64 {
+        if fetch.is_complete || read_from > self.end() {
+            return 0;
+        }
+        self.skip(read_from..if batch.is_deliverable { batch.offsets.start } else { batch.offsets.end });
+        if !batch.is_deliverable {
+            return 0;
+        }
+        if let room @ 1.. = self.room(limits) {
+            let room = if fetch.is_strict { room } else { room + MAX_OVERRUN };
+            self.extend_to(batch.offsets.end.min(self.end().saturating_add(room)));
+        }
+        let lock = Lock { member: Arc::clone(&fetch.member), until_ms: now_ms + limits.lock_ms };
+        let (mut count, most) = (0, if fetch.is_strict { wanted } else { i64::MAX });
+        for (offsets, ended) in self.available(batch.offsets.clone()) {
+            let mut length = (offsets.end - offsets.start).min(most - count);
+            if let Some(piece) = piece(ended, batch, limits) {
+                fetch.is_complete = true;
+                length = if fetch.acquired.is_empty() { length.min(piece) } else { 0 };
+            }
+            if length > 0 {
+                let offsets = offsets.start..offsets.start + length;
+                self.update(offsets.clone(), |state| *state = State::Acquired(ended, lock.clone()));
+                fetch.push(offsets, ended.saturating_add(1));
+                fetch.sent_until = batch.offsets.end;
+                count += length;
+            }
+            if fetch.is_complete {
+                break;
+            }
+        }
+        count
+    }
+
+    /// Finishes offsets that have nothing to deliver. Those that a member holds wait for its verdict.
+    fn skip(&mut self, offsets: Range<i64>) {
+        self.extend_to(offsets.end);
+        self.update(offsets, |state| {
+            if matches!(state, State::Available(_)) {
+                *state = State::Finished;
+            }
+        });
+    }
+
+    fn room(&self, limits: &Limits) -> i64 {
+        limits.window - (self.end() - self.start)
+    }
+
+    fn available(&self, offsets: Range<i64>) -> Vec<(Range<i64>, i16)> {
+        let available = self.within(offsets).filter_map(|(offsets, state)| match state {
+            State::Available(ended) => Some((offsets, *ended)),
+            _ => None,
+        });
+        available.collect()
+    }
+}
+
+/// The most records of a batch that come together after so many failed deliveries; `None` if there is no limit.
+///
+/// From half the limit on they come alone, in pieces that halve with each delivery, and the last delivery is record by
+/// record. So a record that crashes its consumer does not take its neighbours along.
+fn piece(failed: i16, batch: &Batch, limits: &Limits) -> Option<i64> {
+    let threshold = ((limits.deliveries + 1) / 2).max(2);
+    match failed {
+        _ if failed < threshold => None,
+        _ if failed >= limits.deliveries - 1 => Some(1),
+        _ => Some(((batch.offsets.end - batch.offsets.start) >> (failed - threshold + 1).min(62)).max(1)),
+    }
+}
