@@ -56,3 +56,11 @@ pub fn hunt_in_consumers(bug: Bug, limit: u64) -> Option<(u64, String)> {
         outcome.violation.map(|what| (seed, what))
     })
 }
+
+/// As [`hunt`], in the simulation of share groups.
+pub fn hunt_in_shares(bug: Bug, limit: u64) -> Option<(u64, String)> {
+    (1..=limit).find_map(|seed| {
+        let outcome = with(Some(bug), || crate::shares::run(seed, Incidents::default()));
+        outcome.violation.map(|what| (seed, what))
+    })
+}

@@ -6,8 +6,8 @@
 //! check that the cluster has converged.
 //!
 //! Transactions have a simulation of their own, [`transactions`], with simpler replication and a rougher network; so have
-//! classic groups and their offsets, [`groups`], groups of the consumer protocol, [`consumers`],
-//! and clusters of brokers of different releases, [`levels`].
+//! classic groups and their offsets, [`groups`], groups of the consumer protocol, [`consumers`], share groups,
+//! [`shares`], and clusters of brokers of different releases, [`levels`].
 //!
 //! Both modes of Raft are here: a model that is always right and fast, and, with the feature `openraft`, the product's own
 //! nodes ([`Mode::Openraft`], and `quorum` for themselves alone).
@@ -41,6 +41,7 @@ mod raft;
 pub mod random;
 pub mod report;
 mod second_mode;
+pub mod shares;
 mod shrink;
 pub mod transactions;
 mod world;

@@ -11,7 +11,7 @@ use milena_partition::{
 };
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionResult};
 use milena_sim::Mode;
-use milena_sim::hunt::{hunt, hunt_in_consumers, hunt_in_groups, hunt_in_transactions};
+use milena_sim::hunt::{hunt, hunt_in_consumers, hunt_in_groups, hunt_in_shares, hunt_in_transactions};
 
 /// Seeds that a mistake may take to be noticed.
 const LIMIT: u64 = 150;
@@ -61,6 +61,15 @@ fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
     let noticed = [Bug::C1, Bug::C2, Bug::C3, Bug::C4, Bug::C5, Bug::C6, Bug::C7, Bug::C8, Bug::C9];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_consumers(*bug, LIMIT).is_none()).collect();
+    assert_eq!(unnoticed, []);
+}
+
+#[test]
+fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
+    std::panic::set_hook(Box::new(|_| {}));
+    let noticed = [Bug::S1, Bug::S2, Bug::S3, Bug::S4, Bug::S5, Bug::S6, Bug::S7, Bug::S8];
+    let unnoticed: Vec<Bug> =
+        noticed.into_iter().filter(|bug| hunt_in_shares(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);
 }
 

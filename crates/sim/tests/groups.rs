@@ -2,7 +2,7 @@
 //! --seeds 10000`.
 
 use milena_sim::groups::{STEPS, run};
-use milena_sim::{Incidents, Mode, consumers};
+use milena_sim::{Incidents, Mode, consumers, shares};
 
 /// Seeds of a build.
 const SEEDS: u64 = 150;
@@ -54,4 +54,24 @@ fn consumer_groups_keep_their_promises_through_failovers_and_migrations() {
     }
     assert!(targets > 2_000 && conversions > 40 && committed > 5_000, "{targets} {conversions} {committed}");
     assert_eq!(consumers::run(5, Incidents::default()), consumers::run(5, Incidents::default()));
+}
+
+#[test]
+fn share_groups_lose_no_record_and_repeat_no_accepted_one() {
+    let (mut accepted, mut dead_letters, mut take_overs) = (0, 0, 0);
+    for seed in 1..=SEEDS / 3 {
+        let outcome = shares::run(seed, Incidents::default());
+        assert_eq!(
+            outcome.violation, None,
+            "cargo run --profile sim -p milena-sim -- --shares --seed {seed}"
+        );
+        accepted += outcome.accepted;
+        dead_letters += outcome.dead_letters;
+        take_overs += outcome.take_overs;
+    }
+    assert!(
+        accepted > 20_000 && dead_letters > 1_000 && take_overs > 500,
+        "{accepted} {dead_letters} {take_overs}"
+    );
+    assert_eq!(shares::run(5, Incidents::default()), shares::run(5, Incidents::default()));
 }

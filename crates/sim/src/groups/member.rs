@@ -156,6 +156,7 @@ impl Member {
             | Reply::ConsumerHeartbeat(_)
             | Reply::Leave(_)
             | Reply::DeleteOffsets(_)
+            | Reply::ShareOffsets(_)
             | Reply::DeleteGroup(_) => {}
         }
     }

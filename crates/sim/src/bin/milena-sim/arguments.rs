@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use milena_sim::Mode;
 
-pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
+pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --shares | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
 
 pub(crate) struct Arguments {
     pub(crate) seeds: u64,
@@ -16,6 +16,7 @@ pub(crate) struct Arguments {
     pub(crate) transactions: bool,
     pub(crate) groups: bool,
     pub(crate) consumers: bool,
+    pub(crate) shares: bool,
     #[cfg_attr(not(feature = "openraft"), allow(dead_code))]
     pub(crate) quorum: bool,
     pub(crate) mode: Mode,
@@ -46,6 +47,7 @@ pub(crate) fn arguments() -> Option<Arguments> {
         transactions: false,
         groups: false,
         consumers: false,
+        shares: false,
         quorum: false,
         mode: Mode::Model,
         bugs: None,
@@ -63,6 +65,7 @@ pub(crate) fn arguments() -> Option<Arguments> {
             "--transactions" => it.transactions = true,
             "--groups" => it.groups = true,
             "--consumers" => it.consumers = true,
+            "--shares" => it.shares = true,
             #[cfg(feature = "openraft")]
             "--quorum" => it.quorum = true,
             #[cfg(feature = "openraft")]

@@ -38,6 +38,8 @@ fn hunted(bug: milena_bugs::Bug, arguments: &Arguments) -> Option<(u64, String)>
         milena_sim::hunt::hunt_in_transactions(bug, seeds)
     } else if arguments.consumers {
         milena_sim::hunt::hunt_in_consumers(bug, seeds)
+    } else if arguments.shares {
+        milena_sim::hunt::hunt_in_shares(bug, seeds)
     } else if arguments.groups {
         milena_sim::hunt::hunt_in_groups(bug, mode, seeds)
     } else {

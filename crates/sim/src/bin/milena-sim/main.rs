@@ -31,6 +31,9 @@ fn main() -> ExitCode {
     if arguments.consumers {
         return runs::of_consumers(&arguments);
     }
+    if arguments.shares {
+        return runs::of_shares(&arguments);
+    }
     if arguments.groups {
         return runs::of_groups(&arguments);
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use milena_sim::report::Stats;
-use milena_sim::{Incidents, Options, Plan, consumers, groups, run, transactions};
+use milena_sim::{Incidents, Options, Plan, consumers, groups, run, shares, transactions};
 
 use crate::arguments::Arguments;
 use crate::explain;
@@ -154,6 +154,34 @@ pub(crate) fn of_consumers(arguments: &Arguments) -> ExitCode {
     if let Some(first) = first_of(&mut failed) {
         explain::incidents(first, arguments.mode, "--consumers", |incidents| {
             let outcome = consumers::run(first, incidents);
+            (outcome.violation, outcome.incidents)
+        });
+    }
+    exit(failed.len() as u64)
+}
+
+/// Runs seeds of the simulation of share groups.
+pub(crate) fn of_shares(arguments: &Arguments) -> ExitCode {
+    let (mut accepted, mut take_overs, mut failed) = (0, 0, Vec::new());
+    let seconds = each(
+        arguments,
+        |seed| shares::run(seed, Incidents::default()),
+        |seed, outcome| {
+            accepted += outcome.accepted;
+            take_overs += outcome.take_overs;
+            if let Some(violation) = outcome.violation {
+                println!("seed={seed}: {violation}");
+                failed.push(seed);
+            }
+        },
+    );
+    println!(
+        "{accepted} records accepted, {take_overs} take-overs, {} seeds failed, {seconds:.1} s",
+        failed.len()
+    );
+    if let Some(first) = first_of(&mut failed) {
+        explain::incidents(first, arguments.mode, "--shares", |incidents| {
+            let outcome = shares::run(first, incidents);
             (outcome.violation, outcome.incidents)
         });
     }

@@ -1,0 +1,217 @@
+//! The leaders of partitions, and their commands for the Raft group `share`.
+
+use milena_group::{ShareStart, StartFrom};
+use milena_share::message::{Answer, Command, TakeOver};
+use milena_share::{Acknowledgement, Acquisition, LeaderState, Refusal, SharePartitionId, Verdict};
+use milena_state::Changes;
+use milena_wire::Uuid;
+
+use super::log::RecordId;
+use super::{GROUP, SharesWorld, TOPIC, store};
+
+/// A leader repeats a command that has no answer after this time.
+const RETRY_MS: u64 = 300;
+
+/// One window on one leader.
+pub(super) struct Tenure {
+    pub partition: usize,
+    pub leader_epoch: i32,
+    pub start: ShareStart,
+    /// `None` while it is loading.
+    pub state: Option<LeaderState>,
+    /// It was fenced, or its broker was killed.
+    pub has_ended: bool,
+    retry_at: u64,
+    /// Records that a member has accepted, with the version of the window that must be stored first.
+    unconfirmed: Vec<(u64, RecordId)>,
+}
+
+pub(super) struct Proposal {
+    tenure: usize,
+    command: Command,
+    arrives_at: u64,
+}
+
+/// A record that a member has got.
+#[derive(Clone, Copy)]
+pub(super) struct Delivery {
+    pub tenure: usize,
+    pub offset: i64,
+    pub record: RecordId,
+}
+
+pub(super) fn id(partition: usize) -> SharePartitionId {
+    SharePartitionId { group: GROUP.into(), topic_id: Uuid(TOPIC.1.0), partition: partition as i32 }
+}
+
+impl SharesWorld {
+    /// The window of the present leader, which is loaded if need be.
+    fn current_tenure(&mut self, partition: usize) -> Option<usize> {
+        let start = self.groups.share_start(GROUP, TOPIC.1, partition as i32)?;
+        let leader_epoch = self.logs[partition].leader_epoch();
+        let is_current = |it: &Tenure| {
+            (it.partition, it.leader_epoch, it.start, it.has_ended) == (partition, leader_epoch, start, false)
+        };
+        self.tenures.iter().rposition(is_current).or_else(|| {
+            let unconfirmed = Vec::new();
+            self.tenures.push(Tenure {
+                partition,
+                leader_epoch,
+                start,
+                state: None,
+                has_ended: false,
+                retry_at: 0,
+                unconfirmed,
+            });
+            None
+        })
+    }
+
+    /// Only the present leader delivers: the lease of a former one has ended.
+    pub(super) fn fetch(&mut self, member: &str, partition: usize) -> Vec<Delivery> {
+        let mut fetch = Acquisition::new(member.into(), self.random.per_mille(500));
+        let mut wanted = self.random.range(1, 12) as i64;
+        let Some(tenure) = self.current_tenure(partition) else { return Vec::new() };
+        let (Some(LeaderState { window, .. }), log) =
+            (&mut self.tenures[tenure].state, &self.logs[partition])
+        else {
+            return Vec::new();
+        };
+        while wanted > 0
+            && let Some(from) = window.next_offset(&fetch, &self.limits)
+            && let Some(batch) = log.batches.iter().find(|it| from < it.offsets.end)
+        {
+            wanted -= window.acquire(&mut fetch, (from, batch), wanted, &self.limits, self.now.monotonic_ms);
+        }
+        let offsets = fetch.acquired().iter().flat_map(|it| it.offsets.clone());
+        let record = |offset| log.records[offset as usize].expect("an offset without a record is delivered");
+        let deliveries: Vec<_> =
+            offsets.map(|offset| Delivery { tenure, offset, record: record(offset) }).collect();
+        deliveries.iter().for_each(|it| self.check_delivery(member, it));
+        deliveries
+    }
+
+    /// The member tells the broker from which it has the record, also if that one leads no longer.
+    pub(super) fn acknowledge(&mut self, member: &str, delivery: &Delivery, verdict: Verdict) {
+        let Tenure { state: Some(LeaderState { window, .. }), has_ended: false, unconfirmed, .. } =
+            &mut self.tenures[delivery.tenure]
+        else {
+            return;
+        };
+        let is_ignored = delivery.offset < window.start();
+        let acknowledgement = Acknowledgement { offsets: delivery.offset..delivery.offset + 1, verdict };
+        let result = window.acknowledge(member, &[acknowledgement], &self.limits, self.now.monotonic_ms);
+        assert!(!matches!(result, Err(Refusal::Malformed(_))), "a member that keeps the rules is refused");
+        if result.is_ok() && verdict == Verdict::Accept {
+            unconfirmed.push((window.version(), delivery.record));
+        }
+        if !is_ignored {
+            self.check_verdict(member, delivery, verdict, result.is_ok());
+        }
+    }
+
+    /// The member's connections have closed.
+    pub(super) fn release_all_of(&mut self, member: &str) {
+        for state in self.tenures.iter_mut().filter_map(|it| it.state.as_mut()) {
+            state.window.release_all_of(member, &self.limits);
+        }
+        self.ledger.locks.retain(|_, (holder, _)| holder != member);
+    }
+
+    pub(super) fn run_tenure(&mut self, at: usize) {
+        let (tenure, now) = (&mut self.tenures[at], self.now.monotonic_ms);
+        if tenure.has_ended {
+            return;
+        }
+        if let Some(state) = &mut tenure.state {
+            state.window.expire(&self.limits, now);
+            let confirmed = tenure.unconfirmed.extract_if(.., |(version, _)| state.is_stored(*version));
+            let accepted = confirmed.map(|(_, record)| (tenure.start.state_epoch, record));
+            self.outcome.accepted += accepted.filter(|it| self.ledger.confirmed.insert(*it)).count();
+            self.write_dead_letters(at);
+        }
+        if self.tenures[at].retry_at <= now
+            && let Some(command) = self.next_command(at)
+        {
+            self.tenures[at].retry_at = now + RETRY_MS;
+            let delay = if self.is_rough && self.random.per_mille(100) { 3_000 } else { 100 };
+            self.on_the_way.push(Proposal {
+                tenure: at,
+                command,
+                arrives_at: now + self.random.range(0, delay),
+            });
+        }
+    }
+
+    fn write_dead_letters(&mut self, at: usize) {
+        let Tenure { state: Some(state), partition, leader_epoch, start, .. } = &mut self.tenures[at] else {
+            return;
+        };
+        let log = &self.logs[*partition];
+        let is_due = log.leader_epoch() == *leader_epoch && state.is_stored(state.window.version());
+        let Some(given_up) = state.window.given_up().next().filter(|_| is_due) else { return };
+        let records = given_up.offsets.clone().filter_map(|offset| log.records[offset as usize]);
+        self.outcome.dead_letters +=
+            records.filter(|it| self.ledger.dead_letters.insert((start.state_epoch, *it))).count();
+        state.window.dead_lettered(given_up.offsets);
+    }
+
+    fn next_command(&self, at: usize) -> Option<Command> {
+        let Tenure { partition, leader_epoch, start, state, .. } = &self.tenures[at];
+        if let Some(state) = state {
+            return Some(Command { writes: vec![state.write(&id(*partition))?], ..Command::default() });
+        }
+        let start_offset = match start.from {
+            StartFrom::Offset(offset) => offset,
+            StartFrom::Beginning => 0,
+            StartFrom::Setting => self.logs[*partition].end_of_epoch(*leader_epoch),
+        };
+        let take_over = TakeOver {
+            key: id(*partition).to_message(),
+            state_epoch: start.state_epoch,
+            leader_epoch: *leader_epoch,
+            start_offset: Some(start_offset),
+            is_chosen_by_operator: matches!(start.from, StartFrom::Offset(_)),
+        };
+        Some(Command { take_overs: vec![take_over], ..Command::default() })
+    }
+
+    /// Applies the commands that have arrived. Some are lost, and so are some answers.
+    pub(super) fn deliver_proposals(&mut self) {
+        let now = self.now.monotonic_ms;
+        for Proposal { tenure, command, .. } in
+            self.on_the_way.extract_if(.., |it| it.arrives_at <= now).collect::<Vec<_>>()
+        {
+            if self.is_rough && self.random.per_mille(100) {
+                continue;
+            }
+            let (partition, mut changes) = (self.tenures[tenure].partition, Changes::default());
+            let before = self.states.get(&id(partition)).cloned();
+            self.index += 1;
+            let answer = self.states.apply(self.index, &command, &mut changes);
+            store(&mut self.state_pairs, changes);
+            self.check_stored(partition, before);
+            if !(self.is_rough && self.random.per_mille(100)) {
+                self.take_answer(tenure, &command, answer);
+            }
+        }
+    }
+
+    fn take_answer(&mut self, at: usize, command: &Command, answer: Answer) {
+        let tenure = &mut self.tenures[at];
+        let log = &self.logs[tenure.partition];
+        tenure.retry_at = 0;
+        match (&mut tenure.state, command.writes.first(), answer.taken_over.first()) {
+            (Some(state), Some(write), _) if answer.written == [true] => state.written(write.version),
+            (Some(_), None, _) => {}
+            (None, _, Some(taken))
+                if log.leader_epoch() == tenure.leader_epoch
+                    && let Some(state) = &taken.state =>
+            {
+                tenure.state = Some(LeaderState::new(state, |epoch| Some(log.end_of_epoch(epoch))));
+                self.outcome.take_overs += 1;
+            }
+            _ => tenure.has_ended = true,
+        }
+    }
+}

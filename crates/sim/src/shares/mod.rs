@@ -1,0 +1,196 @@
+//! A share group (KIP-932) on a topic that grows.
+//!
+//! The decisions are the product's: `group` for members and start offsets, `share` for windows and their stored state.
+//! Commands are lost, repeated and overtaken, deposed leaders go on writing, unclean elections lose records, an operator
+//! moves the start offsets, and clients hang, crash, and acknowledge too late.
+
+mod client;
+mod faults;
+mod leader;
+mod log;
+mod oracle;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use milena_group::{
+    Coordinator, Effect, Event, FixedCatalog, GroupTimings, Groups, Now, ProposalId, Settings, TopicId,
+};
+use milena_share::{Limits, ShareStates};
+use milena_state::Changes;
+
+use crate::Incidents;
+use crate::promise::broken_promise;
+use crate::random::Random;
+use client::Client;
+use leader::{Proposal, Tenure};
+use log::Log;
+use oracle::Ledger;
+
+const GROUP: &str = "g";
+const TOPIC: (&str, TopicId) = ("t", TopicId([1; 16]));
+const STEP_MS: u64 = 50;
+const SESSION_MS: i32 = 8_000;
+const ROUGH_MS: u64 = 60_000;
+/// Dead members expire, and the others work off what is left.
+const HEALING_MS: u64 = 40_000;
+
+/// What a run came to.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct SharesOutcome {
+    /// Records whose acceptance was confirmed.
+    pub accepted: usize,
+    /// Records that went to the dead letter queue.
+    pub dead_letters: usize,
+    /// Share partitions that a leader took over.
+    pub take_overs: usize,
+    /// What befell the group.
+    pub incidents: Incidents,
+    /// The promise that was broken.
+    pub violation: Option<String>,
+}
+
+/// Runs the seed with as many of its faults as `incidents` say, then heals everything and checks the group at rest.
+pub fn run(seed: u64, incidents: Incidents) -> SharesOutcome {
+    let mut world = SharesWorld::new(seed, incidents);
+    let violation = broken_promise(|| {
+        world.pass_catalog();
+        (0..2).for_each(|_| world.start_client());
+        world.pass(ROUGH_MS);
+        world.is_rough = false;
+        world.start_client();
+        world.pass(HEALING_MS);
+        world.check_rest();
+    });
+    SharesOutcome { violation, ..world.outcome }
+}
+
+struct SharesWorld {
+    random: Random,
+    now: Now,
+    is_rough: bool,
+    limits: Limits,
+    coordinator: Coordinator,
+    term: u64,
+    /// Commands for `coordination`; without an id once the coordinator has given them up.
+    proposed: VecDeque<(Option<ProposalId>, milena_group::Command)>,
+    groups: Groups,
+    group_pairs: Pairs,
+    /// Commands on their way to `share`, in no order.
+    on_the_way: Vec<Proposal>,
+    states: ShareStates,
+    state_pairs: Pairs,
+    /// Entries of both logs.
+    index: u64,
+    logs: Vec<Log>,
+    /// Every window that a leader has had; its index is its name.
+    tenures: Vec<Tenure>,
+    clients: Vec<Client>,
+    /// Numbers requests, members and records.
+    counter: u64,
+    ledger: Ledger,
+    outcome: SharesOutcome,
+}
+
+/// What a store holds.
+type Pairs = BTreeMap<Bytes, Bytes>;
+
+impl SharesWorld {
+    fn new(seed: u64, incidents: Incidents) -> Self {
+        let (mut random, now, groups) = (Random::new(seed, 932), Now::default(), Groups::default());
+        let limits = Limits {
+            deliveries: random.range(2, 6) as i16,
+            window: [10, 100][random.below(2)],
+            lock_ms: 2_000,
+            may_renew: true,
+            has_dead_letter_queue: random.per_mille(500),
+        };
+        Self {
+            random,
+            now,
+            is_rough: true,
+            limits,
+            coordinator: Coordinator::new(1, now, &groups, Settings::default()),
+            term: 1,
+            proposed: VecDeque::new(),
+            groups,
+            group_pairs: Pairs::new(),
+            on_the_way: Vec::new(),
+            states: ShareStates::default(),
+            state_pairs: Pairs::new(),
+            index: 0,
+            logs: vec![Log::default()],
+            tenures: Vec::new(),
+            clients: Vec::new(),
+            counter: 0,
+            ledger: Ledger::default(),
+            outcome: SharesOutcome { incidents, ..SharesOutcome::default() },
+        }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        for _ in 0..ms / STEP_MS {
+            self.now.monotonic_ms += STEP_MS;
+            self.now.unix_ms += STEP_MS as i64;
+            self.step(Event::Tick);
+            if self.is_rough {
+                self.produce();
+                self.befall();
+            }
+            (0..self.clients.len()).for_each(|at| self.run_client(at));
+            (0..self.tenures.len()).for_each(|at| self.run_tenure(at));
+            self.deliver_proposals();
+            while !self.proposed.is_empty() && self.random.per_mille(600) {
+                self.commit_next();
+            }
+        }
+    }
+
+    fn number(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter
+    }
+
+    fn pass_catalog(&mut self) {
+        let partitions = self.logs.len();
+        let catalog = FixedCatalog {
+            index: partitions as u64,
+            topics: vec![(TOPIC.0.to_owned(), TOPIC.1, partitions as i32)],
+            timings: GroupTimings { session_timeout_ms: SESSION_MS, ..GroupTimings::default() },
+        };
+        self.step(Event::CatalogChanged(catalog.into()));
+    }
+
+    fn step(&mut self, event: Event) {
+        let mut effects = Vec::new();
+        self.coordinator.step(self.now, event, &self.groups, &mut effects);
+        for effect in effects {
+            match effect {
+                Effect::Propose(id, command) => self.proposed.push_back((Some(id), command)),
+                Effect::Reply(request, reply) => self.answer_client(request, reply),
+                Effect::Report(..) => {}
+            }
+        }
+    }
+
+    fn commit_next(&mut self) {
+        let Some((id, command)) = self.proposed.pop_front() else { return };
+        let command = milena_group::Command::decode(&command.encode()[..]).expect("own bytes decode");
+        let mut changes = Changes::default();
+        self.index += 1;
+        let answer = self.groups.apply(self.index, &command, &mut changes);
+        store(&mut self.group_pairs, changes);
+        if let Some(proposal) = id {
+            self.step(Event::Committed { proposal, answer });
+        }
+    }
+}
+
+fn store(pairs: &mut Pairs, mut changes: Changes) {
+    for (key, value) in changes.take() {
+        match value {
+            Some(value) => pairs.insert(key, value),
+            None => pairs.remove(&key),
+        };
+    }
+}
