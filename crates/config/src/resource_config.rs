@@ -212,3 +212,37 @@ pub(crate) fn validate_rows(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_of_share_groups_are_checked_when_they_change() {
+        let broker = BrokerConfig::new(Default::default()).unwrap();
+        for (name, value, complaint) in [
+            (AUTO_OFFSET_RESET, "by_duration:P1DT2H", None),
+            (AUTO_OFFSET_RESET, "by_duration:-PT1H", Some("ISO 8601")),
+            (AUTO_OFFSET_RESET, "by_duration:P1M", Some("ISO 8601")),
+            (AUTO_OFFSET_RESET, "none", Some("expected earliest, latest")),
+            ("share.delivery.count.limit", "10", None),
+            ("share.delivery.count.limit", "11", Some("group.share.max.delivery.count.limit")),
+            ("share.record.lock.duration.ms", "1000", Some("group.share.min.record.lock.duration.ms")),
+            (DEAD_LETTER_QUEUE, "dlq.orders", None),
+            (DEAD_LETTER_QUEUE, "orders", Some("must begin with `dlq.`")),
+            (DEAD_LETTER_QUEUE, "__consumer_offsets", Some("must not begin with __")),
+        ] {
+            let next = Overrides::from([(name.to_owned(), value.to_owned())]);
+            let said = GroupConfig::validate_change(&Overrides::new(), &next, &broker)
+                .err()
+                .map(|it| it.to_string());
+            let fits = said.as_ref().map(|said| complaint.is_some_and(|it| said.contains(it)));
+            assert_eq!(fits, complaint.map(|_| true), "{name}={value}: {said:?}");
+            assert_eq!(GroupConfig::validate_change(&next, &next, &broker), Ok(()), "stored: {name}={value}");
+        }
+        assert_eq!(
+            OffsetReset::parse("by_duration:P1DT0.5S"),
+            Some(OffsetReset::ByDuration(Duration::from_millis(86_400_500)))
+        );
+    }
+}

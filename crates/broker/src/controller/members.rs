@@ -193,9 +193,14 @@ pub enum MembersError {
 }
 
 impl Members {
+    /// All groups, without `share` before its formation.
+    pub(crate) fn formed(&self) -> Vec<&GroupHandle> {
+        self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())).collect()
+    }
+
     /// Makes a change to all groups, one after the other.
     pub(crate) async fn change(&self, change: &Change) -> Result<(), MembersError> {
-        for group in self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())) {
+        for group in self.formed() {
             self.change_one(group, change).await?;
         }
         Ok(())

@@ -45,9 +45,8 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
     let stop = member.shutdown.clone();
     control.spawn(async move { stop.run_until_cancelled(following).await });
     let watches = member.watch(control)?;
-    let groups = member.members.groups.clone();
     member.startup.end(Arc::new(ControllerProbe {
-        groups,
+        members: member.members.clone(),
         committed,
         liveness: liveness.clone(),
         timeline: Arc::clone(&member.timeline),

@@ -7,4 +7,5 @@ mod pending;
 mod properties;
 mod script;
 mod scripts;
+mod shares;
 mod stored;

@@ -103,6 +103,25 @@ fn cluster_of_an_earlier_release_takes_up_transactions_of_the_second_protocol() 
 }
 
 #[test]
+fn share_groups_and_their_new_settings_wait_for_their_level() {
+    let founded = |level| Image::default().with(1, &format(&Image::default(), "id", Some(level)).records);
+    assert_eq!([Level(4), Level(5)].map(|level| founded(level).feature("share.version")), [0, 1]);
+    let set = |resource, name: &str| {
+        vec![
+            crate::records::ConfigSet { resource, name: name.to_owned(), value: Some("1".to_owned()) }.into(),
+        ]
+    };
+    for records in [
+        set(crate::Resource::Group("g".into()), "share.assignment.interval.ms"),
+        set(crate::Resource::Topic("t".into()), "errors.deadletterqueue.group.enable"),
+    ] {
+        let is_written =
+            [Level(4), Level(5)].map(|level| Command::on(&founded(level), records.clone()).is_ok());
+        assert_eq!(is_written, [false, true], "{records:?}");
+    }
+}
+
+#[test]
 fn group_version_is_finalized_with_the_level_of_consumer_groups() {
     let founded = |level| Image::default().with(1, &format(&Image::default(), "id", Some(level)).records);
     assert_eq!([Level(3), Level(4)].map(|level| founded(level).feature("group.version")), [0, 1]);

@@ -13,6 +13,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Pause before the second step of a change is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl GroupHandle {
     /// Forms the group, unless this node has a log or has voted. All nodes that call this must name the same voters.
@@ -79,11 +83,25 @@ impl GroupHandle {
     async fn change(&self, members: ChangeMembers<NodeId, ()>, others_stay: bool) -> Result<(), ChangeError> {
         let group = self.clone();
         let change = async move {
-            let change = group.inner.raft.change_membership(members, others_stay);
-            group.changed(change).await
+            loop {
+                match group.changed(group.inner.raft.change_membership(members.clone(), others_stay)).await {
+                    // A leader refuses entries while its quorum is late. Its term goes on, so no other leader would make
+                    // the second step.
+                    Err(ChangeError::NotLeader { .. }) if group.leads_between_steps() => {
+                        tokio::time::sleep(RETRY_PAUSE).await
+                    }
+                    outcome => return outcome,
+                }
+            }
         };
         let made = tokio::spawn(change).await;
         made.unwrap_or_else(|_| Err(ChangeError::Stopped { reason: self.end() }))
+    }
+
+    fn leads_between_steps(&self) -> bool {
+        let metrics = self.inner.raft.metrics();
+        let now = metrics.borrow_watched();
+        now.state == ServerState::Leader && now.membership_config.membership().get_joint_config().len() > 1
     }
 
     pub(super) async fn changed<T>(
@@ -111,7 +129,6 @@ mod tests {
     use crate::suite::Nothing;
     use crate::types::{Membership, Payload};
     use crate::{GroupId, Node, NodeConfig};
-    use std::time::Duration;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn next_leader_finishes_a_change_of_voters() {

@@ -50,9 +50,6 @@ async fn describe(
 ) -> Result<Vec<ResponseTopic>, Explained> {
     let ((coordination, shares), group) = (&context.parts, &*asked.group_id);
     check_enabled(shares.partitions.view())?;
-    if group.is_empty() {
-        return Err(ErrorCode::InvalidGroupId.into());
-    }
     let (mut topics, starts, is_stored) = {
         let groups = coordination.read().await.map_err(|refusal| explained(coordination, group, refusal))?;
         let topics = listed(context, &groups, asked);

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use milena_quorum::GroupHandle;
-
 use super::exposition::{Page, Scrape};
 use super::metrics;
 use super::readiness::{Readiness, of_quorum, votes_needed};
 use crate::api::services::Services;
-use crate::controller::Committed;
 use crate::controller::liveness::Liveness;
 use crate::controller::raft_leadership::is_followed;
+use crate::controller::{Committed, Members};
 use crate::events::timeline::Timeline;
 use crate::latencies::RequestLatency;
 use crate::recent::Rates;
@@ -47,8 +45,7 @@ impl Probed for Services {
 
 /// The probes of a node that is only a controller.
 pub(crate) struct ControllerProbe {
-    /// The Raft groups `cluster` and `coordination`.
-    pub(crate) groups: [GroupHandle; 2],
+    pub(crate) members: Members,
     pub(crate) committed: Committed,
     pub(crate) liveness: Liveness,
     pub(crate) timeline: Arc<Timeline>,
@@ -59,8 +56,7 @@ pub(crate) struct ControllerProbe {
 
 impl Probed for ControllerProbe {
     fn readiness(&self) -> Readiness {
-        let [cluster, coordination] = &self.groups;
-        let groups = [cluster, coordination];
+        let groups = &self.members.formed();
         let needed_by = votes_needed(groups, &self.liveness);
         Readiness { reasons: of_quorum(groups), needed_by, ..Readiness::default() }
     }
@@ -71,8 +67,8 @@ impl Probed for ControllerProbe {
 
     fn metrics(&self, scrape: Scrape) -> String {
         let mut page = Page::new(scrape);
-        metrics::controller(&mut page, is_followed(&self.groups[0]), &self.committed.image());
-        metrics::quorum::render(&mut page, &self.groups[0], &self.changes, &self.rates);
+        metrics::controller(&mut page, is_followed(&self.members.groups[0]), &self.committed.image());
+        metrics::quorum::render(&mut page, &self.members.groups[0], &self.changes, &self.rates);
         metrics::process(&mut page);
         page.into_text()
     }

@@ -38,9 +38,9 @@ impl Readiness {
         let image = services.cluster.view.image();
         let is_open = |topic, index| services.partitions.get(topic, index).is_some();
         let mut readiness = Self::in_cluster(&image, services.cluster.broker_id, is_open);
-        let rafts = [&services.cluster.cluster_raft, &services.cluster.coordination_raft];
+        let rafts = &services.cluster.members.formed();
         readiness.reasons.extend(of_quorum(rafts));
-        readiness.reasons.extend(rafts.into_iter().filter_map(|raft| lag(services, raft)));
+        readiness.reasons.extend(rafts.iter().filter_map(|raft| lag(services, raft)));
         if let Some(liveness) = &services.cluster.liveness {
             readiness.needed_by = votes_needed(rafts, liveness);
         }
@@ -99,7 +99,7 @@ impl Readiness {
 }
 
 /// Problems of a node's Raft groups.
-pub(super) fn of_quorum(groups: [&GroupHandle; 2]) -> Vec<String> {
+pub(super) fn of_quorum(groups: &[&GroupHandle]) -> Vec<String> {
     let lacks = |raft: &GroupHandle| match raft.leader().borrow().leader {
         None => Some(format!("the Raft group {} has no leader", raft.id())),
         Some(leader) if leader == raft.node_id() && !is_followed(raft) => {
@@ -107,7 +107,7 @@ pub(super) fn of_quorum(groups: [&GroupHandle; 2]) -> Vec<String> {
         }
         Some(_) => None,
     };
-    groups.into_iter().filter_map(lacks).collect()
+    groups.iter().copied().filter_map(lacks).collect()
 }
 
 /// Whether a node lags behind in a Raft group. Until it has caught up its vote may not help to commit new entries, so
@@ -122,7 +122,7 @@ fn lag(services: &Services, raft: &GroupHandle) -> Option<String> {
 
 /// The Raft groups that would lose their majority if this node stopped, because other voters are down. Groups of two
 /// voters are left out: they always need both, and waiting would not change that.
-pub(super) fn votes_needed(groups: [&GroupHandle; 2], liveness: &Liveness) -> Vec<String> {
+pub(super) fn votes_needed(groups: &[&GroupHandle], liveness: &Liveness) -> Vec<String> {
     let needed = |raft: &GroupHandle| {
         let (voters, me) = (raft.status().voters, raft.node_id());
         let left = voters.iter().filter(|id| **id != me && liveness.lives(broker(**id))).count();
@@ -131,7 +131,7 @@ pub(super) fn votes_needed(groups: [&GroupHandle; 2], liveness: &Liveness) -> Ve
             format!("{left} of {} voters would be left in the Raft group {}", voters.len(), raft.id())
         })
     };
-    groups.into_iter().filter_map(needed).collect()
+    groups.iter().copied().filter_map(needed).collect()
 }
 
 /// Whether a partition needs all its replicas. Waiting would not change that, so it does not prevent a stop.

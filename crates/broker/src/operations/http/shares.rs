@@ -1,11 +1,15 @@
 //! Metrics of share groups, for the partitions that this broker leads.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use milena_share::{InFlight, Verdict};
 
 use super::exposition::{Kind, Page};
 use crate::shares::Shares;
+
+/// Most topics of groups that have series; those with the highest lag.
+const MAX_TOPICS: usize = 1_000;
 
 /// The sums of one group in one topic.
 #[derive(Default)]
@@ -53,6 +57,9 @@ fn groups(page: &mut Page, shares: &Shares) {
         sums.in_flight.dead_letters += in_flight.dead_letters;
         sums.stuck_ms = sums.stuck_ms.max(partition.stuck_ms());
     }
+    let mut topics = Vec::from_iter(topics);
+    topics.sort_by_key(|(_, sums)| Reverse(sums.lag));
+    topics.truncate(MAX_TOPICS);
     let families: [(&str, &str, OfSums); 4] = [
         ("milena_sharegroup_lag", "Records that the share group has not finished.", |it| it.lag as f64),
         ("milena_sharegroup_acquired_records", "Records that its members hold.", |it| {
