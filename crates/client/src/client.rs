@@ -57,7 +57,7 @@ struct Silent {
 enum Lane {
     /// Requests that are answered at once.
     Calls,
-    /// Fetch, which waits for data.
+    /// Fetch, which waits for data, and all requests of a share session, which belongs to one connection.
     Fetches,
     /// Requests to coordinators: JoinGroup and SyncGroup wait for the other members.
     Coordinators,
@@ -66,7 +66,7 @@ enum Lane {
 impl Lane {
     fn of(api: ApiKey, target: Target<'_>) -> Self {
         match (api, target) {
-            (ApiKey::Fetch, _) => Self::Fetches,
+            (ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge, _) => Self::Fetches,
             (_, Target::Group(_) | Target::Transaction(_)) => Self::Coordinators,
             _ => Self::Calls,
         }

@@ -1,7 +1,7 @@
 //! A small Kafka client: the command line, tests, benchmarks and drills speak through it.
 //!
-//! [`Client`] sends any request of `milena-wire` to the broker it belongs to; [`Producer`] and
-//! [`Consumer`] are built on it. It is made for people who debug brokers: what it sends is what was asked
+//! [`Client`] sends any request of `milena-wire` to the broker it belongs to; [`Producer`], [`Consumer`]
+//! and [`ShareConsumer`] are built on it. It is made for people who debug brokers: what it sends is what was asked
 //! for, errors say what to do, and all that it holds is bounded by its options. Left to others: Kerberos,
 //! transactions, the newer group protocol, cooperative rebalancing.
 
@@ -18,6 +18,7 @@ mod options;
 mod producer;
 mod retry;
 mod security;
+mod share;
 mod target;
 mod transport;
 mod versions;
@@ -32,5 +33,6 @@ pub use metadata::{Broker, Metadata, Partition, Topic};
 pub use options::ClientOptions;
 pub use producer::{Acks, Delivered, Delivery, Producer, ProducerOptions, ProducerRecord, partition_for_key};
 pub use security::{InvalidSecurity, Login, LoginFault, Security, TlsFault};
+pub use share::{Acknowledgement, ShareConsumer, ShareOptions};
 pub use target::Target;
 pub use versions::BrokerVersions;

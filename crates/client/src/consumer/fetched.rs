@@ -1,6 +1,7 @@
 //! Turns one partition's part of a Fetch response into the records that the application may see.
 
 use std::collections::{HashSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,17 +21,33 @@ pub struct Fetched {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// End of what consumers could read when the answer was made.
+    /// End of what consumers could read when the answer was made; -1 in a share group.
     pub high_watermark: i64,
-    from: Offset,
+    /// In a share group, how often these records have been delivered, this time included.
+    pub delivery_count: Option<i16>,
+    /// Records outside of these offsets are skipped.
+    offsets: Range<i64>,
     records: BatchRecords,
 }
 
 impl Fetched {
-    /// The records, from the consumer's position on.
+    /// The part of a batch that a member of a share group has acquired.
+    pub(crate) fn acquired(
+        topic: Arc<str>,
+        partition: i32,
+        offsets: &Range<i64>,
+        delivery_count: i16,
+        records: BatchRecords,
+    ) -> Self {
+        let (delivery_count, offsets) = (Some(delivery_count), offsets.clone());
+        Self { topic, partition, high_watermark: -1, delivery_count, offsets, records }
+    }
+
+    /// The records from the consumer's position on; in a share group, the acquired ones.
     pub fn iter(&self) -> impl Iterator<Item = Result<Record<'_>, Error>> {
-        let wanted =
-            |it: &Result<Record<'_>, _>| it.as_ref().map_or(true, |record| record.offset >= self.from);
+        let wanted = |it: &Result<Record<'_>, _>| {
+            it.as_ref().map_or(true, |record| self.offsets.contains(&record.offset.0))
+        };
         self.records.iter().filter(wanted).map(|it| it.map_err(|error| self.unreadable(&error)))
     }
 
@@ -44,7 +61,7 @@ impl Fetched {
     }
 }
 
-fn unreadable(topic: &str, partition: i32, offset: Offset, error: &impl ToString) -> Error {
+pub(crate) fn unreadable(topic: &str, partition: i32, offset: Offset, error: &impl ToString) -> Error {
     Error::BadRecords { topic: topic.into(), partition, offset: offset.0, reason: error.to_string() }
 }
 
@@ -80,8 +97,15 @@ pub(crate) fn take_apart(
         } else if header.next_offset() > position
             && !(options.read_committed && transactions.is_aborted(&header))
         {
-            let (topic, from, records) = (topic.clone(), position, open()?);
-            fetched.push(Fetched { topic, partition, high_watermark, from, records });
+            let (topic, offsets, records) = (topic.clone(), position.0..i64::MAX, open()?);
+            fetched.push(Fetched {
+                topic,
+                partition,
+                high_watermark,
+                delivery_count: None,
+                offsets,
+                records,
+            });
         }
         position = position.max(header.next_offset());
     }

@@ -22,6 +22,7 @@ use membership::Membership;
 
 pub use commits::offset_fetch_code;
 pub use fetched::Fetched;
+pub(crate) use fetched::unreadable;
 pub use following::TopicMatcher;
 pub use offsets::TopicPartition;
 pub use options::{ConsumerOptions, GroupOptions, OffsetReset, OffsetSpec};
