@@ -7,7 +7,7 @@ import dataclasses
 class Step:
     """One call. `setup` steps run even if others are chosen; `unordered` output comes in Java's order of a hash table.
 
-    From the first step that `needs_members` on, the groups `{}-live` have a member each.
+    From the first step that `needs_members` on, the groups `{}-live` and the share groups `{}-busy` have a member each.
     """
 
     tool: str
@@ -33,6 +33,14 @@ def produce(line, stdin="", **more):
 
 def consume(line, **more):
     return step("kafka-console-consumer", line, **more)
+
+
+def share(line, **more):
+    return step("kafka-console-share-consumer", line, **more)
+
+
+def share_groups(line, **more):
+    return step("kafka-share-groups", line, **more)
 
 
 def groups(line, **more):
@@ -260,9 +268,27 @@ STEPS = [
     step("kafka-dump-log", f"--files {SEGMENT}.log --print-data-log --skip-record-metadata", connects=False),
     step("kafka-dump-log", f"--files {SEGMENT}.other", connects=False),
     step("kafka-dump-log", "", connects=False),
+    # kafka-share-groups, kafka-console-share-consumer
+    produce("--topic {}-jobs", "a\nb\nc\nd\n", setup=True),
+    share_groups("--reset-offsets --group {}-share --topic {}-jobs --to-earliest --execute", setup=True),
+    share("--topic {}-jobs --group {}-share --release --max-messages 4 --formatter-property print.delivery=true"),
+    share_groups("--describe --group {}-share --verbose"),
+    share("--topic {}-jobs --group {}-share --max-messages 2 --property print.delivery=true --property print.offset=true"),
+    share("--topic {}-jobs --group {}-share --reject --max-messages 2"),
+    share_groups("--describe --group {}-share --state"),
+    share_groups("--describe --group {}-busy --members", needs_members=True),
+    share_groups("--list --state", needs_members=True, unordered=True),
+    share_groups("--reset-offsets --group {}-busy --all-topics --to-latest --execute", needs_members=True),
+    share_groups("--reset-offsets --group {}-share --all-topics --to-latest"),
+    share_groups("--reset-offsets --group {}-share --all-topics --to-datetime 2020-01-01T00:00:00.000 --dry-run"),
+    groups("--list --type", unordered=True),
+    groups("--describe --group {}-share"),
+    share_groups("--delete-offsets --group {}-share --topic {}-jobs"),
+    share_groups("--delete --group {}-share --group {}-busy --group {}-live", needs_members=True, unordered=True),
     # kafka-groups
     step("kafka-groups", "--list", unordered=True),
     step("kafka-groups", "--list --consumer", unordered=True),
+    step("kafka-groups", "--list --share", unordered=True),
     step("kafka-groups", "--list --group-type classic", unordered=True),
     step("kafka-groups", "--list --protocol nothing"),
     step("kafka-groups", "--list --group-type bogus"),

@@ -11,7 +11,7 @@ use milena_wire::offset_delete::{
 };
 use milena_wire::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
-use super::{TopicPartition, by_topic, check};
+use super::{TopicPartition, by_topic, check, share_offsets};
 
 /// Last version of OffsetFetch and OffsetCommit that names topics; later ones give ids.
 const BY_NAME: i16 = 9;
@@ -23,6 +23,56 @@ pub struct Committed {
     pub offset: i64,
     /// Leader epoch of the last consumed record, if known.
     pub leader_epoch: Option<i32>,
+}
+
+/// The offsets at which a group goes on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetKind {
+    /// The committed offsets of a classic group or a consumer group.
+    Committed,
+    /// The start offsets of a share group.
+    ShareStart,
+}
+
+impl OffsetKind {
+    /// The offset in every partition that `group` knows; `None` where a share group has not fetched yet.
+    pub async fn read(
+        self,
+        client: &Client,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, Option<i64>>, Error> {
+        match self {
+            Self::Committed => {
+                let offsets = committed(client, group).await?.into_iter();
+                Ok(offsets.map(|(partition, it)| (partition, Some(it.offset))).collect())
+            }
+            Self::ShareStart => {
+                let offsets = share_offsets::describe(client, group).await?.into_iter();
+                offsets.map(|(partition, it)| Ok((partition, it?.start))).collect()
+            }
+        }
+    }
+
+    /// Sets offsets of a group without members.
+    pub async fn write(
+        self,
+        client: &Client,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), Error> {
+        match self {
+            Self::Committed => commit(client, group, offsets).await,
+            Self::ShareStart => share_offsets::alter(client, group, offsets).await,
+        }
+    }
+
+    /// The words after "the group" for a group without such offsets.
+    pub fn has_none(self) -> &'static str {
+        match self {
+            Self::Committed => "has committed nothing",
+            Self::ShareStart => "has no start offset",
+        }
+    }
 }
 
 /// Everything that `group` has committed.

@@ -21,6 +21,7 @@ pub mod quotas;
 pub mod reassignments;
 pub mod record;
 pub mod reports;
+pub mod share_offsets;
 pub mod time;
 pub mod topics;
 pub mod transactions;

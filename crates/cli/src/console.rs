@@ -172,8 +172,8 @@ impl GroupSource for AdminGroups {
             assignment: it.assignment,
         };
         Box::pin(async move {
-            let it = groups::describe(client, group).await?;
-            let kind = if it.epochs.is_some() { "consumer" } else { "classic" }.to_owned();
+            let it = groups::describe_any(client, group).await?;
+            let kind = it.kind.name().to_owned();
             Ok(GroupFacts {
                 id: it.id,
                 state: it.state,

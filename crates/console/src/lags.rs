@@ -1,9 +1,12 @@
 //! How far groups are behind. Milena's brokers report it; for other clusters it is computed from offsets and records.
+//! The coordinator reports the lag of a share group, and its age comes from records.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_admin::share_offsets::{self, InFlight};
 use milena_admin::{TopicPartition, group_offsets, reports, time};
 use milena_reports::{ReportQuery, TopicLag};
 
@@ -17,6 +20,8 @@ const BEHIND_SECONDS: f64 = 60.0;
 const DATED: usize = 100;
 /// Groups that are asked for at once.
 const GROUPS_AT_ONCE: usize = 50;
+/// Longest wait for the list of share groups, which needs an answer of every broker.
+const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The lag in one or more partitions, ordered by age.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,18 +48,79 @@ impl Behind {
 /// Lags by group and topic. Partitions without a leader are missing.
 pub(crate) type Lags = BTreeMap<(String, String), Behind>;
 
-/// A committed offset.
+/// A committed offset, or the start offset of a share group.
 pub(crate) struct GroupPosition {
     pub group: String,
     pub partition: TopicPartition,
     pub committed: i64,
+    /// Offset of the oldest record in the lag.
+    oldest: i64,
     /// `None` if the leader does not answer.
     pub end: Option<i64>,
     pub behind: Behind,
+    /// Only in a share group whose brokers report it.
+    pub in_flight: Option<InFlight>,
 }
 
 /// Of all groups, in one topic or in all.
 pub(crate) async fn all(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Lags> {
+    let (lags, shared) = tokio::join!(of_consumers(visit, topic), of_share_groups(visit, topic));
+    let mut lags = lags?;
+    lags.extend(shared);
+    Ok(lags)
+}
+
+/// Empty while the groups cannot be listed, so that a page still shows the lags that brokers report.
+async fn of_share_groups(visit: &Visit<'_>, topic: Option<&str>) -> Lags {
+    let listed = tokio::time::timeout(LISTED_WITHIN, share_offsets::groups(visit.client)).await;
+    let mut positions = Vec::new();
+    for groups in listed.ok().and_then(Result::ok).unwrap_or_default().chunks(GROUPS_AT_ONCE) {
+        let answers = join_all(groups.iter().map(|it| started(visit, it))).await;
+        positions.extend(answers.into_iter().flatten().flatten());
+    }
+    positions.retain(|it| topic.is_none_or(|name| name == it.partition.topic));
+    date_shared(visit, &mut positions).await;
+    let mut lags = Lags::new();
+    for it in positions {
+        lags.entry((it.group, it.partition.topic)).or_default().add(it.behind);
+    }
+    lags
+}
+
+/// The positions of one share group. Partitions without a start offset or a known lag are missing.
+pub(crate) async fn of_share_group(visit: &Visit<'_>, group: &str) -> PageResult<Vec<GroupPosition>> {
+    let mut positions = started(visit, group).await?;
+    date_shared(visit, &mut positions).await;
+    Ok(positions)
+}
+
+async fn started(visit: &Visit<'_>, group: &str) -> PageResult<Vec<GroupPosition>> {
+    let offsets = share_offsets::describe(visit.client, group).await?.into_iter();
+    let positions = offsets.filter_map(|(partition, it)| {
+        let it = it.ok()?;
+        Some(GroupPosition {
+            group: group.to_owned(),
+            partition,
+            committed: it.start?,
+            oldest: it.start?,
+            end: None,
+            behind: Behind { age_ms: None, records: it.lag? },
+            in_flight: it.in_flight,
+        })
+    });
+    Ok(positions.collect())
+}
+
+/// Finds the ends and the ages. Unlike [`count`] it keeps the lags, which leave out finished records.
+async fn date_shared(visit: &Visit<'_>, positions: &mut [GroupPosition]) {
+    if positions.is_empty() {
+        return;
+    }
+    bound(visit, positions).await;
+    date(visit, positions).await;
+}
+
+async fn of_consumers(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Lags> {
     let (mut lags, is_wanted) = (Lags::new(), |name: &str| topic.is_none_or(|it| it == name));
     let reports = reports::ask::<Vec<TopicLag>>(visit.client, &visit.live, &ReportQuery::TopicLags).await;
     if reports.values().all(Result::is_ok) {
@@ -107,18 +173,26 @@ async fn committed(visit: &Visit<'_>, group: &str) -> PageResult<Vec<GroupPositi
             group: group.to_owned(),
             partition,
             committed: it.offset,
+            oldest: it.offset,
             end: None,
             behind: Behind::default(),
+            in_flight: None,
         })
         .collect())
 }
 
 async fn count(visit: &Visit<'_>, positions: &mut [GroupPosition]) {
+    bound(visit, positions).await;
+    positions.iter_mut().for_each(|it| it.behind.records = it.end.map_or(0, |end| end - it.oldest));
+}
+
+/// Finds the end of each partition, and the oldest record that its log still holds.
+async fn bound(visit: &Visit<'_>, positions: &mut [GroupPosition]) {
     let partitions: BTreeSet<_> = positions.iter().map(|it| it.partition.clone()).collect();
     let bounds = visit.bounds(&Vec::from_iter(partitions)).await;
     for it in positions {
         if let Some(&(start, end)) = bounds.get(&it.partition) {
-            (it.end, it.behind.records) = (Some(end), end - it.committed.clamp(start, end));
+            (it.end, it.oldest) = (Some(end), it.committed.clamp(start, end));
         }
     }
 }
@@ -128,9 +202,8 @@ async fn date(visit: &Visit<'_>, positions: &mut [GroupPosition]) {
     positions.sort_by_key(|it| Reverse(it.behind.records));
     let lagging = positions.partition_point(|it| it.behind.records > 0).min(DATED);
     for some in positions[..lagging].chunks_mut(8) {
-        let dating = some.iter_mut().map(async |it| {
-            let first = it.end.unwrap_or_default() - it.behind.records;
-            let written = fetch::time_of(visit.client, &it.partition, first).await;
+        let dating = some.iter_mut().filter(|it| it.end.is_some()).map(async |it| {
+            let written = fetch::time_of(visit.client, &it.partition, it.oldest).await;
             it.behind.age_ms = written.map(|at| (time::now_ms() - at).max(0));
         });
         join_all(dating).await;

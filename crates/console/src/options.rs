@@ -3,6 +3,7 @@
 use futures_util::future::LocalBoxFuture;
 use milena_admin::TopicPartition;
 use milena_admin::failure::Outcome;
+use milena_admin::group_offsets::OffsetKind;
 use milena_client::{Client, ClientOptions, Error};
 
 use crate::schemas::SchemaRegistry;
@@ -82,6 +83,13 @@ pub struct GroupFacts {
     pub kind: String,
     /// The members.
     pub members: Vec<MemberFacts>,
+}
+
+impl GroupFacts {
+    /// The offsets that a group of this type keeps.
+    pub(crate) fn offsets(&self) -> OffsetKind {
+        if self.kind == "share" { OffsetKind::ShareStart } else { OffsetKind::Committed }
+    }
 }
 
 /// What it shows of a member.

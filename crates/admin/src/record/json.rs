@@ -126,6 +126,7 @@ mod tests {
         let records = BatchRecords::open(&batch.build().to_bytes(), usize::MAX).unwrap();
         let record = records.iter().next().unwrap().unwrap();
         to_line(&Consumed {
+            delivery_count: None,
             topic: "t",
             partition: 2,
             leader_epoch: 0,

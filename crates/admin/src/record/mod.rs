@@ -15,6 +15,8 @@ pub struct Consumed<'a> {
     pub leader_epoch: i32,
     /// Whose clock its timestamp is.
     pub timestamp_type: TimestampType,
+    /// In a share group, how often it has been delivered, this time included.
+    pub delivery_count: Option<i16>,
     /// Offset, timestamp, key, value and headers.
     pub record: Record<'a>,
 }

@@ -1,4 +1,4 @@
-//! Consumer groups: list, describe, delete.
+//! Groups: list, describe, delete.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,41 @@ use milena_wire::consumer_group_describe::{self, ConsumerGroupDescribeRequest};
 use milena_wire::delete_groups::DeleteGroupsRequest;
 use milena_wire::describe_groups::{self, DescribeGroupsRequest};
 use milena_wire::list_groups::{ListGroupsRequest, ListedGroup};
-use milena_wire::{ApiKey, DecodeError, ErrorCode, Reader};
+use milena_wire::share_group_describe::{self, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use milena_wire::{ApiKey, DecodeError, ErrorCode, Reader, Text};
 
+use super::group_offsets::OffsetKind;
 use super::{TopicPartition, check};
+
+/// The protocol by which a group's members are coordinated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupType {
+    /// JoinGroup and SyncGroup.
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-932.
+    Share,
+}
+
+impl GroupType {
+    /// As ListGroups names it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+        }
+    }
+
+    /// The offsets that such a group keeps.
+    pub fn offsets(self) -> OffsetKind {
+        match self {
+            Self::Classic | Self::Consumer => OffsetKind::Committed,
+            Self::Share => OffsetKind::ShareStart,
+        }
+    }
+}
 
 /// A group as a list shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,13 +62,15 @@ pub struct Listing {
 pub struct GroupDescription {
     /// Group id.
     pub id: String,
+    /// Its type.
+    pub kind: GroupType,
     /// Kafka's name of the state.
     pub state: String,
     /// How partitions are assigned; empty if nothing is.
     pub assignor: String,
     /// Broker that coordinates the group.
     pub coordinator: i32,
-    /// Epochs, for groups of the consumer protocol (KIP-848): the group's and its target assignment's.
+    /// Epochs, unless the group is classic: the group's and its target assignment's.
     pub epochs: Option<(i32, i32)>,
     /// Members, in the coordinator's order.
     pub members: Vec<Member>,
@@ -57,7 +91,7 @@ pub struct Member {
     pub assignment: Vec<TopicPartition>,
     /// Partitions it is to have (KIP-848).
     pub target: Vec<TopicPartition>,
-    /// Its epoch (KIP-848).
+    /// Its epoch, unless the group is classic.
     pub epoch: Option<i32>,
     /// Whether it speaks the consumer protocol, in a group of that protocol whose broker tells.
     pub upgraded: Option<bool>,
@@ -88,6 +122,11 @@ fn listing(it: ListedGroup) -> Listing {
 }
 
 impl Listing {
+    /// Whether it is a share group.
+    pub fn is_share(&self) -> bool {
+        self.kind.eq_ignore_ascii_case(GroupType::Share.name())
+    }
+
     /// Whether consumers commit offsets in it: consumers, and groups that only hold offsets.
     pub fn is_of_consumers(&self) -> bool {
         matches!(self.protocol.as_str(), "consumer" | "")
@@ -95,39 +134,110 @@ impl Listing {
     }
 }
 
-/// One group, whichever protocol it speaks.
-pub async fn describe(client: &Client, group: &str) -> Result<GroupDescription, Error> {
-    let versions = client.versions(Target::Any).await?;
-    if versions.highest(ApiKey::ConsumerGroupDescribe, i16::MAX).is_some()
-        && let Some(described) = describe_new(client, group).await?
-    {
-        return Ok(described);
-    }
-    describe_classic(client, group).await
+/// One group of any type.
+pub async fn describe_any(client: &Client, group: &str) -> Result<GroupDescription, Error> {
+    let not_found = match describe(client, group).await {
+        Err(error) if is_not_found(&error) => error,
+        described => return described,
+    };
+    describe_share(client, group).await.map_err(|error| match (&error, error.code()) {
+        (Error::NoCommonVersion { .. }, _)
+        | (_, Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)) => not_found,
+        _ => error,
+    })
 }
 
-/// `None` if the group does not exist as one of the consumer protocol.
-async fn describe_new(client: &Client, group: &str) -> Result<Option<GroupDescription>, Error> {
+/// As [`describe_any`]; `None` if the group does not exist.
+pub async fn find(client: &Client, group: &str) -> Result<Option<GroupDescription>, Error> {
+    match describe_any(client, group).await {
+        Err(error) if is_not_found(&error) => Ok(None),
+        described => described.map(Some),
+    }
+}
+
+/// Whether `group` is a share group. A failure counts as no: the caller's next request about the group reports it.
+pub async fn is_share(client: &Client, group: &str) -> bool {
+    describe_share(client, group).await.is_ok()
+}
+
+/// One share group.
+pub async fn describe_share(client: &Client, group: &str) -> Result<GroupDescription, Error> {
+    let request =
+        ShareGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: false };
+    let code_of = |it: &ShareGroupDescribeResponse| it.groups.first().map_or(0, |it| it.error_code);
+    let answer = client.send_retrying(Target::Group(group), request, i16::MAX, code_of).await?;
+    let what = || format!("describe group {group}");
+    let it = answer.groups.into_iter().next();
+    let it = it.ok_or_else(|| Error::refused(what(), ErrorCode::GroupIdNotFound.code(), None))?;
+    check(what, it.error_code, it.error_message.as_deref())?;
+    Ok(GroupDescription {
+        id: group.to_owned(),
+        kind: GroupType::Share,
+        state: it.group_state.to_string(),
+        assignor: it.assignor_name.to_string(),
+        coordinator: client.coordinator(Target::Group(group)).await?,
+        epochs: Some((it.group_epoch, it.assignment_epoch)),
+        members: it.members.into_iter().map(share_member).collect(),
+    })
+}
+
+fn share_member(it: share_group_describe::Member) -> Member {
+    let topics = it.assignment.topic_partitions.into_iter();
+    Member {
+        id: it.member_id.to_string(),
+        instance: None,
+        client: it.client_id.to_string(),
+        host: it.client_host.to_string(),
+        assignment: sorted(topics.map(|it| (it.topic_name, it.partitions))),
+        target: Vec::new(),
+        epoch: Some(it.member_epoch),
+        upgraded: None,
+    }
+}
+
+/// One classic group or consumer group. A share group is not found.
+pub async fn describe(client: &Client, group: &str) -> Result<GroupDescription, Error> {
+    let versions = client.versions(Target::Any).await?;
+    if versions.highest(ApiKey::ConsumerGroupDescribe, i16::MAX).is_none() {
+        return describe_classic(client, group).await;
+    }
+    match describe_new(client, group).await {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
+            describe_classic(client, group).await
+        }
+        // If both protocols miss the group, Apache's tools print the words of the first.
+        Err(first) if is_not_found(&first) => describe_classic(client, group)
+            .await
+            .map_err(|error| if is_not_found(&error) { first } else { error }),
+        described => described,
+    }
+}
+
+fn is_not_found(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::GroupIdNotFound)
+}
+
+async fn describe_new(client: &Client, group: &str) -> Result<GroupDescription, Error> {
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: false };
     let code_of = |it: &consumer_group_describe::ConsumerGroupDescribeResponse| {
         it.groups.first().map_or(0, |it| it.error_code)
     };
     let answer = client.send_retrying(Target::Group(group), request, i16::MAX, code_of).await?;
-    let Some(it) = answer.groups.into_iter().next() else { return Ok(None) };
-    match ErrorCode::from_code(it.error_code) {
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => return Ok(None),
-        _ => check(|| format!("describe group {group}"), it.error_code, it.error_message.as_deref())?,
-    }
+    let what = || format!("describe group {group}");
+    let it = answer.groups.into_iter().next();
+    let it = it.ok_or_else(|| Error::refused(what(), ErrorCode::GroupIdNotFound.code(), None))?;
+    check(what, it.error_code, it.error_message.as_deref())?;
     let coordinator = client.coordinator(Target::Group(group)).await?;
-    Ok(Some(GroupDescription {
+    Ok(GroupDescription {
         id: group.to_owned(),
+        kind: GroupType::Consumer,
         state: it.group_state.to_string(),
         assignor: it.assignor_name.to_string(),
         coordinator,
         epochs: Some((it.group_epoch, it.assignment_epoch)),
         members: it.members.into_iter().map(new_member).collect(),
-    }))
+    })
 }
 
 fn new_member(it: consumer_group_describe::Member) -> Member {
@@ -148,11 +258,13 @@ fn new_member(it: consumer_group_describe::Member) -> Member {
 }
 
 fn partitions_of(assignment: consumer_group_describe::Assignment) -> Vec<TopicPartition> {
-    let topics = assignment.topic_partitions.into_iter();
+    sorted(assignment.topic_partitions.into_iter().map(|it| (it.topic_name, it.partitions)))
+}
+
+fn sorted(topics: impl Iterator<Item = (Text, Vec<i32>)>) -> Vec<TopicPartition> {
     let mut partitions: Vec<_> = topics
-        .flat_map(|it| {
-            let topic = it.topic_name;
-            it.partitions.into_iter().map(move |partition| TopicPartition::new(topic.as_str(), partition))
+        .flat_map(|(topic, partitions)| {
+            partitions.into_iter().map(move |partition| TopicPartition::new(topic.as_str(), partition))
         })
         .collect();
     partitions.sort();
@@ -171,6 +283,7 @@ async fn describe_classic(client: &Client, group: &str) -> Result<GroupDescripti
     let coordinator = client.coordinator(Target::Group(group)).await?;
     Ok(GroupDescription {
         id: group.to_owned(),
+        kind: GroupType::Classic,
         state: it.group_state.to_string(),
         assignor: it.protocol_data.to_string(),
         coordinator,
@@ -220,7 +333,8 @@ pub async fn delete(client: &Client, groups: &[String]) -> BTreeMap<String, Resu
     results
 }
 
-async fn delete_one(client: &Client, group: &str) -> Result<(), Error> {
+/// Deletes a group of any type.
+pub async fn delete_one(client: &Client, group: &str) -> Result<(), Error> {
     let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
     let code_of = |it: &milena_wire::delete_groups::DeleteGroupsResponse| {
         it.results.first().map_or(0, |it| it.error_code)

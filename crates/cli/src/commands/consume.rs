@@ -5,7 +5,10 @@ use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::time::Duration;
 
 use clap::Args;
-use milena_client::{Client, Consumer, ConsumerOptions, GroupOptions, OffsetReset};
+use milena_client::{
+    Acknowledgement, Client, Consumer, ConsumerOptions, GroupOptions, OffsetReset, ShareConsumer,
+    ShareOptions,
+};
 
 use crate::admin::TopicPartition;
 use crate::admin::offsets::{self, at};
@@ -17,7 +20,7 @@ use crate::output::{self, complain};
 use crate::partitions::{self, TopicSelection};
 use crate::progress::Progress;
 use crate::record::Consumed;
-use crate::record::reading::{self, Limits, Sink, Stopped};
+use crate::record::reading::{self, Limits, SharedSource, Sink, Source, Stopped};
 use crate::record::template::RecordFormat;
 use crate::time;
 
@@ -43,6 +46,11 @@ pub struct ConsumeArgs {
     /// Read as a member of this group and commit what was read.
     #[arg(short, long, value_name = "GROUP", add = completion::groups())]
     group: Option<String>,
+    /// Read as a member of this share group and accept what was printed. The group's settings say where it begins.
+    #[arg(long, value_name = "GROUP", add = completion::groups(), conflicts_with_all = [
+        "group", "offset", "from_beginning", "until", "partition", "exit_at_end", "tail", "read_committed",
+    ])]
+    share_group: Option<String>,
     /// Stop after so many records.
     #[arg(short = 'n', long, value_name = "COUNT")]
     count: Option<u64>,
@@ -75,6 +83,9 @@ impl ConsumeArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
+        if let Some(group) = &self.share_group {
+            return self.read_in_share_group(&client, group).await;
+        }
         match (&self.group, self.tail) {
             (Some(group), _) => self.read_in_group(&client, group).await,
             (None, Some(count)) => self.read_tail(&client, count).await,
@@ -145,6 +156,18 @@ impl ConsumeArgs {
         self.read(consumer, ends).await
     }
 
+    async fn read_in_share_group(&self, client: &Client, group: &str) -> Outcome {
+        if self.topics.iter().any(|it| !it.partitions.is_empty()) {
+            return Err(Failure::new("a member of a group does not choose its partitions")
+                .hint("leave out either --share-group or the partitions"));
+        }
+        // A member would wait for a topic that does not exist.
+        self.selected(client).await?;
+        let topics = self.topics.iter().map(|it| it.topic.clone());
+        let consumer = ShareConsumer::subscribe(client, ShareOptions::new(group), topics);
+        self.read(SharedSource { consumer, acknowledgement: Acknowledgement::Accept }, None).await
+    }
+
     /// Ends of the partitions in which the group has something left to read.
     async fn unread(&self, client: &Client, group: &str) -> Outcome<Ends> {
         let selected = self.selected(client).await?;
@@ -163,7 +186,7 @@ impl ConsumeArgs {
         Ok(left.collect())
     }
 
-    async fn read(&self, consumer: Consumer, ends: Option<Ends>) -> Outcome {
+    async fn read(&self, consumer: impl Source, ends: Option<Ends>) -> Outcome {
         let limits = Limits { records: self.count, idle: self.idle, ends };
         let mut printer = Printer {
             format: self.format.clone(),

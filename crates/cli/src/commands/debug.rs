@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use crate::admin::cluster::QuorumMember;
 use crate::admin::configs::{Entry, Source};
+use crate::admin::share_offsets::{self, ShareOffsets};
 use crate::admin::topics::PartitionDescription;
 use crate::admin::{groups, reports};
 use crate::connection::ConnectionArgs;
@@ -86,10 +87,17 @@ async fn collect(client: &Client) -> Outcome<Vec<(String, String)>> {
     add("events", json!(found.known("events", events)));
     let groups = found.in_time("groups", groups::list(client, &[], &[])).await.unwrap_or_default();
     let lags = reports::lags(client, None).await.unwrap_or_default();
-    add(
-        "groups",
-        groups.iter().map(|it| json!({"group": it.id, "state": it.state, "lag": lags.get(&it.id)})).collect(),
-    );
+    let mut shown = Vec::new();
+    for it in &groups {
+        let mut group = json!({"group": it.id, "state": it.state, "lag": lags.get(&it.id)});
+        if it.is_share() {
+            let offsets =
+                found.in_time("offsets of a share group", share_offsets::describe(client, &it.id)).await;
+            group["share_offsets"] = offsets.map(share_partitions).into();
+        }
+        shown.push(group);
+    }
+    add("groups", shown.into());
     add("cluster", cluster(&found));
     add("topics", topics(&found, &redaction));
     for (id, host) in &found.hosts {
@@ -101,6 +109,17 @@ async fn collect(client: &Client) -> Outcome<Vec<(String, String)>> {
     add("doctor", json!(diagnosis::of(&found)));
     found.unchecked.iter().for_each(|what| complain!("warning: not in the archive: {what}"));
     Ok(files)
+}
+
+fn share_partitions(offsets: ShareOffsets) -> Value {
+    let partitions = offsets.into_iter().map(|(at, offset)| match offset {
+        Ok(it) => json!({
+            "topic": at.topic, "partition": at.partition, "start_offset": it.start, "lag": it.lag,
+            "in_flight": it.in_flight,
+        }),
+        Err(error) => json!({"topic": at.topic, "partition": at.partition, "error": error.to_string()}),
+    });
+    partitions.collect()
 }
 
 fn cluster(found: &Examination) -> Value {

@@ -7,9 +7,9 @@ use milena_broker::reports::GroupLag;
 use milena_client::Client;
 use serde::Serialize;
 
-use crate::admin::groups::{self, GroupDescription, Listing};
+use crate::admin::groups::{self, GroupDescription, GroupType};
 use crate::admin::offsets::{self, at};
-use crate::admin::{TopicPartition, group_offsets, lag, reports};
+use crate::admin::{TopicPartition, group_offsets, lag, reports, share_offsets};
 use crate::completion;
 use crate::connection::ConnectionArgs;
 use crate::failure::Outcome;
@@ -20,21 +20,22 @@ use super::Each;
 use super::group_members::{self, ShownMember};
 use super::group_offsets::{DeleteOffsetsArgs, ExportArgs};
 use super::group_reset::ResetArgs;
+use super::group_share::ShownShareGroup;
 
-/// Consumer groups: list, describe, reset offsets, delete.
+/// Consumer groups and share groups: list, describe, reset offsets, delete.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List groups with their lag.
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Show members, committed offsets and lag of groups.
+    /// Show members, offsets and lag of groups.
     Describe(DescribeArgs),
-    /// Move the committed offsets of a group without members.
+    /// Move the offsets of a group without members.
     #[command(visible_alias = "seek")]
     ResetOffsets(ResetArgs),
-    /// Print the committed offsets as CSV, for reset-offsets --from-file.
+    /// Print the offsets as CSV, for reset-offsets --from-file.
     ExportOffsets(ExportArgs),
-    /// Forget the committed offsets of topics that no member reads.
+    /// Forget the offsets of topics that no member reads.
     DeleteOffsets(DeleteOffsetsArgs),
     /// Delete groups without members.
     #[command(visible_alias = "rm")]
@@ -99,11 +100,11 @@ impl CatchUp {
     }
 }
 
-fn seconds(seconds: Option<f64>) -> String {
+pub(super) fn seconds(seconds: Option<f64>) -> String {
     seconds.map(|it| format!("{it:.1}")).unwrap_or_default()
 }
 
-fn number(number: Option<i64>) -> String {
+pub(super) fn number(number: Option<i64>) -> String {
     number.map(|number| number.to_string()).unwrap_or_default()
 }
 
@@ -115,19 +116,28 @@ impl ListArgs {
             self.state.is_empty() || self.state.iter().any(|state| state.eq_ignore_ascii_case(&it.state))
         });
         let lags = reports::lags(&client, None).await.unwrap_or_default();
-        let listed = |it: Listing| {
+        let mut listed = Vec::new();
+        for it in found {
             let lag = lags.get(&it.id);
-            Listed {
+            let records = match it.is_share() {
+                // A user who may list a group need not be allowed to describe it.
+                true => share_offsets::describe(&client, &it.id)
+                    .await
+                    .ok()
+                    .as_ref()
+                    .and_then(share_offsets::total_lag),
+                false => lag.map(|it| it.records),
+            };
+            listed.push(Listed {
                 group: it.id,
                 state: it.state,
                 kind: it.kind,
                 protocol: it.protocol,
-                lag: lag.map(|it| it.records),
+                lag: records,
                 lag_seconds: lag.map(|it| it.seconds),
                 catch_up: CatchUp::of(lag),
-            }
-        };
-        let listed: Vec<Listed> = found.into_iter().map(listed).collect();
+            });
+        }
         output::print(self.format, &listed, |listed| {
             let columns = ["GROUP", "STATE", "TYPE", "PROTOCOL"].map(|name| (name, Align::Left));
             let lags = ["LAG", "LAG-SECONDS", "CATCH-UP-SECONDS"].map(|name| (name, Align::Right));
@@ -157,6 +167,29 @@ pub struct DescribeArgs {
     format: Format,
     #[command(flatten)]
     connection: ConnectionArgs,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum ShownGroup {
+    OfConsumers(Described),
+    Share(ShownShareGroup),
+}
+
+impl ShownGroup {
+    async fn complete(client: &Client, group: GroupDescription) -> Outcome<Self> {
+        Ok(match group.kind {
+            GroupType::Classic | GroupType::Consumer => Self::OfConsumers(complete(client, group).await?),
+            GroupType::Share => Self::Share(ShownShareGroup::complete(client, group).await?),
+        })
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        match self {
+            Self::OfConsumers(it) => tables(it),
+            Self::Share(it) => it.tables(),
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -203,12 +236,14 @@ impl DescribeArgs {
         let mut each = Each::new();
         let mut described = Vec::new();
         for group in &self.groups {
-            match groups::describe(&client, group).await {
-                Ok(group) => described.push(complete(&client, group).await?),
+            match groups::describe_any(&client, group).await {
+                Ok(group) => described.push(ShownGroup::complete(&client, group).await?),
                 Err(error) => each.failed(error.into()),
             }
         }
-        output::print(self.format, &described, |described| described.iter().flat_map(tables).collect())?;
+        output::print(self.format, &described, |described| {
+            described.iter().flat_map(ShownGroup::tables).collect()
+        })?;
         each.outcome()
     }
 }
@@ -264,7 +299,7 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
         members: group.members.iter().map(ShownMember::of).collect(),
         partitions,
         catch_up: CatchUp::of(reported.as_ref()),
-        kind: if group.epochs.is_some() { "consumer" } else { "classic" },
+        kind: group.kind.name(),
         epochs: group
             .epochs
             .map(|(group_epoch, assignment_epoch)| GroupEpochs { group_epoch, assignment_epoch }),

@@ -27,7 +27,7 @@ struct Reconciliation {
 }
 
 #[derive(Debug, Serialize)]
-struct PartitionsOfTopic {
+pub(super) struct PartitionsOfTopic {
     topic: String,
     partitions: Vec<i32>,
 }
@@ -71,7 +71,7 @@ pub(super) fn table(members: &[ShownMember]) -> Option<Table> {
     Some(table)
 }
 
-fn by_topic(sorted: &[TopicPartition]) -> Vec<PartitionsOfTopic> {
+pub(super) fn by_topic(sorted: &[TopicPartition]) -> Vec<PartitionsOfTopic> {
     let topic = |all: &[TopicPartition]| PartitionsOfTopic {
         topic: all[0].topic.clone(),
         partitions: all.iter().map(|it| it.partition).collect(),
@@ -80,7 +80,7 @@ fn by_topic(sorted: &[TopicPartition]) -> Vec<PartitionsOfTopic> {
 }
 
 /// Such as `orders:0,1;payments:2`.
-fn cell(topics: &[PartitionsOfTopic]) -> String {
+pub(super) fn cell(topics: &[PartitionsOfTopic]) -> String {
     let indexes =
         |it: &PartitionsOfTopic| it.partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     topics.iter().map(|it| format!("{}:{}", it.topic, indexes(it))).collect::<Vec<_>>().join(";")

@@ -5,8 +5,10 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::Args;
+use milena_client::Client;
 
-use crate::admin::{TopicPartition, group_offsets};
+use crate::admin::group_offsets::{self, OffsetKind};
+use crate::admin::{TopicPartition, groups, share_offsets};
 use crate::completion;
 use crate::connection::ConnectionArgs;
 use crate::failure::{Failure, Outcome};
@@ -30,11 +32,13 @@ impl ExportArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
+        let is_share = groups::is_share(&client, &self.group).await;
+        let kind = if is_share { OffsetKind::ShareStart } else { OffsetKind::Committed };
         let mut out = output::stdout();
-        for (TopicPartition { topic, partition }, it) in
-            group_offsets::committed(&client, &self.group).await?
-        {
-            writeln!(out, "{topic},{partition},{}", it.offset)?;
+        for (TopicPartition { topic, partition }, offset) in kind.read(&client, &self.group).await? {
+            if let Some(offset) = offset {
+                writeln!(out, "{topic},{partition},{offset}")?;
+            }
         }
         Ok(out.flush()?)
     }
@@ -57,10 +61,26 @@ impl DeleteOffsetsArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
+        if groups::is_share(&client, &self.group).await {
+            return self.of_share_group(&client).await;
+        }
         let wanted = partitions::select(&client, &self.topic).await?;
         let mut each = Each::new();
         for (partition, result) in group_offsets::delete(&client, &self.group, &wanted).await? {
             each.result(result, &format!("offset of group {} in {partition} deleted", self.group))?;
+        }
+        each.outcome()
+    }
+
+    async fn of_share_group(&self, client: &Client) -> Outcome {
+        if self.topic.iter().any(|it| !it.partitions.is_empty()) {
+            return Err(Failure::new(format!("share group {} forgets only whole topics", self.group))
+                .hint("leave out the partitions, or move them with `milena group reset-offsets`"));
+        }
+        let topics: Vec<String> = self.topic.iter().map(|it| it.topic.clone()).collect();
+        let mut each = Each::new();
+        for (topic, result) in share_offsets::delete(client, &self.group, &topics).await? {
+            each.result(result, &format!("offsets of group {} in {topic} deleted", self.group))?;
         }
         each.outcome()
     }

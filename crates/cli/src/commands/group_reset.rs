@@ -5,10 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use milena_client::Client;
-use milena_wire::ErrorCode;
 use serde::Serialize;
 
-use crate::admin::{TopicPartition, group_offsets, groups};
+use crate::admin::TopicPartition;
+use crate::admin::group_offsets::OffsetKind;
+use crate::admin::groups::{self, GroupType};
 use crate::completion;
 use crate::connection::ConnectionArgs;
 use crate::failure::{Failure, Outcome};
@@ -37,6 +38,9 @@ pub struct ResetArgs {
     /// To the offsets of a CSV file with lines of topic,partition,offset, as export-offsets writes them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "shift", "topic"])]
     from_file: Option<PathBuf>,
+    /// Create a share group if the group does not exist. An existing share group needs no flag.
+    #[arg(long)]
+    share: bool,
     /// Only show what would be committed.
     #[arg(long)]
     dry_run: bool,
@@ -46,6 +50,8 @@ pub struct ResetArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
 }
+
+type PresentOffsets = BTreeMap<TopicPartition, Option<i64>>;
 
 #[derive(Debug, Serialize)]
 struct Reset {
@@ -59,10 +65,7 @@ impl ResetArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
-        refuse_active(&client, &self.group).await?;
-        let committed = group_offsets::committed(&client, &self.group).await?;
-        let old: BTreeMap<TopicPartition, i64> =
-            committed.into_iter().map(|(it, offset)| (it, offset.offset)).collect();
+        let (kind, old) = self.present_offsets(&client).await?;
         let of_file = match &self.from_file {
             Some(path) => read_csv(path, &self.group)?,
             None => BTreeMap::new(),
@@ -76,15 +79,15 @@ impl ResetArgs {
             return Err(Failure::new(format!("{} has no offset of group {}", path.display(), self.group)));
         }
         if wanted.is_empty() {
-            return Err(Failure::new(format!("group {} has committed nothing", self.group))
+            return Err(Failure::new(format!("group {} {}", self.group, kind.has_none()))
                 .hint("name the topics with --topic TOPIC"));
         }
-        let new = self.plan(&client, &wanted, &old, &of_file).await?;
+        let new = self.plan(&client, kind, &wanted, &old, &of_file).await?;
         if !self.dry_run {
-            group_offsets::commit(&client, &self.group, &new).await?;
+            kind.write(&client, &self.group, &new).await?;
         }
         let reset = |(it, new_offset): (TopicPartition, i64)| Reset {
-            old_offset: old.get(&it).copied(),
+            old_offset: old.get(&it).copied().flatten(),
             new_offset,
             topic: it.topic,
             partition: it.partition,
@@ -93,16 +96,37 @@ impl ResetArgs {
         output::print(self.format, &resets, |resets| vec![table(resets)])
     }
 
+    /// Fails for a group with members, which takes no offsets from outside.
+    async fn present_offsets(&self, client: &Client) -> Outcome<(OffsetKind, PresentOffsets)> {
+        let group = &self.group;
+        let kind = match groups::find(client, group).await? {
+            None if self.share => return Ok((OffsetKind::ShareStart, PresentOffsets::new())),
+            None => OffsetKind::Committed,
+            Some(it) if self.share && it.kind != GroupType::Share => {
+                let what = format!("group {group} is a {} group, not a share group", it.kind.name());
+                return Err(Failure::new(what).hint("leave out --share, or choose another name"));
+            }
+            Some(it) if it.members.is_empty() => it.kind.offsets(),
+            Some(it) => {
+                let what =
+                    format!("group {group} has {} and is {}", counted(it.members.len(), "member"), it.state);
+                return Err(Failure::new(what).hint("stop its consumers first"));
+            }
+        };
+        Ok((kind, kind.read(client, group).await?))
+    }
+
     async fn plan(
         &self,
         client: &Client,
+        kind: OffsetKind,
         wanted: &[TopicPartition],
-        old: &BTreeMap<TopicPartition, i64>,
+        old: &PresentOffsets,
         of_file: &BTreeMap<TopicPartition, i64>,
     ) -> Outcome<BTreeMap<TopicPartition, i64>> {
-        let shifted = |partition: &TopicPartition, count: i64| match old.get(partition) {
+        let shifted = |partition: &TopicPartition, count: i64| match old.get(partition).copied().flatten() {
             Some(offset) => Ok((partition.clone(), OffsetSpec::Exact(offset.saturating_add(count).max(0)))),
-            None => Err(Failure::new(format!("group {} has committed nothing in {partition}", self.group))
+            None => Err(Failure::new(format!("group {} {} in {partition}", self.group, kind.has_none()))
                 .hint("--shift moves what is committed; use --to")),
         };
         let specs = match (self.to, self.shift) {
@@ -111,20 +135,6 @@ impl ResetArgs {
             (None, None) => of_file.iter().map(|(it, at)| (it.clone(), OffsetSpec::Exact(*at))).collect(),
         };
         Ok(partitions::resolve(client, &specs).await?.into_iter().collect())
-    }
-}
-
-/// Only a group without members takes offsets from outside.
-async fn refuse_active(client: &Client, group: &str) -> Outcome {
-    match groups::describe(client, group).await {
-        Ok(described) if described.members.is_empty() => Ok(()),
-        Ok(described) => {
-            let members = counted(described.members.len(), "member");
-            let what = format!("group {group} has {members} and is {}", described.state);
-            Err(Failure::new(what).hint("stop its consumers first"))
-        }
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
-        Err(error) => Err(error.into()),
     }
 }
 

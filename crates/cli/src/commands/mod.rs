@@ -19,6 +19,7 @@ mod group;
 mod group_members;
 mod group_offsets;
 mod group_reset;
+mod group_share;
 mod health;
 mod password;
 mod produce;

@@ -4,7 +4,6 @@
 //! one reads the partitions directly, which gives the same records in milliseconds and leaves no group behind.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, StdoutLock, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,18 +12,14 @@ use milena_client::{
 };
 
 use super::await_topic::await_topic;
+use super::console_tool::{ConsoleTool, formatter, limits, property};
 use super::exception::Exception;
 use super::java;
-use super::message_formatter::MessageFormatter;
 use super::options::{Flag, Options, Refusal, switch, value};
 use super::tool::{self, Spec, When};
 use super::topic_filter;
 use crate::admin::topics;
-use crate::output::{self, complain};
-use crate::record::Consumed;
-use crate::record::reading::{self, Limits, Sink, Stopped};
-
-const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
+use crate::record::reading::{self, Stopped};
 
 const FLAGS: &[Flag] = &[
     value("topic", "topic", "The topic to read."),
@@ -67,20 +62,15 @@ pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }
 
-fn throw(exception: &Exception, when: When) -> ExitCode {
-    match when {
-        When::Parsing => tool::usage(&SPEC, exception.message()),
-        When::Running => {
-            java::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-            complain!("{exception}");
-            ExitCode::FAILURE
-        }
-    }
-}
+const TOOL: ConsoleTool = ConsoleTool {
+    spec: &SPEC,
+    logger: "org.apache.kafka.tools.consumer.ConsoleConsumer",
+    old_config_flag: "consumer.config",
+};
 
-/// New name, deprecated name.
-const RENAMED: &[(&str, &str)] =
-    &[("command-property", "consumer-property"), ("command-config", "consumer.config")];
+fn throw(exception: &Exception, when: When) -> ExitCode {
+    TOOL.throw(exception, when)
+}
 
 fn check(options: &Options) -> Result<(), Refusal> {
     let refuse = |message: &str| Err(Refusal::Usage(message.to_owned()));
@@ -98,30 +88,9 @@ fn check(options: &Options) -> Result<(), Refusal> {
         return refuse("The partition is required when offset is specified.");
     }
     options.require(&["bootstrap-server"])?;
-    for (new, old) in RENAMED {
-        if options.has(new) && options.has(old) {
-            return refuse(&format!("Options --{old} and --{new} cannot be specified together."));
-        }
-    }
-    if options.has("property") && options.has("formatter-property") {
-        return refuse("Options --property and --formatter-property cannot be specified together.");
-    }
-    for (new, old) in RENAMED.iter().chain(&[("formatter-property", "property")]) {
-        if options.has(old) {
-            let mut out = io::stdout();
-            writeln!(
-                out,
-                "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
-            )?;
-        }
-    }
+    TOOL.check_deprecated(options)?;
     start(options)?;
     Ok(())
-}
-
-/// Values of an option and of the deprecated one that means the same.
-fn either<'a>(options: &'a Options, new: &'a str, old: &'a str) -> impl Iterator<Item = &'a str> {
-    options.values(new).chain(options.values(old))
 }
 
 /// What the consumer's properties and flags say together.
@@ -132,32 +101,10 @@ struct Settings {
 }
 
 fn settings(options: &Options) -> Result<Settings, Refusal> {
-    let file = match either(options, "command-config", "consumer.config").next() {
-        Some(path) => java::load_properties(path)?,
-        None => BTreeMap::new(),
-    };
-    let extra = java::key_values(either(options, "command-property", "consumer-property"));
-    let mut groups: Vec<&str> =
-        [options.value("group")?, property(&file, "group.id"), property(&extra, "group.id")]
-            .into_iter()
-            .flatten()
-            .collect();
-    groups.sort_unstable();
-    groups.dedup();
-    if groups.len() > 1 {
-        let groups: Vec<String> = groups.iter().map(|it| format!("'{it}'")).collect();
-        return Err(Refusal::Usage(format!(
-            "The group ids provided in different places (directly using '--group', via '--consumer-property', or via \
-             '--consumer.config') do not match. Detected group ids: {}",
-            groups.join(", ")
-        )));
-    }
-    let group = groups.first().map(|it| (*it).to_owned());
+    let (properties, group) = TOOL.properties(options)?;
     if group.is_some() && options.has("partition") {
         return Err(Refusal::Usage("Options group and partition cannot be specified together.".to_owned()));
     }
-    let mut properties = file;
-    properties.extend(extra);
     let reset = property(&properties, "auto.offset.reset").map(str::trim);
     if let Some(reset) = reset.filter(|reset| options.has("from-beginning") && *reset != "earliest") {
         return Err(Refusal::Usage(format!(
@@ -190,10 +137,6 @@ fn offset_reset(text: &str) -> Result<OffsetReset, Exception> {
     })
 }
 
-fn property<'a>(properties: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
-    properties.get(name).map(String::as_str)
-}
-
 /// Where `--partition` starts.
 fn start(options: &Options) -> Result<OffsetSpec, Refusal> {
     let Some(text) = options.value("offset")? else {
@@ -211,60 +154,10 @@ fn start(options: &Options) -> Result<OffsetSpec, Refusal> {
     }
 }
 
-fn formatter(options: &Options) -> Result<Printer, Refusal> {
-    let class = options.value("formatter")?.unwrap_or("DefaultMessageFormatter");
-    let format = match class.rsplit('.').next() {
-        Some("NoOpMessageFormatter") => None,
-        Some("DefaultMessageFormatter") => {
-            let mut properties = match options.value("formatter-config")? {
-                Some(path) => java::load_properties(path)?,
-                None => BTreeMap::new(),
-            };
-            for (flag, name) in
-                [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")]
-            {
-                if let Some(class) = options.value(flag)? {
-                    properties.insert(name.to_owned(), class.to_owned());
-                }
-            }
-            properties.extend(java::key_values(either(options, "formatter-property", "property")));
-            Some(MessageFormatter::new(&properties).map_err(Refusal::Usage)?)
-        }
-        _ => return Err(Refusal::Usage(class.to_owned())),
-    };
-    Ok(Printer { format, out: output::stdout() })
-}
-
-/// Prints records on standard output.
-struct Printer {
-    format: Option<MessageFormatter>,
-    out: BufWriter<StdoutLock<'static>>,
-}
-
-impl Sink for Printer {
-    fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()> {
-        match &self.format {
-            Some(format) => format.write(&mut self.out, consumed),
-            None => Ok(()),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
-    }
-}
-
 async fn work(options: Options) -> Result<(), Refusal> {
     let settings = settings(&options)?;
     let mut printer = formatter(&options)?;
-    let limits = Limits {
-        records: options.number::<i64>("max-messages")?.and_then(|count| u64::try_from(count).ok()),
-        idle: options
-            .number::<i64>("timeout-ms")?
-            .and_then(|ms| u64::try_from(ms).ok())
-            .map(Duration::from_millis),
-        ends: None,
-    };
+    let limits = limits(&options)?;
     let bootstrap = options.value("bootstrap-server")?.unwrap_or_default();
     let client = tool::connect_to(bootstrap, &settings.properties, "console-consumer", "metadata").await?;
     let (count, stopped) = match topics_are_there(&options, &client, limits.idle).await? {
@@ -274,31 +167,7 @@ async fn work(options: Options) -> Result<(), Refusal> {
         },
         false => (0, Stopped::Idle),
     };
-    let outcome = conclude(stopped);
-    complain!("Processed a total of {count} messages");
-    if options.has("enable-systest-events") {
-        writeln!(printer.out, "shutdown_complete")?;
-        printer.flush()?;
-    }
-    outcome
-}
-
-/// What Apache's tool says and how it ends; a time-out and a failed read are not failures to it.
-fn conclude(stopped: Stopped) -> Result<(), Refusal> {
-    let exception = match stopped {
-        Stopped::Done => return Ok(()),
-        Stopped::Signal(number) => return Err(Refusal::Signal(number)),
-        Stopped::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => {
-            complain!("Unable to write to standard out, closing consumer.");
-            return Ok(());
-        }
-        Stopped::Output(error) => return Err(error.into()),
-        Stopped::Idle => "org.apache.kafka.common.errors.TimeoutException".to_owned(),
-        Stopped::Failed(error) => Exception::from(error).to_string(),
-    };
-    java::log("ERROR", "Error processing message, terminating consumer process: ", LOGGER);
-    complain!("{exception}");
-    Ok(())
+    TOOL.end(&options, count, stopped, printer)
 }
 
 /// The consumer. The inner error says why it would fail at its first record.

@@ -65,18 +65,22 @@ pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }
 
-/// Apache's tool reports what went wrong with a group and still exits with 0; scripts look at what it prints.
 fn throw(exception: &Exception, when: When) -> ExitCode {
+    throw_as(&SPEC, "consumer group", exception, when)
+}
+
+/// Apache's tools report what went wrong with a group and still exit with 0; scripts look at what they print.
+pub fn throw_as(spec: &Spec, noun: &str, exception: &Exception, when: When) -> ExitCode {
     match when {
         When::Parsing => {
             complain!("Exception in thread \"main\" {exception}");
             ExitCode::FAILURE
         }
         When::Running if exception.class() == "java.lang.IllegalArgumentException" => {
-            tool::usage(&SPEC, exception.message())
+            tool::usage(spec, exception.message())
         }
         When::Running => {
-            let failed = format!("Executing consumer group command failed due to {}", exception.message());
+            let failed = format!("Executing {noun} command failed due to {}", exception.message());
             // A closed standard output must not hide the exit code.
             let _ = print_error(&failed);
             complain!("{exception}");
@@ -92,22 +96,28 @@ pub fn print_error(message: &str) -> std::io::Result<()> {
     out.flush()
 }
 
+/// A usage error if `condition` holds.
+pub fn refuse(condition: bool, message: &str) -> Result<(), Refusal> {
+    if condition { Err(Refusal::Usage(message.to_owned())) } else { Ok(()) }
+}
+
+/// Checks the flags that choose what `--describe` shows.
+pub fn check_describe(options: &Options) -> Result<(), Refusal> {
+    refuse(
+        options.count(&["members", "offsets", "state"]) > 1,
+        "Option [describe] takes at most one of these options: [members], [offsets], [state]",
+    )?;
+    refuse(options.value("state")?.is_some(), "Option [describe] does not take a value for [state]")
+}
+
 fn check(options: &Options) -> Result<(), Refusal> {
     if !options.has("validate-regex") {
         options.require(&["bootstrap-server"])?;
     }
-    let refuse = |condition: bool, message: &str| match condition {
-        true => Err(Refusal::Usage(message.to_owned())),
-        false => Ok(()),
-    };
     let some_group = options.has("group") || options.has("all-groups");
     if options.has("describe") {
         refuse(!some_group, "Option [describe] takes one of these options: [group], [all-groups]")?;
-        refuse(
-            options.count(&["members", "offsets", "state"]) > 1,
-            "Option [describe] takes at most one of these options: [members], [offsets], [state]",
-        )?;
-        refuse(options.value("state")?.is_some(), "Option [describe] does not take a value for [state]")?;
+        check_describe(options)?;
     }
     if options.has("delete") {
         refuse(!some_group, "Option [delete] takes one of these options: [group], [all-groups]")?;
@@ -147,7 +157,8 @@ async fn work(options: Options) -> Result<(), Refusal> {
     }
 }
 
-async fn connect(options: &Options) -> Result<Client, Refusal> {
+/// Connects with `--command-config` and `--timeout`.
+pub async fn connect(options: &Options) -> Result<Client, Refusal> {
     let mut properties = match options.value("command-config")? {
         Some(path) => load_properties(path)?,
         None => key_values([]),
@@ -218,7 +229,7 @@ fn capitalized(word: &str) -> String {
 }
 
 /// Reads a filter such as `stable,empty`, in any case.
-fn filter(text: Option<&str>, what: &str, valid: &[&str]) -> Result<Vec<String>, Exception> {
+pub fn filter(text: Option<&str>, what: &str, valid: &[&str]) -> Result<Vec<String>, Exception> {
     let Some(text) = text else { return Ok(Vec::new()) };
     let known = |word: &str| valid.iter().find(|it| it.eq_ignore_ascii_case(word.trim()));
     let chosen: Option<Vec<String>> =
@@ -233,7 +244,18 @@ fn filter(text: Option<&str>, what: &str, valid: &[&str]) -> Result<Vec<String>,
 }
 
 async fn delete(client: &Client, ids: &[String]) -> Result<(), Refusal> {
-    let results = groups::delete(client, ids).await;
+    let results = groups::delete(client, ids).await.into_iter();
+    print_deleted_groups(
+        "consumer groups",
+        &results.map(|(id, it)| (id, it.map_err(Exception::from))).collect(),
+    )
+}
+
+/// Prints the outcome of `--delete`; `noun` is the type of the groups in the plural.
+pub fn print_deleted_groups(
+    noun: &str,
+    results: &BTreeMap<String, Result<(), Exception>>,
+) -> Result<(), Refusal> {
     let names = |deleted: bool| {
         let names =
             results.iter().filter(|(_, result)| result.is_ok() == deleted).map(|(id, _)| format!("'{id}'"));
@@ -241,18 +263,17 @@ async fn delete(client: &Client, ids: &[String]) -> Result<(), Refusal> {
     };
     let mut out = output::stdout();
     if results.values().all(Result::is_ok) {
-        writeln!(out, "Deletion of requested consumer groups ({}) was successful.", names(true))?;
+        writeln!(out, "Deletion of requested {noun} ({}) was successful.", names(true))?;
         return Ok(out.flush()?);
     }
-    writeln!(out, "\nError: Deletion of some consumer groups failed:")?;
-    for (id, result) in &results {
-        if let Err(error) = result {
-            let exception = Exception::from(error.clone());
+    writeln!(out, "\nError: Deletion of some {noun} failed:")?;
+    for (id, result) in results {
+        if let Err(exception) = result {
             writeln!(out, "* Group '{id}' could not be deleted due to: {exception}")?;
         }
     }
     if results.values().any(Result::is_ok) {
-        writeln!(out, "\nThese consumer groups were deleted successfully: {}", names(true))?;
+        writeln!(out, "\nThese {noun} were deleted successfully: {}", names(true))?;
     }
     Ok(out.flush()?)
 }
@@ -285,15 +306,7 @@ async fn delete_offsets(options: &Options, client: &Client) -> Result<(), Refusa
             }
         }
         Err(error) => {
-            let known = matches!(
-                error.code(),
-                Some(
-                    ErrorCode::InvalidGroupId
-                        | ErrorCode::GroupIdNotFound
-                        | ErrorCode::GroupAuthorizationFailed
-                        | ErrorCode::NonEmptyGroup
-                )
-            );
+            let known = concerns_the_group(&error);
             let exception = Exception::from(error);
             match known {
                 true => writeln!(out, "\nError: {}", exception.message())?,
@@ -305,6 +318,15 @@ async fn delete_offsets(options: &Options, client: &Client) -> Result<(), Refusa
     }
     print_deleted(&mut out, &results)?;
     Ok(out.flush()?)
+}
+
+/// Whether Apache's tools print this refusal of `--delete-offsets` without its class.
+pub fn concerns_the_group(error: &milena_client::Error) -> bool {
+    use ErrorCode as E;
+    matches!(
+        error.code(),
+        Some(E::InvalidGroupId | E::GroupIdNotFound | E::GroupAuthorizationFailed | E::NonEmptyGroup)
+    )
 }
 
 fn print_deleted(

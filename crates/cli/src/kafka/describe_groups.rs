@@ -132,13 +132,13 @@ fn print_offsets(group: &GroupDescription, rows: &[Row], verbose: bool) -> Resul
 }
 
 /// A row as Apache's tool writes it: the line break comes first.
-fn write_row(out: &mut impl Write, cells: &[String], widths: &[usize]) -> io::Result<()> {
+pub fn write_row(out: &mut impl Write, cells: &[String], widths: &[usize]) -> io::Result<()> {
     let cells: Vec<String> = cells.iter().zip(widths).map(|(cell, width)| column(cell, *width)).collect();
     write!(out, "\n{}", cells.join(" "))
 }
 
 /// `topic:0,1;other:2`
-fn assignment(partitions: &[TopicPartition]) -> String {
+pub fn assignment(partitions: &[TopicPartition]) -> String {
     if partitions.is_empty() {
         return MISSING.to_owned();
     }
@@ -226,15 +226,19 @@ fn verbose_columns(group: &GroupDescription) -> Vec<MemberColumn> {
     columns
 }
 
+/// `host:port  (id)`
+pub fn coordinator(client: &Client, group: &GroupDescription) -> String {
+    match client.metadata().brokers.get(&group.coordinator) {
+        Some(broker) => format!("{}:{}  ({})", broker.host, broker.port, broker.id),
+        None => format!("({})", group.coordinator),
+    }
+}
+
 fn print_state(client: &Client, group: &GroupDescription, verbose: bool) -> Result<(), Refusal> {
     if !announce(group, 1)? {
         return Ok(());
     }
-    let metadata = client.metadata();
-    let coordinator = match metadata.brokers.get(&group.coordinator) {
-        Some(broker) => format!("{}:{}  ({})", broker.host, broker.port, broker.id),
-        None => format!("({})", group.coordinator),
-    };
+    let coordinator = coordinator(client, group);
     let assignor = if group.assignor.is_empty() { MISSING } else { &group.assignor };
     let epoch = |epoch: Option<i32>| epoch.map_or_else(|| MISSING.to_owned(), |epoch| epoch.to_string());
     let count = group.members.len().to_string();

@@ -52,7 +52,9 @@ fn check(options: &Options) -> Result<(), Refusal> {
     {
         return Err(Exception::illegal_argument("--group-type must be a valid group type.").into());
     }
-    Ok(())
+    options.exclude("consumer", &["group-type", "protocol", "share", "streams"])?;
+    options.exclude("share", &["group-type", "protocol", "streams"])?;
+    options.exclude("streams", &["group-type", "protocol"])
 }
 
 async fn work(options: Options) -> Result<(), Refusal> {
@@ -67,8 +69,8 @@ async fn work(options: Options) -> Result<(), Refusal> {
             && ["share", "streams"].iter().all(|name| !options.has(name) || is(group, name))
     };
     let found: Vec<Listing> = groups::list(&client, &[], &[]).await?.into_iter().filter(wanted).collect();
-    // All columns are as wide as the longest id.
-    let width = java::width(20, found.iter().map(|group| group.id.as_str()));
+    // All columns are as wide as the longest cell.
+    let width = java::width(20, found.iter().flat_map(|group| [group.id.as_str(), group.protocol.as_str()]));
     let mut out = output::stdout();
     writeln!(out, "{:<width$} {:<width$} {:<width$}", "GROUP", "TYPE", "PROTOCOL")?;
     for group in &found {

@@ -82,7 +82,8 @@ impl MessageFormatter {
             fields.push(format!("Offset:{}", record.offset.0).into_bytes());
         }
         if self.delivery {
-            fields.push(b"Delivery:NOT_PRESENT".to_vec());
+            let count = consumed.delivery_count.map_or_else(|| "NOT_PRESENT".to_owned(), |it| it.to_string());
+            fields.push(format!("Delivery:{count}").into_bytes());
         }
         if self.epoch {
             // Apache's consumer loses the epoch on the way to its formatter.
@@ -165,7 +166,14 @@ mod tests {
         let records = BatchRecords::open(&batch.build().to_bytes(), usize::MAX).unwrap();
         let record = records.iter().next().unwrap().unwrap();
         let timestamp_type = TimestampType::CreateTime;
-        let consumed = Consumed { topic: "t", partition: 1, leader_epoch: 5, timestamp_type, record };
+        let consumed = Consumed {
+            topic: "t",
+            partition: 1,
+            leader_epoch: 5,
+            timestamp_type,
+            delivery_count: None,
+            record,
+        };
         let mut out = Vec::new();
         formatter.write(&mut out, &consumed).unwrap();
         String::from_utf8(out).unwrap()

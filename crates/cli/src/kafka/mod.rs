@@ -13,11 +13,14 @@ mod config_entity;
 mod configs;
 mod console_consumer;
 mod console_producer;
+mod console_share_consumer;
+mod console_tool;
 mod consumer_groups;
 mod cub;
 mod delegation_tokens;
 mod delete_records;
 mod describe_groups;
+mod describe_share_groups;
 mod describe_topics;
 mod dump_log;
 mod exception;
@@ -40,6 +43,7 @@ mod reset_offsets;
 mod run_class;
 mod server_start;
 mod server_stop;
+mod share_groups;
 mod storage;
 mod throttles;
 mod tool;
@@ -81,7 +85,6 @@ const fn absent(name: &'static str, class: &'static str, why: &'static str) -> T
 }
 
 const APACHES_WORKS: &str = "Apache Kafka's own works with this broker";
-const NO_SHARE_GROUPS: &str = "share groups are not offered yet";
 
 /// Every tool.
 const TOOLS: &[Tool] = &[
@@ -89,6 +92,8 @@ const TOOLS: &[Tool] = &[
     tool("kafka-console-producer", "ConsoleProducer", console_producer::main),
     tool("kafka-console-consumer", "ConsoleConsumer", console_consumer::main),
     tool("kafka-consumer-groups", "ConsumerGroupCommand", consumer_groups::main),
+    tool("kafka-console-share-consumer", "ConsoleShareConsumer", console_share_consumer::main),
+    tool("kafka-share-groups", "ShareGroupCommand", share_groups::main),
     tool("kafka-configs", "ConfigCommand", configs::main),
     tool("kafka-acls", "AclCommand", acls::main),
     tool("kafka-delegation-tokens", "DelegationTokenCommand", delegation_tokens::main),
@@ -112,9 +117,7 @@ const TOOLS: &[Tool] = &[
     tool(run_class::NAME, "", run_class::main),
     tool("cub", "", cub::main),
     absent("kafka-client-metrics", "ClientMetricsCommand", "brokers take no metrics from clients yet"),
-    absent("kafka-share-groups", "ShareGroupCommand", NO_SHARE_GROUPS),
-    absent("kafka-console-share-consumer", "ConsoleShareConsumer", NO_SHARE_GROUPS),
-    absent("kafka-share-consumer-perf-test", "ShareConsumerPerformance", NO_SHARE_GROUPS),
+    absent("kafka-share-consumer-perf-test", "ShareConsumerPerformance", APACHES_WORKS),
     absent(
         "kafka-streams-groups",
         "StreamsGroupCommand",

@@ -1,9 +1,9 @@
-//! `kafka-consumer-groups --reset-offsets`
+//! `kafka-consumer-groups --reset-offsets`, and the parts that `kafka-share-groups` has in common with it.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use milena_client::Client;
+use milena_client::{Client, Error};
 use milena_wire::ErrorCode;
 
 use super::consumer_groups::{print_error, topic_partitions};
@@ -31,7 +31,7 @@ const SCENARIOS: &[&str] = &[
 ];
 
 /// Offsets by partition.
-type Plan = BTreeMap<TopicPartition, i64>;
+pub type Plan = BTreeMap<TopicPartition, i64>;
 
 /// Checks the flags, and warns that nothing will be done without `--execute`.
 pub fn check(options: &Options) -> Result<(), Refusal> {
@@ -47,8 +47,13 @@ pub fn check(options: &Options) -> Result<(), Refusal> {
              prompting."
         );
     }
-    for scenario in SCENARIOS {
-        let others: Vec<&str> = SCENARIOS.iter().filter(|it| *it != scenario).copied().collect();
+    check_one_of(options, SCENARIOS)
+}
+
+/// Refuses more than one of `scenarios`.
+pub fn check_one_of(options: &Options, scenarios: &[&str]) -> Result<(), Refusal> {
+    for scenario in scenarios {
+        let others: Vec<&str> = scenarios.iter().filter(|it| *it != scenario).copied().collect();
         options.exclude(scenario, &others)?;
     }
     Ok(())
@@ -90,9 +95,18 @@ async fn reset(options: &Options, client: &Client, group: &str) -> Result<Plan, 
     check_partitions(client, &partitions).await?;
     let plan = plan(options, client, group, &partitions).await?;
     if options.has("execute") {
-        group_offsets::commit(client, group, &plan).await?;
+        group_offsets::commit(client, group, &plan).await.map_err(|error| not_altered(&plan, error))?;
     }
     Ok(plan)
+}
+
+/// What Apache's tools throw when a group refuses new offsets.
+pub fn not_altered(plan: &Plan, error: Error) -> Exception {
+    let Some(code) = error.code() else { return error.into() };
+    let partitions: Vec<String> = plan.keys().map(TopicPartition::to_string).collect();
+    let message =
+        format!("Failed altering group offsets for the following partitions: [{}]", partitions.join(", "));
+    Exception::of_code(code.code(), Some(&message))
 }
 
 async fn scope(options: &Options, client: &Client, group: &str) -> Result<Vec<TopicPartition>, Refusal> {
@@ -103,22 +117,28 @@ async fn scope(options: &Options, client: &Client, group: &str) -> Result<Vec<To
         let message = "One of the reset scopes should be defined: --all-topics, --topic.";
         return Err(Refusal::Usage(message.to_owned()));
     }
+    let unknown = || Exception::of_code(ErrorCode::UnknownTopicOrPartition.code(), None).in_future().into();
+    named_partitions(options, client).await?.ok_or_else(unknown)
+}
+
+/// The partitions that `--topic` names; `None` if a topic is not known.
+pub async fn named_partitions(
+    options: &Options,
+    client: &Client,
+) -> Result<Option<Vec<TopicPartition>>, Refusal> {
     let mut partitions = Vec::new();
     let arguments: Vec<&str> = options.values("topic").collect();
     for argument in arguments {
         match topic_partitions(client, argument).await? {
             Ok(found) => partitions.extend(found),
-            Err(_) => {
-                let exception = Exception::of_code(ErrorCode::UnknownTopicOrPartition.code(), None);
-                return Err(exception.in_future().into());
-            }
+            Err(_) => return Ok(None),
         }
     }
-    Ok(partitions)
+    Ok(Some(partitions))
 }
 
 /// Refuses partitions that do not exist or have no leader.
-async fn check_partitions(client: &Client, partitions: &[TopicPartition]) -> Result<(), Refusal> {
+pub async fn check_partitions(client: &Client, partitions: &[TopicPartition]) -> Result<(), Refusal> {
     let mut names: Vec<String> = partitions.iter().map(|it| it.topic.clone()).collect();
     names.sort();
     names.dedup();
@@ -146,7 +166,8 @@ async fn check_partitions(client: &Client, partitions: &[TopicPartition]) -> Res
     Ok(())
 }
 
-async fn plan(
+/// The offsets that the scenario of the flags means.
+pub async fn plan(
     options: &Options,
     client: &Client,
     group: &str,
@@ -278,7 +299,8 @@ async fn from_file(client: &Client, group: &str, path: &str, single: bool) -> Re
     clamp(client, wanted).await
 }
 
-fn print(plans: &BTreeMap<String, Plan>) -> Result<(), Refusal> {
+/// Prints the new offsets by group.
+pub fn print(plans: &BTreeMap<String, Plan>) -> Result<(), Refusal> {
     let group_width = width(15, plans.keys().map(String::as_str));
     let topic_width = width(15, plans.values().flat_map(|plan| plan.keys().map(|it| it.topic.as_str())));
     let row = |group: &str, topic: &str, partition: &str, offset: &str| {

@@ -1,10 +1,10 @@
-//! Reads records until a limit is reached, and commits exactly what was handed on.
+//! Reads records until a limit is reached, and commits or acknowledges exactly what was handed on.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use milena_client::{Consumer, Error, Fetched, OffsetSpec, TopicPartition};
+use milena_client::{Acknowledgement, Consumer, Error, Fetched, OffsetSpec, ShareConsumer, TopicPartition};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
@@ -51,8 +51,30 @@ pub trait Sink {
     fn flush(&mut self) -> io::Result<()>;
 }
 
+/// What gives the records.
+pub(crate) trait Source {
+    /// The next records. At most `wanted` more will be handed on.
+    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error>;
+    /// The next offset of each partition where there is one.
+    fn positions(&self) -> BTreeMap<TopicPartition, i64>;
+    /// Takes back the records that were not handed on: those of `batch` from `offset` on, and all of `rest`.
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]);
+    /// The other records of the last poll have left this process.
+    fn confirm(&mut self);
+    /// Ends reading.
+    async fn close(self) -> Result<(), Error>;
+}
+
+/// A member of a share group.
+pub struct SharedSource {
+    /// The member.
+    pub consumer: ShareConsumer,
+    /// What becomes of the records that were handed on.
+    pub acknowledgement: Acknowledgement,
+}
+
 /// Reads until a limit; returns how many records were handed on, and why it stopped.
-pub async fn read(mut consumer: Consumer, limits: &Limits, sink: &mut impl Sink) -> (u64, Stopped) {
+pub(crate) async fn read(mut consumer: impl Source, limits: &Limits, sink: &mut impl Sink) -> (u64, Stopped) {
     let mut count = 0;
     let stopped = read_on(&mut consumer, limits, sink, &mut count).await;
     let flushed = sink.flush();
@@ -68,7 +90,12 @@ pub async fn read(mut consumer: Consumer, limits: &Limits, sink: &mut impl Sink)
     }
 }
 
-async fn read_on(consumer: &mut Consumer, limits: &Limits, sink: &mut impl Sink, count: &mut u64) -> Stopped {
+async fn read_on(
+    consumer: &mut impl Source,
+    limits: &Limits,
+    sink: &mut impl Sink,
+    count: &mut u64,
+) -> Stopped {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
@@ -81,7 +108,7 @@ async fn read_on(consumer: &mut Consumer, limits: &Limits, sink: &mut impl Sink,
         }
         let patience = limits.idle.map_or(POLL, |idle| idle.saturating_sub(quiet_since.elapsed()).min(POLL));
         let fetched = tokio::select! {
-            fetched = consumer.poll(patience) => fetched,
+            fetched = consumer.poll(patience, limits.records.map(|most| most - *count)) => fetched,
             _ = interrupt.recv() => return Stopped::Signal(SIGINT),
             _ = terminate.recv() => return Stopped::Signal(SIGTERM),
         };
@@ -104,7 +131,7 @@ async fn read_on(consumer: &mut Consumer, limits: &Limits, sink: &mut impl Sink,
 
 impl Limits {
     /// Whether every partition with an end has been read up to it.
-    fn reached(&self, consumer: &Consumer) -> bool {
+    fn reached(&self, consumer: &impl Source) -> bool {
         let Some(ends) = &self.ends else { return false };
         let positions = consumer.positions();
         ends.iter().all(|(partition, end)| *end <= 0 || positions.get(partition).is_some_and(|at| at >= end))
@@ -118,46 +145,102 @@ impl Limits {
 }
 
 fn hand_on(
-    consumer: &mut Consumer,
+    consumer: &mut impl Source,
     limits: &Limits,
     sink: &mut impl Sink,
     fetched: &[Fetched],
     count: &mut u64,
 ) -> Result<(), Stopped> {
-    for (at, batch) in fetched.iter().enumerate() {
+    'batches: for (at, batch) in fetched.iter().enumerate() {
         let header = batch.header();
         let (timestamp_type, leader_epoch) = (header.timestamp_type(), header.partition_leader_epoch.0);
         for record in batch.iter() {
             let record = record.map_err(Stopped::Failed)?;
             if limits.records == Some(*count) {
-                go_back(consumer, batch, record.offset.0, &fetched[at + 1..]);
-                return Ok(());
+                consumer.go_back(batch, record.offset.0, &fetched[at + 1..]);
+                break 'batches;
             }
             if limits.is_beyond(batch, record.offset.0) {
                 break;
             }
-            let partition = batch.partition;
-            let consumed = Consumed { topic: &batch.topic, partition, leader_epoch, timestamp_type, record };
+            let (partition, delivery_count) = (batch.partition, batch.delivery_count);
+            let consumed = Consumed {
+                topic: &batch.topic,
+                partition,
+                leader_epoch,
+                timestamp_type,
+                delivery_count,
+                record,
+            };
             sink.take(&consumed).map_err(Stopped::Output)?;
             *count += 1;
         }
     }
-    sink.flush().map_err(Stopped::Output)
+    sink.flush().map_err(Stopped::Output)?;
+    consumer.confirm();
+    Ok(())
 }
 
-/// Puts the positions back to the first record of each partition that was not handed on, so that no more is
-/// committed than was.
-fn go_back(consumer: &mut Consumer, batch: &Fetched, offset: i64, rest: &[Fetched]) {
-    let first = |it: &Fetched| it.iter().next().and_then(|record| Some(record.ok()?.offset.0));
-    let mut back: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-    back.insert((batch.topic.to_string(), batch.partition), offset);
-    for later in rest {
-        if let Some(offset) = first(later) {
-            back.entry((later.topic.to_string(), later.partition)).or_insert(offset);
+impl Source for Consumer {
+    async fn poll(&mut self, patience: Duration, _: Option<u64>) -> Result<Vec<Fetched>, Error> {
+        Consumer::poll(self, patience).await
+    }
+
+    fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+        Consumer::positions(self)
+    }
+
+    /// Puts the positions back to the first record of each partition that was not handed on, so that no more is
+    /// committed than was.
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]) {
+        let first = |it: &Fetched| it.iter().next().and_then(|record| Some(record.ok()?.offset.0));
+        let mut back: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+        back.insert((batch.topic.to_string(), batch.partition), offset);
+        for later in rest {
+            if let Some(offset) = first(later) {
+                back.entry((later.topic.to_string(), later.partition)).or_insert(offset);
+            }
+        }
+        for (partition, offset) in back {
+            // A partition that has been taken away meanwhile needs no position.
+            let _ = self.seek(&partition, OffsetSpec::At(offset));
         }
     }
-    for (partition, offset) in back {
-        // A partition that has been taken away meanwhile needs no position.
-        let _ = consumer.seek(&partition, OffsetSpec::At(offset));
+
+    /// The positions have moved already.
+    fn confirm(&mut self) {}
+
+    async fn close(self) -> Result<(), Error> {
+        Consumer::close(self).await
+    }
+}
+
+impl Source for SharedSource {
+    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error> {
+        if let Some(records) = wanted {
+            self.consumer.limit_to(records);
+        }
+        self.consumer.poll(patience).await
+    }
+
+    /// The broker chooses the records, so a member has no positions.
+    fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+        BTreeMap::new()
+    }
+
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]) {
+        for (batch, from) in [(batch, offset)].into_iter().chain(rest.iter().map(|it| (it, 0))) {
+            for record in batch.iter().flatten().filter(|it| it.offset.0 >= from) {
+                self.consumer.acknowledge(batch, record.offset.0, Acknowledgement::Release);
+            }
+        }
+    }
+
+    fn confirm(&mut self) {
+        self.consumer.acknowledge_rest(self.acknowledgement);
+    }
+
+    async fn close(self) -> Result<(), Error> {
+        self.consumer.close().await
     }
 }

@@ -215,7 +215,14 @@ mod tests {
         let records = BatchRecords::open(&batch.build().to_bytes(), usize::MAX).unwrap();
         let record = records.iter().next().unwrap().unwrap();
         let timestamp_type = TimestampType::CreateTime;
-        let consumed = Consumed { topic: "orders", partition: 3, leader_epoch: 7, timestamp_type, record };
+        let consumed = Consumed {
+            topic: "orders",
+            partition: 3,
+            leader_epoch: 7,
+            timestamp_type,
+            delivery_count: None,
+            record,
+        };
         let mut out = Vec::new();
         format.write(&mut out, &consumed).unwrap();
         Ok(String::from_utf8_lossy(&out).into_owned())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use milena_admin::group_offsets::{self, Committed};
+use milena_admin::group_offsets::OffsetKind;
 use milena_admin::offset_spec::OffsetSpec;
 use milena_admin::{TopicPartition, by_topic, counted, partitions};
 
@@ -24,7 +24,7 @@ const TARGETS: [(&str, &str); 5] = [
 ];
 
 type Offsets = BTreeMap<TopicPartition, i64>;
-type Commits = BTreeMap<TopicPartition, Committed>;
+type PresentOffsets = BTreeMap<TopicPartition, Option<i64>>;
 
 pub(super) fn form(visit: &Visit<'_>) -> ActionForm {
     let (params, group) = (visit.params, visit.params.text("group"));
@@ -38,15 +38,17 @@ pub(super) fn form(visit: &Visit<'_>) -> ActionForm {
 
 pub(super) async fn reset<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
     let (params, group) = (visit.params, visit.params.required("group")?);
-    let members = visit.site.options.groups.describe(visit.client, group).await?.members.len();
+    let facts = visit.site.options.groups.describe(visit.client, group).await?;
+    let (kind, members) = (facts.offsets(), facts.members.len());
     if members > 0 {
         return Err(PageError::invalid(format!(
             "the group has {}; stop its consumers first",
             counted(members, "member")
         )));
     }
-    let (old, target) = (group_offsets::committed(visit.client, group).await?, ResetTarget::of(params)?);
-    let new = if params.has("confirmed") { previewed(params)? } else { plan(visit, &old, target).await? };
+    let (old, target) = (kind.read(visit.client, group).await?, ResetTarget::of(params)?);
+    let new =
+        if params.has("confirmed") { previewed(params)? } else { plan(visit, kind, &old, target).await? };
     let mut arguments = arguments(group, params, &["topic"]);
     arguments.push(match target {
         ResetTarget::To(spec) => format!("--to={spec}"),
@@ -57,7 +59,7 @@ pub(super) async fn reset<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction
         command: visit.command("group reset-offsets", &words(&arguments)),
         next: url("group", &[("group", group)]),
         run: Box::pin(async move {
-            group_offsets::commit(visit.client, group, &new).await?;
+            kind.write(visit.client, group, &new).await?;
             Ok(format!("The offsets of {} are reset.", counted(new.len(), "partition")))
         }),
     })
@@ -86,23 +88,26 @@ impl ResetTarget {
     }
 }
 
-async fn plan(visit: &Visit<'_>, old: &Commits, target: ResetTarget) -> PageResult<Offsets> {
+async fn plan(
+    visit: &Visit<'_>,
+    kind: OffsetKind,
+    old: &PresentOffsets,
+    target: ResetTarget,
+) -> PageResult<Offsets> {
     let wanted = match visit.params.given("topic") {
         Some(topic) => {
             partitions::select(visit.client, &[topic.trim().parse().map_err(PageError::invalid)?]).await?
         }
         None if old.is_empty() => {
-            return Err(PageError::invalid("the group has committed nothing; name a topic"));
+            return Err(PageError::invalid(format!("the group {}; name a topic", kind.has_none())));
         }
         None => old.keys().cloned().collect(),
     };
-    let spec = |it: TopicPartition| match (target, old.get(&it)) {
+    let spec = |it: TopicPartition| match (target, old.get(&it).copied().flatten()) {
         (ResetTarget::To(spec), _) => Ok((it, spec)),
-        (ResetTarget::Shift(count), Some(old)) => {
-            Ok((it, OffsetSpec::Exact(old.offset.saturating_add(count))))
-        }
+        (ResetTarget::Shift(count), Some(old)) => Ok((it, OffsetSpec::Exact(old.saturating_add(count)))),
         (ResetTarget::Shift(_), None) => {
-            Err(PageError::invalid(format!("the group has committed nothing in {it}")))
+            Err(PageError::invalid(format!("the group {} in {it}", kind.has_none())))
         }
     };
     let specs = wanted.into_iter().map(spec).collect::<PageResult<Vec<_>>>()?;
@@ -118,13 +123,13 @@ fn previewed(params: &Params) -> PageResult<Offsets> {
         .collect())
 }
 
-fn effect(old: &Commits, new: &Offsets) -> Markup {
-    let change =
-        |it: &TopicPartition| old.get(it).map_or(0, |old| i128::from(new[it]) - i128::from(old.offset));
+fn effect(old: &PresentOffsets, new: &Offsets) -> Markup {
+    let old = |it: &TopicPartition| old.get(it).copied().flatten();
+    let change = |it: &TopicPartition| old(it).map_or(0, |old| i128::from(new[it]) - i128::from(old));
     let sum = |sign: i128| count(new.keys().map(|it| (sign * change(it)).max(0)).sum::<i128>());
     let rows = html! {
         @for (it, offset) in new.iter().take(LISTED) {
-            tr { td.name { (it) } td.n { (known(old.get(it).map(|it| count(it.offset)))) } td.n { (count(offset)) } td.n { (count(change(it))) } }
+            tr { td.name { (it) } td.n { (known(old(it).map(count))) } td.n { (count(offset)) } td.n { (count(change(it))) } }
         }
     };
     html! {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use maud::{Markup, html};
+use milena_admin::group_offsets::OffsetKind;
 use milena_admin::time::now_ms;
 
 use super::topic_frame::topic_screen;
@@ -124,7 +125,11 @@ fn state(group: &GroupFacts) -> Markup {
 pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
     let id = visit.params.required("group")?;
     let group = visit.site.options.groups.describe(visit.client, id).await?;
-    let (mut positions, catch_up) = lags::of_group(visit, id).await?;
+    let is_share = group.offsets() == OffsetKind::ShareStart;
+    let (mut positions, catch_up) = match is_share {
+        true => (lags::of_share_group(visit, id).await?, None),
+        false => lags::of_group(visit, id).await?,
+    };
     if group.state == "Dead" {
         return Err(PageError::missing(format!("there is no group {id}")));
     }
@@ -139,12 +144,13 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
         (figures(&[
             ("State", group.state.clone()),
             ("Type", group.kind.clone()),
-            ("Lag", count(sum.records)),
+            ("Lag", known((!is_share || !positions.is_empty()).then(|| count(sum.records)))),
             ("Behind by", known(sum.seconds().map(span))),
             ("Catches up in", known(catch_up.map(span))),
         ]))
         h2 { "Offsets" }
-        (offsets(&group, shown)) (pages)
+        @if is_share { (start_offsets(shown)) } @else { (offsets(&group, shown)) }
+        (pages)
         h2 { "Members" }
         (members(&group))
     };
@@ -182,6 +188,36 @@ fn offsets(group: &GroupFacts, positions: &[GroupPosition]) -> Markup {
         "The group has committed nothing.",
         rows,
     )
+}
+
+fn start_offsets(positions: &[GroupPosition]) -> Markup {
+    let rows = html! {
+        @for it in positions {
+            @let (topic, index) = (&*it.partition.topic, it.partition.partition);
+            @let next = [("topic", topic), ("partition", &index.to_string()), ("offset", &it.committed.to_string())];
+            tr {
+                td.name { (partition_link(topic, index)) }
+                td.n { (link(&count(it.committed), "topic", &next)) }
+                td.n { (known(it.end.map(count))) }
+                (lag_cells(Some(it.behind)))
+                td.n { (known(it.in_flight.map(|it| count(it.acquired)))) }
+                td.n { (known(it.in_flight.map(|it| count(it.released)))) }
+                td.n { (known(it.in_flight.map(|it| count(it.dead_letters)))) }
+            }
+        }
+    };
+    let headings = [
+        "Partition",
+        "#Start offset",
+        "#End offset",
+        "#Lag",
+        "#Behind by",
+        "Oldest unfinished record",
+        "#Acquired",
+        "#Released",
+        "#Dead letters",
+    ];
+    table("Offsets", &headings, "No start offset is known.", rows)
 }
 
 /// Assignments are only counted: those of the classic protocol may name topics that the viewer may not describe.

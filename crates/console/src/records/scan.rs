@@ -189,6 +189,7 @@ impl TopicScan<'_> {
                 self.query.decoder.prepare(&record).await;
                 if self.query.matches(&record) {
                     let consumed = Consumed {
+                        delivery_count: None,
                         topic: self.query.topic,
                         partition: partition.index,
                         leader_epoch: header.partition_leader_epoch.0,
