@@ -72,6 +72,9 @@ pub(crate) async fn all(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<La
 
 /// Empty while the groups cannot be listed, so that a page still shows the lags that brokers report.
 async fn of_share_groups(visit: &Visit<'_>, topic: Option<&str>) -> Lags {
+    if !visit.silent().is_empty() {
+        return Lags::new();
+    }
     let listed = tokio::time::timeout(LISTED_WITHIN, share_offsets::groups(visit.client)).await;
     let mut positions = Vec::new();
     for groups in listed.ok().and_then(Result::ok).unwrap_or_default().chunks(GROUPS_AT_ONCE) {
