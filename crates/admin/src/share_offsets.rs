@@ -191,7 +191,8 @@ mod tests {
             (vec![started(Some(2)), Err(Error::Closed)], None),
             (vec![fresh()], None),
         ] {
-            let offsets = (0..).map(|index| TopicPartition::new("t", index)).zip(partitions).collect();
+            let offsets: ShareOffsets =
+                (0..).map(|index| TopicPartition::new("t", index)).zip(partitions).collect();
             assert_eq!(total_lag(&offsets), want, "{offsets:?}");
         }
     }

@@ -155,6 +155,11 @@ fn groups() {
 }
 
 #[test]
+fn share_groups() {
+    replay("share_groups.txt");
+}
+
+#[test]
 fn balance() {
     replay("balance.txt");
 }
