@@ -6,15 +6,37 @@
 
 use super::GroupHandle;
 use crate::answered::unless_ended;
-use crate::error::ChangeError;
+use crate::error::{ChangeError, OpenError};
 use crate::id::NodeId;
 use crate::types::Types;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Pause before the second step of a change is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl GroupHandle {
+    /// Forms the group, unless this node has a log or has voted. All nodes that call this must name the same voters.
+    pub async fn form(&self, voters: &BTreeSet<NodeId>) -> Result<(), OpenError> {
+        let (raft, members) =
+            (&self.inner.raft, voters.iter().map(|id| (*id, ())).collect::<BTreeMap<_, _>>());
+        let reason = match unless_ended(raft, raft.initialize(members)).await {
+            // Not allowed: the group was formed before.
+            Some(Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_)))) => return Ok(()),
+            Some(Err(error)) => error.to_string(),
+            None => "stopped".to_owned(),
+        };
+        Err(OpenError::Group { group: self.id().name(), reason })
+    }
+
+    /// Whether this node knows voters of the group.
+    pub fn is_formed(&self) -> bool {
+        !self.status().voters.is_empty()
+    }
+
     /// Adds a learner, a member without a vote; waits until it has nearly caught up. The network must already be able
     /// to reach it. Only the leader can do this.
     pub async fn add_learner(&self, node: NodeId) -> Result<(), ChangeError> {
@@ -61,11 +83,25 @@ impl GroupHandle {
     async fn change(&self, members: ChangeMembers<NodeId, ()>, others_stay: bool) -> Result<(), ChangeError> {
         let group = self.clone();
         let change = async move {
-            let change = group.inner.raft.change_membership(members, others_stay);
-            group.changed(change).await
+            loop {
+                match group.changed(group.inner.raft.change_membership(members.clone(), others_stay)).await {
+                    // A leader refuses entries while its quorum is late. Its term goes on, so no other leader would make
+                    // the second step.
+                    Err(ChangeError::NotLeader { .. }) if group.leads_between_steps() => {
+                        tokio::time::sleep(RETRY_PAUSE).await
+                    }
+                    outcome => return outcome,
+                }
+            }
         };
         let made = tokio::spawn(change).await;
         made.unwrap_or_else(|_| Err(ChangeError::Stopped { reason: self.end() }))
+    }
+
+    fn leads_between_steps(&self) -> bool {
+        let metrics = self.inner.raft.metrics();
+        let now = metrics.borrow_watched();
+        now.state == ServerState::Leader && now.membership_config.membership().get_joint_config().len() > 1
     }
 
     pub(super) async fn changed<T>(
@@ -93,7 +129,6 @@ mod tests {
     use crate::suite::Nothing;
     use crate::types::{Membership, Payload};
     use crate::{GroupId, Node, NodeConfig};
-    use std::time::Duration;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn next_leader_finishes_a_change_of_voters() {
