@@ -2,6 +2,7 @@
 
 import collections
 import json
+import time
 import uuid
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Self
@@ -85,10 +86,14 @@ class ShareGroup:
     def wait(
         self, condition: Callable[[], object], state: Callable[[], object] = str
     ) -> None:
-        def holds() -> object:
+        def holds() -> bool:
             # A member that has failed ends with 1.
             assert all(it.process.poll() != 1 for it in self.members), self.members
-            return condition()
+            if condition():
+                return True
+            # Conditions ask the broker, and a JVM that starts needs the CPU.
+            time.sleep(0.1)
+            return False
 
         until(holds, PATIENCE, lambda: (self.name, state(), self.members))
 

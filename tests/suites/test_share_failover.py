@@ -10,14 +10,16 @@ from harness import network, wire
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster, Load
 from harness.drivers import NEUTRAL, until
-from harness.monitoring import milena
+from harness.monitoring import PATIENT, milena
 from harness.share_groups import ShareGroup
 from harness.subscribers import PATIENCE, Subscribers
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the Raft groups are Milena's")
 
 TOPIC, PARTITIONS = "jobs", 3
-SETTINGS = {
+SETTINGS = PATIENT | {
+    "broker.heartbeat.interval.ms": "250",
+    "controller.quorum.election.timeout.ms": "1000",
     "group.share.min.heartbeat.interval.ms": "500",
     "group.share.heartbeat.interval.ms": "500",
     "group.consumer.min.heartbeat.interval.ms": "500",
@@ -199,14 +201,14 @@ def test_groups_lose_nothing_when_brokers_are_cut_off(tmp_path):
 
 
 def test_state_of_a_share_group_follows_the_voters(tmp_path):
-    with Cluster(tmp_path) as cluster:
+    with Cluster(tmp_path, SETTINGS) as cluster:
         cluster.create(TOPIC, 1)
         cluster.produce(TOPIC, wire.batch([(None, b"a")] * 20))
         group = ShareGroup(cluster, "queue", TOPIC)
         unfinished = group.leave_unfinished()
 
         added = cluster.brokers[4] = Broker(tmp_path / "broker-4")
-        added.settings = {
+        added.settings = SETTINGS | {
             "node.id": "4",
             "controller.quorum.voters": cluster.brokers[1].settings[
                 "controller.quorum.voters"
