@@ -107,6 +107,13 @@ impl Accepted {
         self.stream.as_fd().try_clone_to_owned()
     }
 
+    /// Ends the connection with a reset, which clients retry. franz-go takes an orderly end before the first response
+    /// for a wrong security protocol, and gives up.
+    pub fn reset(self) {
+        // Fails if the connection has ended already.
+        let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
+    }
+
     /// Prepares the connection for its protocol.
     pub async fn open(self) -> io::Result<Stream> {
         Stream::plain(self.stream)

@@ -87,8 +87,10 @@ pub(crate) async fn accept(
                 let permits = (limits.connection_limit.take(), entrance.connection_limit.take());
                 let rate = services.cluster.settings().max_connection_creation_rate();
                 limits.connection_limit.began(rate.max(0) as usize);
-                // Dropping the stream closes the connection.
-                let Some(gated) = limits.connection_gate.admit(&accepted) else { continue };
+                let Some(gated) = limits.connection_gate.admit(&accepted) else {
+                    accepted.reset();
+                    continue;
+                };
                 let (services, entrance) = (Arc::clone(&services), Arc::clone(&entrance));
                 let (limits, shutdown) = (limits.clone(), shutdown.clone());
                 let pending = entrance.has_logins().then(|| {

@@ -89,7 +89,7 @@ impl Drop for GatedConnection {
     }
 }
 
-/// Closes new connections while the gate is closed. Runs until `closing`, on a runtime whose threads do no disk work.
+/// Resets new connections while the gate is closed. Runs until `closing`, on a runtime whose threads do no disk work.
 pub(crate) async fn turn_away(
     connection_gate: Arc<ConnectionGate>,
     socket: TcpListener,
@@ -109,7 +109,7 @@ pub(crate) async fn turn_away(
         tokio::select! {
             () = closing.cancelled() => return,
             _ = opened.wait_for(|closed| !*closed) => {}
-            accepted = socket.accept() => drop(accepted),
+            accepted = socket.accept() => if let Ok(accepted) = accepted { accepted.reset() },
         }
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn client_that_connects_to_a_closed_gate_is_disconnected() {
+    async fn connection_to_a_closed_gate_is_reset() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
@@ -148,8 +148,8 @@ mod tests {
         connection_gate.close(true);
         let shutdown = CancellationToken::new();
         let task = tokio::spawn(turn_away(Arc::clone(&connection_gate), listener, shutdown.clone()));
-        let mut client = milena_transport::connect_to(address).await.unwrap();
-        assert_eq!(client.read(&mut [0]).await.unwrap_or(0), 0);
+        let first_read = async { milena_transport::connect_to(address).await?.read(&mut [0]).await };
+        assert_eq!(first_read.await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
         shutdown.cancel();
         task.await.unwrap();
     }
