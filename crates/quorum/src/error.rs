@@ -65,7 +65,10 @@ pub enum ChangeError {
         /// The node to ask instead, if known.
         leader: Option<NodeId>,
     },
-    /// Another change is not finished, or the change itself is impossible.
+    /// Another change is not finished; this one may be repeated.
+    #[error("another change of the group's members is in progress")]
+    InProgress,
+    /// The change is impossible.
     #[error("membership change refused: {0}")]
     Refused(String),
     /// Leadership was lost during the change; read the membership before trying again.

@@ -91,6 +91,8 @@ async fn lead_change(group: &GroupHandle, change: Change) -> Result<(), Outcome>
 fn refused(error: ChangeError) -> Outcome {
     match error {
         ChangeError::NotLeader { leader } => led_by(leader),
+        // The sender repeats the request.
+        ChangeError::InProgress => led_by(None),
         error => Outcome::Refused(error.to_string()),
     }
 }

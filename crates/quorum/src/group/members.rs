@@ -10,7 +10,7 @@ use crate::error::{ChangeError, OpenError};
 use crate::id::NodeId;
 use crate::types::Types;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, InitializeError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -117,6 +117,9 @@ impl GroupHandle {
                     ChangeError::NotLeader { leader: forward.leader_id }
                 }
                 ClientWriteError::LogEntryDiscarded(_) => ChangeError::Indeterminate,
+                ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
+                    ChangeError::InProgress
+                }
                 other => ChangeError::Refused(other.to_string()),
             }),
         }
