@@ -55,6 +55,8 @@ impl Acquiring {
         let max_bytes = (request.max_bytes.max(0) as usize)
             .min(member.shares().partitions.fetch_max_bytes())
             .min(of_quota);
+        // Any other limit of bytes lets one batch through.
+        let records = if request.max_bytes > 0 { request.max_records.into() } else { 0 };
         let acquisition =
             Acquisition::new(Arc::clone(&member.member.id), request.share_acquire_mode == RECORD_LIMIT);
         let slot = |id| Slot {
@@ -64,7 +66,7 @@ impl Acquiring {
         };
         Self {
             slots: partitions.into_iter().map(slot).collect(),
-            budget: Budget { records: request.max_records.into(), max_bytes, bytes: 0 },
+            budget: Budget { records, max_bytes, bytes: 0 },
             min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
             deadline: Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64),
             opens_session: request.share_session_epoch == OPEN_EPOCH,
