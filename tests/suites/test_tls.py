@@ -4,7 +4,9 @@
 import json
 import socket
 import ssl
+import struct
 import subprocess
+import time
 
 import confluent_kafka
 import kafka
@@ -186,6 +188,30 @@ def test_renewed_certificate_is_used_without_a_restart_and_a_damaged_one_is_not(
     until(lambda: certificate(port, authority) != old, 30, lambda: "the new certificate")
     producer.produce(topic, b"after, on the same connection")
     assert producer.flush(10) == 0 and not errors
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_large_request_that_arrives_slowly_is_answered_and_one_that_stops_is_idle(tmp_path, authority, version):
+    """The broker lets the kernel collect the bytes of large requests, once a connection has delivered a MiB."""
+    port = free_port(1)
+    listener = f"SSL://127.0.0.1:{port}"
+    settings = {"listeners": listener, "advertised.listeners": listener, "ssl.keystore.location": authority.issue("slow"), "connections.max.idle.ms": 2_000}
+    context = ssl.create_default_context(cafile=authority.pem)
+    context.maximum_version = version
+    # ApiVersions with the correlation id 7. Bytes after the body are ignored.
+    size = 2_000_000
+    request = struct.pack(">ihhih", size, 18, 0, 7, -1).ljust(4 + size, b"\0")
+    with Broker(tmp_path, settings), context.wrap_socket(socket.create_connection(("127.0.0.1", port), 20), server_hostname="localhost") as client:
+        responses = client.makefile("rb")
+        for slow_bytes in (0, 12):
+            for at in range(slow_bytes):
+                client.sendall(request[at : at + 1])
+                time.sleep(0.4)
+            client.sendall(request[slow_bytes:])
+            (length,) = struct.unpack(">i", responses.read(4))
+            assert struct.unpack_from(">ih", responses.read(length)) == (7, 0)
+        client.sendall(request[:100_000])
+        assert responses.read() == b""
 
 
 def test_encrypted_listener_without_a_key_stops_the_start(tmp_path):

@@ -5,6 +5,7 @@
 
 mod connect;
 mod listen;
+mod low_water;
 mod read_ahead;
 mod stream;
 

@@ -7,6 +7,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::low_water::LowWaterMark;
+
 /// Size of the buffer.
 const AHEAD: usize = 128 * 1024;
 /// Bytes that a connection delivers before it gets a buffer: more than a handshake and a login need.
@@ -16,6 +18,7 @@ const UNBUFFERED: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
     pub(crate) socket: TcpStream,
+    pub(crate) low_water: LowWaterMark,
     unbuffered_left: usize,
     buffer: Vec<u8>,
     taken: usize,
@@ -23,7 +26,13 @@ pub(crate) struct ReadAhead {
 
 impl ReadAhead {
     pub(crate) fn new(socket: TcpStream) -> Self {
-        Self { socket, unbuffered_left: UNBUFFERED, buffer: Vec::new(), taken: 0 }
+        Self {
+            socket,
+            low_water: LowWaterMark::new(),
+            unbuffered_left: UNBUFFERED,
+            buffer: Vec::new(),
+            taken: 0,
+        }
     }
 
     fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -31,12 +40,16 @@ impl ReadAhead {
         buffer.clear();
         self.taken = 0;
         loop {
-            ready!(self.socket.poll_read_ready(context))?;
+            if self.socket.poll_read_ready(context)?.is_pending() {
+                self.low_water.adjust(&self.socket, context)?;
+                return Poll::Pending;
+            }
             buffer.reserve(AHEAD);
             match self.socket.try_read_buf(&mut buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => {
                     self.buffer = buffer;
+                    self.low_water.has_read();
                     return Poll::Ready(read.map(drop));
                 }
             }

@@ -84,6 +84,14 @@ impl Stream {
         }
     }
 
+    /// Says that the caller cannot go on before it has read this many further bytes, which an encrypted connection then
+    /// reads in larger pieces. It holds until the next call, so it must be repeated after every read.
+    pub fn expect_bytes(&mut self, bytes: usize) {
+        if let Kind::Tls(stream) = &mut self.0 {
+            stream.get_mut().0.low_water.expected = bytes;
+        }
+    }
+
     /// The address at the other end.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.socket().peer_addr()

@@ -14,6 +14,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_transport::Stream;
 use milena_wire::ApiKey;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
@@ -146,15 +147,16 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
     }
 
     async fn run(&mut self) -> End {
+        let mut idle_timer = pin!(tokio::time::sleep(self.limits.max_idle));
         loop {
-            if let Err(end) = self.turn().await {
+            if let Err(end) = self.turn(idle_timer.as_mut()).await {
                 return end;
             }
         }
     }
 
     /// Starts complete requests, sends ready responses, then waits for more input or for the oldest response.
-    async fn turn(&mut self) -> Result<(), End> {
+    async fn turn(&mut self, idle_timer: Pin<&mut Sleep>) -> Result<(), End> {
         self.muted_until = self.muted_until.filter(|until| *until > Instant::now());
         while self.muted_until.is_none()
             && self.under_way.len() < IN_FLIGHT
@@ -187,6 +189,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
             return Ok(());
         }
         let may_read = self.under_way.len() < IN_FLIGHT && !self.is_gated();
+        self.stream.expect_bytes(self.frames.missing());
         let (frames, stream) = (&mut self.frames, &mut self.stream);
         let (under_way, ready_bytes) = (&mut self.under_way, &mut self.ready_bytes);
         let is_idle = under_way.is_empty();
@@ -198,13 +201,10 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
                 () = settled => has_input = false,
                 filled = frames.fill(stream), if may_read => if !filled? { return Err(End::Client) },
             },
-            true => match tokio::time::timeout(self.limits.max_idle, frames.fill(stream)).await {
-                Ok(filled) => {
-                    if !filled? {
-                        return Err(End::Client);
-                    }
-                }
-                Err(_) => return Err(End::Idle),
+            true => tokio::select! {
+                biased;
+                filled = frames.fill(stream) => if !filled? { return Err(End::Client) },
+                () = idle_for(self.limits.max_idle, idle_timer) => return Err(End::Idle),
             },
         }
         self.clock.woke(has_input, std::time::Instant::now());
@@ -254,6 +254,19 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
         match refused {
             Some(why) => Err(End::Refused(why)),
             None => Ok(settled > 0),
+        }
+    }
+}
+
+/// Completes after `max_idle`. All waits of a connection share `timer`, which is moved only when it expires: that is
+/// cheaper than a new timer for each request.
+async fn idle_for(max_idle: Duration, mut timer: Pin<&mut Sleep>) {
+    let began = Instant::now();
+    loop {
+        timer.as_mut().await;
+        match max_idle.checked_sub(began.elapsed()) {
+            Some(left) if !left.is_zero() => timer.set(tokio::time::sleep(left)),
+            _ => return,
         }
     }
 }
@@ -398,6 +411,19 @@ mod tests {
             connection_gate: Arc::new(ConnectionGate::new(false)),
             unserved: Arc::default(),
             alternatives: Arc::default(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_time_counts_from_the_start_of_the_latest_wait() {
+        const MAX_IDLE: Duration = Duration::from_secs(600);
+        for earlier in [Duration::ZERO, MAX_IDLE / 2, MAX_IDLE * 2] {
+            let mut timer = pin!(tokio::time::sleep(MAX_IDLE));
+            let _ = tokio::time::timeout(earlier / 4, idle_for(MAX_IDLE, timer.as_mut())).await;
+            tokio::time::sleep(earlier).await;
+            let began = Instant::now();
+            idle_for(MAX_IDLE, timer).await;
+            assert_eq!(began.elapsed(), MAX_IDLE, "earlier={earlier:?}");
         }
     }
 

@@ -3,14 +3,23 @@
 //! The length prefix is checked before memory is allocated for the frame. A frame of known length is read directly into
 //! a buffer of that size: a batch inside it is later written, cached and sent to readers from the same bytes.
 
+use std::future::poll_fn;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 use crate::memory_budget::{Charge, MemoryBudget};
 
 /// Bytes to read while the next frame's length is unknown. Small pipelined requests arrive many per read; of a large
 /// frame, at most this much is copied once.
 const CHUNK: usize = 64 * 1024;
+
+/// A client that sends less than this at a time has no buffer between its requests. With thousands of such clients, a
+/// chunk for each costs memory, and a cache miss for every heartbeat.
+const LITTLE: usize = 4 * 1024;
 
 /// The buffer of a frame up to this size is allocated at once: a producer's default limit, plus a margin.
 const COMMON: usize = 1_200 * 1024;
@@ -45,13 +54,22 @@ pub(crate) struct FrameReader {
     chunk: usize,
     /// The buffer of a frame up to this size is allocated at once.
     common: usize,
+    /// Whether the latest read that began between two frames brought less than [`LITTLE`].
+    sends_little: bool,
     charge: Charge,
 }
 
 impl FrameReader {
     /// Frames above `limit` bytes are refused; buffered bytes beyond one chunk count against `budget`.
     pub(crate) fn new(limit: usize, budget: &MemoryBudget) -> Self {
-        Self { buffer: BytesMut::new(), limit, chunk: CHUNK, common: COMMON, charge: budget.charge() }
+        Self {
+            buffer: BytesMut::new(),
+            limit,
+            chunk: CHUNK,
+            common: COMMON,
+            sends_little: true,
+            charge: budget.charge(),
+        }
     }
 
     /// The same for a client that has not logged in: memory is only allocated for bytes that arrive.
@@ -80,10 +98,46 @@ impl FrameReader {
         Ok(Some(frame))
     }
 
+    /// Bytes that the next frame lacks; 0 while its length is unknown.
+    pub(crate) fn missing(&self) -> usize {
+        self.frame_size().ok().flatten().map_or(0, |size| (PREFIX + size).saturating_sub(self.buffer.len()))
+    }
+
     /// Waits for more bytes. `false` means that the client closed the connection between two frames.
     ///
     /// Dropping the future before it completes loses no data.
     pub(crate) async fn fill(&mut self, socket: &mut (impl AsyncRead + Unpin)) -> Result<bool, FrameError> {
+        let is_between_frames = self.buffer.is_empty();
+        let read = match is_between_frames && self.sends_little {
+            true => poll_fn(|context| self.poll_little(Pin::new(&mut *socket), context)).await?,
+            false => self.read_into_buffer(socket).await?,
+        };
+        if is_between_frames {
+            self.sends_little = read < LITTLE.min(self.chunk);
+        }
+        self.charge.set(self.buffer.len().saturating_sub(self.chunk));
+        match (read, self.buffer.len()) {
+            (0, 0) => Ok(false),
+            (0, got) => Err(FrameError::Torn { got }),
+            _ => Ok(true),
+        }
+    }
+
+    /// Replaces the empty buffer by one that is just large enough for the bytes that arrive.
+    fn poll_little(
+        &mut self,
+        socket: Pin<&mut impl AsyncRead>,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<usize>> {
+        self.buffer = BytesMut::new();
+        let mut bytes = [MaybeUninit::uninit(); LITTLE];
+        let mut bytes = ReadBuf::uninit(&mut bytes[..LITTLE.min(self.chunk)]);
+        ready!(socket.poll_read(context, &mut bytes))?;
+        self.buffer = BytesMut::from(bytes.filled());
+        Poll::Ready(Ok(self.buffer.len()))
+    }
+
+    async fn read_into_buffer(&mut self, socket: &mut (impl AsyncRead + Unpin)) -> Result<usize, FrameError> {
         let wanted = match self.frame_size()? {
             Some(size) => (PREFIX + size - self.buffer.len()).min(self.may_reserve(size)),
             None => self.chunk,
@@ -97,13 +151,7 @@ impl FrameReader {
             }
         };
         self.buffer.reserve(wanted);
-        let read = socket.read_buf(&mut (&mut self.buffer).limit(wanted)).await?;
-        self.charge.set(self.buffer.len().saturating_sub(self.chunk));
-        match (read, self.buffer.len()) {
-            (0, 0) => Ok(false),
-            (0, got) => Err(FrameError::Torn { got }),
-            _ => Ok(true),
-        }
+        Ok(socket.read_buf(&mut (&mut self.buffer).limit(wanted)).await?)
     }
 
     /// Bytes to allocate for a frame of this size. The buffer of a common frame is allocated at once. That of a very
@@ -231,6 +279,26 @@ mod tests {
             assert_eq!(budget.used(), reader.buffer.len().saturating_sub(LOGIN_CHUNK));
         }
         assert_eq!((budget.used(), reader.buffer.capacity()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn client_that_sends_little_has_no_buffer_and_a_busy_one_is_read_in_chunks() {
+        let mut reader = FrameReader::new(1 << 20, &MemoryBudget::new(1 << 20));
+        // Frames of eight bytes: how many are waiting, how many one read brings, whether a chunk is allocated.
+        for (waiting, want) in [
+            (1, (1, false)),
+            (CHUNK, (LITTLE / 8, false)),
+            (CHUNK, (CHUNK / 8, true)),
+            (1, (1, true)),
+            (1, (1, false)),
+        ] {
+            let input = [0, 0, 0, 4, 7, 7, 7, 7].repeat(waiting);
+            assert!(reader.fill(&mut &input[..]).await.unwrap());
+            let has_chunk = reader.buffer.capacity() >= CHUNK;
+            let frames = std::iter::from_fn(|| reader.next_frame().unwrap()).count();
+            assert_eq!((frames, has_chunk), want);
+        }
+        assert_eq!(reader.buffer.capacity(), 0);
     }
 
     #[tokio::test]

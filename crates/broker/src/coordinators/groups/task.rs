@@ -9,7 +9,7 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -103,11 +103,17 @@ pub(crate) async fn run(
     leader.mark_changed();
     let mut quorum_check = tokio::time::interval(QUORUM_CHECK_INTERVAL);
     quorum_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // These two outlive a round, which at rest often serves a single heartbeat.
+    let mut stopped = pin!(shutdown.cancelled());
+    let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
-        let deadline = task.deadline();
+        let deadline = task.deadline().map(tokio::time::Instant::from_std);
+        if let Some(deadline) = deadline.filter(|it| *it != timer.deadline()) {
+            timer.as_mut().reset(deadline);
+        }
         tokio::select! {
             biased;
-            () = shutdown.cancelled() => break,
+            () = &mut stopped => break,
             Ok(()) = leader.changed() => {
                 let now = *leader.borrow_and_update();
                 task.lead(now.is_self.then_some(now.term));
@@ -118,7 +124,7 @@ pub(crate) async fn run(
             }
             Ok(()) = images.changed(), if task.coordinator.is_some() => task.pass_catalog(),
             Some(outcome) = task.proposals.next() => task.step(outcome),
-            () = sleep_until(deadline) => task.step(Event::Tick),
+            () = &mut timer, if deadline.is_some() => task.step(Event::Tick),
             () = tokio::time::sleep(RETRY_INTERVAL), if !task.quorum_waiters.is_empty() => task.retry_waiting(),
             count = calls.0.recv_many(&mut taken, CALLS_PER_ROUND) => {
                 if count == 0 {
@@ -129,13 +135,6 @@ pub(crate) async fn run(
         }
     }
     task.lead(None);
-}
-
-async fn sleep_until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
-        None => std::future::pending().await,
-    }
 }
 
 impl Task {
