@@ -172,7 +172,10 @@ class ProbedShareGroup(ProbedGroup):
             answer["responses"] = [
                 topic
                 for topic in answer["responses"]
-                if any(it["error_code"] or it["acquired_records"] != "[]" for it in topic["partitions"])
+                if any(
+                    it["error_code"] or it["acquired_records"] != "[]"
+                    for it in topic["partitions"]
+                )
             ]
         self.note(step, answer)
         return ranges
@@ -202,7 +205,9 @@ class ProbedShareGroup(ProbedGroup):
     def acknowledge(
         self, step: str, member: str, *acknowledgements: Acknowledgement, **fields: Any
     ) -> None:
-        answer = self.session(member).ask("ShareAcknowledge", *acknowledgements, **fields)
+        answer = self.session(member).ask(
+            "ShareAcknowledge", *acknowledgements, **fields
+        )
         for partition in partitions_of(answer):
             # It has a meaning only with NOT_LEADER_OR_FOLLOWER.
             del partition["current_leader"]
