@@ -99,7 +99,8 @@ impl Node {
         if !self.inner.started.lock().unwrap().insert(group) {
             return Err(OpenError::AlreadyRunning(group.name()));
         }
-        let handle = self.inner.start(group, Box::new(machine), founders).await?;
+        // Boxed, because the future is nested so deeply that callers would meet the compiler's limit.
+        let handle = Box::pin(self.inner.start(group, Box::new(machine), founders)).await?;
         self.inner.groups.lock().unwrap().push(handle.clone());
         Ok(Proposer::new(handle))
     }
