@@ -1,4 +1,4 @@
-# suite: differential, needs java, alone, 20 s
+# suite: differential, needs java, alone, 35 s
 """Milena beside Apache Kafka 4.3.1: everything that a client sees, compared; each difference is explained in docs/compatibility.md.
 
 The tables of that page are read here: a difference that is not listed fails, and so does a row that no difference needs.

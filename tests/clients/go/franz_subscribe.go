@@ -33,8 +33,6 @@ func franzSubscribe(a []string) error {
 	options := []kgo.Opt{kgo.SeedBrokers(strings.Split(a[0], ",")...), kgo.ConsumeTopics(a[1]), kgo.ConsumerGroup(a[2]), protocol,
 		kgo.HeartbeatInterval(300 * time.Millisecond), kgo.AutoCommitInterval(500 * time.Millisecond), kgo.BlockRebalanceOnPoll(),
 		kgo.FetchMaxWait(500 * time.Millisecond), kgo.MetadataMinAge(250 * time.Millisecond),
-		// Or the member gives up its partitions when a coordinator that is cut off closes a new connection.
-		kgo.AlwaysRetryEOF(),
 		kgo.OnPartitionsAssigned(tell("assigned")), kgo.OnPartitionsRevoked(tell("revoked")), kgo.OnPartitionsLost(tell("lost"))}
 	if strings.HasPrefix(a[1], "^") {
 		options = append(options, kgo.ConsumeRegex())
