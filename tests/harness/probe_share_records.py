@@ -173,6 +173,7 @@ def acquire_modes(g: ProbedShareGroup) -> None:
     g.fetch("exactly", "a", max_records=2, share_acquire_mode=1)
     g.fetch("exactly, across batches", "b", max_records=4, share_acquire_mode=1)
     g.fetch("rest of a batch", "b", max_records=1)
+    g.fetch_nothing("no bytes", "b", max_bytes=0)
     g.fetch("one batch although it is too large", "b", max_bytes=1)
     g.acknowledge("released", "a", (0, 4, RELEASE))
     g.fetch("exactly, of released records", "b", max_records=2, share_acquire_mode=1)
