@@ -111,7 +111,12 @@ fn compare(
                 };
                 assert!(left.is_empty(), "{what}: {} bytes left", left.len());
                 let ours = ours(ApiKey::from_code(api.key).unwrap(), version, theirs.1);
-                assert_eq!(known_facts(&ours.0, api, known.max, &own), facts(&theirs.0), "{what}");
+                let printed = match oracle {
+                    // The oracle keeps a field of version 0, which Kafka has withdrawn.
+                    OracleKey::ShareFetch => cut_field(&theirs.0, "partition_max_bytes"),
+                    _ => theirs.0,
+                };
+                assert_eq!(known_facts(&ours.0, api, known.max, &own), facts(&printed), "{what}");
                 assert_eq!(ours.1, bytes, "{what}");
             }
         }
@@ -137,23 +142,27 @@ fn without(api: &Api, fields: &[String]) -> Api {
     api
 }
 
-/// The facts of `debug` without fields that came after version `max`, of which none is nested, and up to the first of
-/// `own`, which are the last of a message.
+/// The facts of `debug` without the fields `own`, and without those that came after version `max`.
 fn known_facts(debug: &str, api: &Api, max: i16, own: &[String]) -> Vec<String> {
     let fields = api.structs.iter().flat_map(|it| &it.fields);
-    let newer: Vec<String> =
-        fields.filter(|field| field.versions.0 > max).map(|field| field.name.replace('_', "")).collect();
-    let is_own = |word: &String| own.iter().any(|name| name.replace('_', "") == *word);
-    let mut words = facts(debug).into_iter().take_while(|word| !is_own(word));
-    let mut known = Vec::new();
-    while let Some(word) = words.next() {
-        if newer.contains(&word) {
-            words.next();
-        } else {
-            known.push(word);
-        }
+    let newer = fields.filter(|field| field.versions.0 > max).map(|field| &field.name);
+    facts(&own.iter().chain(newer).fold(debug.to_owned(), |text, name| cut_field(&text, name)))
+}
+
+/// `debug` without the fields of this name. Their values must have no brackets or commas inside quotes.
+fn cut_field(debug: &str, name: &str) -> String {
+    let label = format!(" {name}: ");
+    let mut pieces = debug.split(&label);
+    let mut kept = pieces.next().unwrap().to_owned();
+    for piece in pieces {
+        let mut depth = 0;
+        let end = piece.find(|c| {
+            depth += i32::from("([{".contains(c)) - i32::from(")]}".contains(c));
+            depth < 0 || (depth == 0 && c == ',')
+        });
+        kept += &piece[end.unwrap()..];
     }
-    known
+    kept
 }
 
 #[test]

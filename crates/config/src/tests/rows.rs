@@ -107,6 +107,8 @@ fn topics_have_the_settings_of_kafka_4_3() {
         "segment.ms",
         "unclean.leader.election.enable",
     ];
+    // KIP-1191, which Kafka 4.3 does not have yet.
+    wanted.push("errors.deadletterqueue.group.enable");
     let mut names = names;
     names.sort_unstable();
     wanted.sort_unstable();

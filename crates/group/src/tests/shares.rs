@@ -130,7 +130,7 @@ fn start_is_chosen_once_and_each_change_has_a_higher_state_epoch() {
     assert_eq!(group.change(&[], &[TOPIC]), Reply::ShareOffsets(Ok(())));
     assert_eq!(group.starts(), [None; 3]);
     group.beat("a", 0).unwrap();
-    assert_eq!(group.starts(), [Some((8, Setting)); 3]);
+    assert_eq!(group.starts(), [Some((9, Setting)); 3]);
     group.lab.step(Event::TopicsDeleted(vec![TOPIC]));
     assert_eq!(group.starts(), [None; 3]);
 }
