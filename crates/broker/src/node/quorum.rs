@@ -15,7 +15,8 @@ use crate::coordinators::groups::{Applied, CoordinationMachine, CoordinationStat
 use crate::node::formation::join_service::Groups;
 use crate::node::formation::{Membership, Peering};
 use crate::replicas::data_dir::DataDir;
-use crate::shares::{ShareMachine, ShareStore, StoredShares};
+use crate::shares::machine::{ShareMachine, StoredShares};
+use crate::shares::store::ShareStore;
 
 /// Shortest configurable election time-out: a shorter one has no time for heartbeats.
 const SHORTEST_ELECTION_MS: u64 = 20;

@@ -4,14 +4,14 @@
 //! `milena-share` decides. Members and start offsets belong to the group coordinator, whose state every broker has.
 
 mod dead_letters;
-mod machine;
+pub(crate) mod machine;
 mod meters;
 mod partition;
 mod quorum;
 mod reading;
 mod service;
 mod settings;
-mod store;
+pub(crate) mod store;
 mod upkeep;
 mod writer;
 
@@ -25,13 +25,11 @@ use milena_share::{ConnectionId, Member, Sessions, SharePartitionId};
 use milena_wire::ErrorCode;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use machine::{ShareMachine, StoredShares};
 pub(crate) use partition::{Confirmation, SharePartition, now_ms};
 pub(crate) use quorum::QuorumKeeper;
 pub(crate) use reading::{Budget, Taken};
 pub(crate) use service::PartitionService;
 pub(crate) use settings::ShareSettings;
-pub(crate) use store::ShareStore;
 
 use crate::controller::cluster::Cluster;
 use crate::controller::raft_status;
@@ -39,6 +37,7 @@ use crate::coordinators::groups::CoordinationState;
 use crate::replicas::partitions::{Partitions, TopicRef};
 use meters::ShareMeters;
 use partition::{Tenure, WriteQueue};
+use store::ShareStore;
 
 /// Longest wait of a new session for the coordinator's latest state.
 const CATCH_UP_TIME: Duration = Duration::from_millis(500);
