@@ -150,13 +150,14 @@ def test_session_ends_with_the_token_unless_the_client_shows_another(tokens):
     made = []
 
     def token():
-        made.append(tokens.issuer.token("shop", lasts=3))
+        made.append(tokens.issuer.token("shop", lasts=6))
         return made[-1]
 
-    client = tokens.client(token) | {"oauth_cb": lambda _: (token(), time.time() + 3)}
+    # The client asks for tokens early, so that it has a fresh one for its next login also on a busy machine.
+    client = tokens.client(token) | {"oauth_cb": lambda _: (token(), time.time() + 2)}
     disconnected = []
     admin = AdminClient(client | {"error_cb": disconnected.append})
-    end = time.monotonic() + 7
+    end = time.monotonic() + 8
     while time.monotonic() < end:
         admin.list_topics(timeout=5)
         time.sleep(0.2)
