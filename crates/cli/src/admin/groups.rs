@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_client::{Client, Error, Target};
+pub use milena_group::GroupType;
 use milena_wire::consumer_group_describe::{self, ConsumerGroupDescribeRequest};
 use milena_wire::delete_groups::DeleteGroupsRequest;
 use milena_wire::describe_groups::{self, DescribeGroupsRequest};
@@ -11,38 +12,7 @@ use milena_wire::list_groups::{ListGroupsRequest, ListedGroup};
 use milena_wire::share_group_describe::{self, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use milena_wire::{ApiKey, DecodeError, ErrorCode, Reader, Text};
 
-use super::group_offsets::OffsetKind;
 use super::{TopicPartition, check};
-
-/// The protocol by which a group's members are coordinated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GroupType {
-    /// JoinGroup and SyncGroup.
-    Classic,
-    /// KIP-848.
-    Consumer,
-    /// KIP-932.
-    Share,
-}
-
-impl GroupType {
-    /// As ListGroups names it.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Classic => "classic",
-            Self::Consumer => "consumer",
-            Self::Share => "share",
-        }
-    }
-
-    /// The offsets that such a group keeps.
-    pub fn offsets(self) -> OffsetKind {
-        match self {
-            Self::Classic | Self::Consumer => OffsetKind::Committed,
-            Self::Share => OffsetKind::ShareStart,
-        }
-    }
-}
 
 /// A group as a list shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -106,7 +106,10 @@ impl ResetArgs {
                 let what = format!("group {group} is a {} group, not a share group", it.kind.name());
                 return Err(Failure::new(what).hint("leave out --share, or choose another name"));
             }
-            Some(it) if it.members.is_empty() => it.kind.offsets(),
+            Some(it) if it.members.is_empty() => match it.kind {
+                GroupType::Classic | GroupType::Consumer => OffsetKind::Committed,
+                GroupType::Share => OffsetKind::ShareStart,
+            },
             Some(it) => {
                 let what =
                     format!("group {group} has {} and is {}", counted(it.members.len(), "member"), it.state);
