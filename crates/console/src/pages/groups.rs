@@ -171,12 +171,8 @@ fn offsets(group: &GroupFacts, positions: &[GroupPosition]) -> Markup {
         .collect();
     let rows = html! {
         @for it in positions {
-            @let (topic, index) = (&*it.partition.topic, it.partition.partition);
-            @let next = [("topic", topic), ("partition", &index.to_string()), ("offset", &it.committed.to_string())];
             tr {
-                td.name { (partition_link(topic, index)) }
-                td.n { (link(&count(it.committed), "topic", &next)) }
-                td.n { (known(it.end.map(count))) }
+                (position_cells(it))
                 (lag_cells(it.end.map(|_| it.behind)))
                 td.name { @if let Some(member) = owners.get(&it.partition) { (member.client) small { (member.host) } } }
             }
@@ -190,15 +186,22 @@ fn offsets(group: &GroupFacts, positions: &[GroupPosition]) -> Markup {
     )
 }
 
+/// The partition, the group's offset in it, and its end offset.
+fn position_cells(it: &GroupPosition) -> Markup {
+    let (topic, index) = (&*it.partition.topic, it.partition.partition);
+    html! {
+        @let next = [("topic", topic), ("partition", &index.to_string()), ("offset", &it.committed.to_string())];
+        td.name { (partition_link(topic, index)) }
+        td.n { (link(&count(it.committed), "topic", &next)) }
+        td.n { (known(it.end.map(count))) }
+    }
+}
+
 fn start_offsets(positions: &[GroupPosition]) -> Markup {
     let rows = html! {
         @for it in positions {
-            @let (topic, index) = (&*it.partition.topic, it.partition.partition);
-            @let next = [("topic", topic), ("partition", &index.to_string()), ("offset", &it.committed.to_string())];
             tr {
-                td.name { (partition_link(topic, index)) }
-                td.n { (link(&count(it.committed), "topic", &next)) }
-                td.n { (known(it.end.map(count))) }
+                (position_cells(it))
                 (lag_cells(Some(it.behind)))
                 td.n { (known(it.in_flight.map(|it| count(it.acquired)))) }
                 td.n { (known(it.in_flight.map(|it| count(it.released)))) }
