@@ -117,7 +117,8 @@ def rest(broker: Broker) -> Figures:
         joined = time.monotonic() - began
         time.sleep(5)
         before, began = cpu_seconds(broker), time.monotonic()
-        time.sleep(15)
+        # A whole session, so that each member's timer comes due once.
+        time.sleep(45)
         load = (cpu_seconds(broker) - before) / (time.monotonic() - began)
     return {
         "10,000 members join within 5 s: stable after (s; target 30)": joined,

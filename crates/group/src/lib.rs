@@ -44,7 +44,9 @@ mod topic;
 pub use assign::Assignor;
 pub use catalog::{Catalog, CatalogTopic, FixedCatalog, SharedCatalog};
 pub use command::{Command, DecodeError};
-pub use consumer::{ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH};
+pub use consumer::{
+    BareHeartbeat, ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH,
+};
 pub use consumer_protocol::{
     ClassicSubscription, NamedPartitions, read_assignment, subscribed_topics, write_assignment,
 };

@@ -41,7 +41,7 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn consumer_groups_keep_their_promises_through_failovers_and_migrations() {
-    let (mut targets, mut conversions, mut committed) = (0, 0, 0);
+    let (mut targets, mut conversions, mut committed, mut renewals) = (0, 0, 0, 0);
     for seed in 1..=SEEDS / 3 {
         let outcome = consumers::run(seed, Incidents::default());
         assert_eq!(
@@ -51,8 +51,10 @@ fn consumer_groups_keep_their_promises_through_failovers_and_migrations() {
         targets += outcome.targets;
         conversions += outcome.conversions;
         committed += outcome.committed;
+        renewals += outcome.renewals;
     }
     assert!(targets > 2_000 && conversions > 40 && committed > 5_000, "{targets} {conversions} {committed}");
+    assert!(renewals > 2_000, "{renewals}");
     assert_eq!(consumers::run(5, Incidents::default()), consumers::run(5, Incidents::default()));
 }
 

@@ -89,6 +89,8 @@ pub(crate) struct Caller {
     pub(crate) client_id: Text,
     /// The connection.
     pub(crate) session: Arc<Session>,
+    /// Whether all earlier requests of the connection are answered.
+    pub(crate) is_alone: bool,
     /// Encodes the response.
     pub(crate) respond: Responder,
 }
@@ -104,7 +106,7 @@ impl Caller {
     /// The quota of this kind that holds for the client, if there is one.
     pub(crate) fn quota(&self, kind: QuotaKind) -> Option<Quota> {
         let session = &self.session;
-        session.quotas.of_client(kind, session.client.principal.name(), &self.client_id)
+        session.quotas.of_client(kind, &session.client.principal, &self.client_id)
     }
 
     /// What the client may create and delete now. Clients know the error for a refused change from version `refused_from`

@@ -101,7 +101,8 @@ pub(crate) async fn serve(
     let peer = stream.peer_addr().map_or_else(|_| "unknown".to_owned(), |address| address.to_string());
     let alternatives = Arc::clone(&limits.alternatives);
     let answered = |request: &AnsweredRequest| dispatcher.answered(request);
-    let mut connection = Connection::new(stream, frames, |frame| dispatcher.start(frame), answered, limits);
+    let start = |frame, is_alone| dispatcher.start(frame, is_alone);
+    let mut connection = Connection::new(stream, frames, start, answered, limits);
     let end = tokio::select! {
         end = connection.run() => end,
         () = shutdown.cancelled() => End::Shutdown,
@@ -113,7 +114,8 @@ pub(crate) async fn serve(
     debug!(%peer, reason = %end, "connection ended");
 }
 
-/// One connection. `start` starts the request in a frame, and `answered` gets its times.
+/// One connection. `start` starts the request in a frame and is told whether it is the only one in progress; `answered`
+/// gets its times.
 struct Connection<S, A> {
     stream: Stream,
     frames: FrameReader,
@@ -130,7 +132,7 @@ struct Connection<S, A> {
     limits: Limits,
 }
 
-impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
+impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
     fn new(stream: Stream, frames: FrameReader, start: S, answered: A, limits: Limits) -> Self {
         Self {
             stream,
@@ -165,7 +167,7 @@ impl<S: Fn(Bytes) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
             && let Some(frame) = self.frames.next_frame()?
         {
             let api = frame.first_chunk().and_then(|key| ApiKey::from_code(i16::from_be_bytes(*key)));
-            let (bytes, started) = (frame.len(), (self.start)(frame));
+            let (bytes, started) = (frame.len(), (self.start)(frame, self.under_way.is_empty()));
             self.clock.started(api, bytes, matches!(started, Started::Done(_)), std::time::Instant::now());
             if let Started::Done(Outcome::Throttled(_, pause)) = &started {
                 self.mute(*pause);
@@ -432,7 +434,7 @@ mod tests {
         let (mut client, accepted) = connected().await;
         let limits = limits(Duration::from_millis(20));
         let throttled =
-            |frame| Started::Done(Outcome::Answer(vec![frame]).throttled(Duration::from_secs(3600)));
+            |frame, _| Started::Done(Outcome::Answer(vec![frame]).throttled(Duration::from_secs(3600)));
         client.write_all(&[0, 0, 0, 1, 7]).await.unwrap();
         let frames = FrameReader::new(limits.request_max_bytes, &limits.budget);
         let stream = accepted.open().await.unwrap();
@@ -447,7 +449,7 @@ mod tests {
         let stream = accepted.open().await.unwrap();
         let limits = limits(Duration::from_secs(600));
         let started = Mutex::new(Vec::new());
-        let start = |frame: Bytes| {
+        let start = |frame: Bytes, _| {
             started.lock().unwrap().push(Instant::now());
             Started::Done(Outcome::Answer(vec![frame]).throttled(PAUSE))
         };

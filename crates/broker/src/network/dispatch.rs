@@ -67,8 +67,9 @@ impl Dispatcher {
         Self { login: Some(login), ..self }
     }
 
-    /// Starts one request. A response that needs no waiting is ready when this returns.
-    pub(crate) fn start(&self, frame: Bytes) -> Started {
+    /// Starts one request. A response that needs no waiting is ready when this returns. `is_alone` if all earlier
+    /// requests are answered.
+    pub(crate) fn start(&self, frame: Bytes, is_alone: bool) -> Started {
         let mut reader = Reader::new(frame);
         let Ok(header) = RequestHeader::decode(&mut reader) else { return close("malformed request header") };
         let Some(key) = header.api() else {
@@ -103,6 +104,7 @@ impl Dispatcher {
             version: header.api_version,
             client_id: header.client_id.unwrap_or_default(),
             session: Arc::clone(&self.session),
+            is_alone,
             respond: Responder::new(header.api_version, header.correlation_id),
         };
         self.meter.received(&self.session, &caller.client_id, &request);
@@ -363,7 +365,7 @@ impl Dispatcher {
                 self.now(context, it, cluster::alter_replica_log_dirs::answer)
             }
             AnyRequest::ConsumerGroupHeartbeat(it) => {
-                self.promptly(context, it, groups::consumer_group_heartbeat::answer)
+                groups::consumer_group_heartbeat::start(context.with(s), it)
             }
             AnyRequest::ConsumerGroupDescribe(it) => {
                 self.later(context, it, groups::consumer_group_describe::answer)

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use milena_config::BrokerConfig;
 use milena_quotas::{Entity, Held, Name, QuotaKind, Usage};
+use milena_security::Principal;
 
 use crate::meters::Counter;
 use crate::quotas::addresses::Addresses;
@@ -74,8 +75,14 @@ impl ClientQuotas {
     }
 
     /// The quota of this kind that holds for a client, if there is one.
-    pub(crate) fn of_client(self: &Arc<Self>, kind: QuotaKind, user: &str, client_id: &str) -> Option<Quota> {
-        let held = self.view.image().quotas().of_client(kind, user, client_id)?;
+    pub(crate) fn of_client(
+        self: &Arc<Self>,
+        kind: QuotaKind,
+        user: &Principal,
+        client_id: &str,
+    ) -> Option<Quota> {
+        let image = self.view.image();
+        let held = Some(image.quotas()).filter(|it| it.has(kind))?.of_client(kind, user.name(), client_id)?;
         Some(Quota { quotas: Arc::clone(self), kind, held: Box::new(held) })
     }
 

@@ -44,6 +44,19 @@ pub struct ConsumerHeartbeat {
     pub owned: Option<PartitionSet>,
 }
 
+/// A ConsumerGroupHeartbeat that only names its member. Clients send it while nothing changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BareHeartbeat<'a> {
+    /// Group id.
+    pub group: &'a str,
+    /// Member id.
+    pub member_id: &'a str,
+    /// The last epoch that the member heard.
+    pub member_epoch: i32,
+    /// `group.instance.id` of a static member.
+    pub instance_id: Option<&'a str>,
+}
+
 /// A successful ConsumerGroupHeartbeat or ShareGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberUpdate {

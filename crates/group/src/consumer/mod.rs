@@ -14,7 +14,9 @@ use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
 
-pub use messages::{ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH};
+pub use messages::{
+    BareHeartbeat, ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH,
+};
 pub(crate) use ownership::Ownership;
 pub(crate) use subscriptions::{Patterns, ResolvedSubscriptions, TopicsHash};
 

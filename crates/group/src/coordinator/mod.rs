@@ -21,6 +21,7 @@ pub use consumers::{ConsumerDescription, DescribedConsumer};
 pub use describe::{DescribedMember, Description, ListedGroup};
 
 use crate::ClassicState;
+use crate::consumer::BareHeartbeat;
 use crate::effect::{Effect, JoinRefused, Reply};
 use crate::event::{DeleteOffsets, Event, Heartbeat, Join, Now, RequestId};
 use crate::groups::Groups;
@@ -132,6 +133,13 @@ impl Coordinator {
             turn.effects.extend(later);
         }
         commits.pump(&mut turn);
+    }
+
+    /// Renews the session of a member that has nothing to hear, and returns its heartbeat interval: the answer that
+    /// [`Coordinator::step`] would give, at less cost. After `None` the heartbeat must be passed to `step`.
+    pub fn renew(&mut self, now: Now, heartbeat: BareHeartbeat<'_>, groups: &Groups) -> Option<i32> {
+        let mut turn = Turn { now, groups, desk: &mut self.desk, effects: &mut Vec::new() };
+        self.consumers.renew(&mut turn, heartbeat)
     }
 
     /// When to call `step` with [`Event::Tick`] at the latest, on the monotonic clock. Nothing needs to be

@@ -3,8 +3,8 @@
 
 use super::lab::{Lab, Trace};
 use crate::{
-    CommitOffsets, ConsumerHeartbeat, Event, Failure, FixedCatalog, GroupState, MemberUpdate, OffsetToCommit,
-    PartitionSet, Refusal, Reply, RequestId, Settings, TopicId, TopicPattern,
+    BareHeartbeat, CommitOffsets, ConsumerHeartbeat, Event, Failure, FixedCatalog, GroupState, MemberUpdate,
+    OffsetToCommit, PartitionSet, Refusal, Reply, RequestId, Settings, TopicId, TopicPattern,
 };
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -45,6 +45,11 @@ impl Consumers {
 
     fn accepted(&mut self, heartbeat: ConsumerHeartbeat) -> MemberUpdate {
         self.send(heartbeat).unwrap().unwrap()
+    }
+
+    fn renew(&mut self, member_id: &str, member_epoch: i32, instance_id: Option<&str>) -> Option<i32> {
+        let heartbeat = BareHeartbeat { group: "g", member_id, member_epoch, instance_id };
+        self.lab.coordinator.renew(self.lab.now, heartbeat, &self.lab.groups)
     }
 
     fn members(&self) -> Vec<crate::DescribedConsumer> {
@@ -112,6 +117,38 @@ fn thousand_members_join_in_two_entries_and_a_rebalance_writes_for_those_that_it
     assert_eq!(group.entries(), written, "target, revocation, acknowledgement, grant");
     assert!(group.lab.groups.states().eq([("g", GroupState::Stable, 1_001)]));
     group.lab.check_state();
+}
+
+#[test]
+fn member_is_at_rest_while_it_knows_its_target_and_its_group_does_not_change() {
+    let mut group = Consumers::new(2);
+    let instance_id = Some("i".to_owned());
+    let joined = group.accepted(ConsumerHeartbeat { instance_id, ..join("a") });
+    let epoch = joined.member_epoch;
+    group.accepted(beat("a", epoch));
+    assert_eq!(group.renew("a", epoch, None), None, "assignment not acknowledged");
+    group.accepted(ConsumerHeartbeat { owned: joined.assignment, ..beat("a", epoch) });
+    for (member, epoch, instance, want) in [
+        ("a", epoch, None, Some(1_000)),
+        ("a", epoch, Some("i"), Some(1_000)),
+        ("a", epoch, Some("j"), None),
+        ("a", epoch - 1, None, None),
+        ("a", epoch + 1, None, None),
+        ("b", epoch, None, None),
+    ] {
+        assert_eq!(group.renew(member, epoch, instance), want, "{member} {epoch} {instance:?}");
+    }
+    // Longer than two sessions.
+    for _ in 0..100 {
+        group.pass(1_000);
+        assert_eq!(group.renew("a", epoch, None), Some(1_000));
+    }
+
+    group.lab.holds = true;
+    assert_eq!(group.send(beat("a", crate::PAUSE_EPOCH)), None);
+    assert_eq!(group.renew("a", epoch, None), None, "change on its way");
+    group.lab.release();
+    assert_eq!(group.renew("a", epoch, None), None, "change applied");
 }
 
 #[test]

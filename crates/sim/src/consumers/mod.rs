@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use milena_group::{
-    Command, CommitOffsets, Coordinator, Effect, Event, FixedCatalog, GroupChange, GroupTimings, Groups, Now,
-    ProposalId, Reply, RequestId, Settings, TopicId,
+    BareHeartbeat, Command, CommitOffsets, Coordinator, Effect, Event, FixedCatalog, GroupChange,
+    GroupTimings, Groups, MemberUpdate, Now, ProposalId, Reply, RequestId, Settings, TopicId,
 };
 use milena_state::Changes;
 
@@ -42,6 +42,8 @@ pub struct ConsumersOutcome {
     pub conversions: usize,
     /// Commits that were acknowledged.
     pub committed: usize,
+    /// Heartbeats of members at rest.
+    pub renewals: usize,
     /// What befell the group.
     pub incidents: Incidents,
     /// The promise that was broken.
@@ -169,14 +171,49 @@ impl ConsumersWorld {
             let arrival = now + self.random.range(0, 2_500);
             self.commits.extend(client.commit(request.0 as i64).map(|it| (arrival, it)));
         }
-        if let Some(event) = client.act(now, request, &mut self.random) {
-            self.step(event);
+        let Some(event) = client.act(now, request, &mut self.random) else { return };
+        let Some(reply) = self.renew(&event) else { return self.step(event) };
+        self.outcome.renewals += 1;
+        // The broker may take either way.
+        if request.0 % 2 == 0 {
+            return self.send(request, reply);
         }
+        let effects = self.decide(event);
+        let is_same = matches!(&effects[..], [Effect::Reply(_, it)] if *it == reply);
+        assert!(is_same, "a member that is taken to be at rest has something to hear: {effects:?}");
+        self.perform(effects);
+    }
+
+    /// The answer to a member at rest.
+    fn renew(&mut self, event: &Event) -> Option<Reply> {
+        let Event::ConsumerHeartbeat(_, it) = event else { return None };
+        if it.owned.is_some() {
+            return None;
+        }
+        let (member_epoch, instance_id) = (it.member_epoch, it.instance_id.as_deref());
+        let bare = BareHeartbeat { group: &it.group, member_id: &it.member_id, member_epoch, instance_id };
+        let heartbeat_interval_ms = self.coordinator.renew(self.now, bare, &self.groups)?;
+        let member_id = it.member_id.clone();
+        Some(Reply::ConsumerHeartbeat(Ok(MemberUpdate {
+            member_id,
+            member_epoch,
+            heartbeat_interval_ms,
+            assignment: None,
+        })))
     }
 
     fn step(&mut self, event: Event) {
+        let effects = self.decide(event);
+        self.perform(effects);
+    }
+
+    fn decide(&mut self, event: Event) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.coordinator.step(self.now, event, &self.groups, &mut effects);
+        effects
+    }
+
+    fn perform(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Propose(id, command) => self.proposed.push_back((Some(id), command)),

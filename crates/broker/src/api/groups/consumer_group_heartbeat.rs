@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use milena_group::{
-    ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, MemberUpdate, Refusal, TopicId, TopicPattern, by_topic,
+    BareHeartbeat, ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, MemberUpdate, Refusal, TopicId,
+    TopicPattern, by_topic,
 };
 use milena_levels::Ability;
 use milena_metadata::records::GROUP_VERSION;
@@ -17,15 +18,56 @@ use milena_wire::consumer_group_heartbeat::{
 use milena_wire::{Text, Uuid};
 use tracing::debug;
 
+use crate::api::authorization::{Authorization, Authorized};
 use crate::api::context::{Caller, Context};
+use crate::api::response::Started;
 use crate::coordinators::groups::Coordination;
 use crate::error::group_code;
 use crate::random;
 use crate::settings::Settings;
 use crate::view::View;
 
-pub(crate) async fn answer(
-    context: Context<(Coordination, Arc<View>, Arc<Settings>)>,
+type Parts = (Coordination, Arc<View>, Arc<Settings>);
+
+/// Responds at once to a member at rest.
+pub(crate) fn start(context: Context<Parts>, mut request: ConsumerGroupHeartbeatRequest) -> Started {
+    let respond = context.respond;
+    if let Authorization::Refused(response) = request.authorize(&context) {
+        return respond.now(response);
+    }
+    match renew(&context, &request) {
+        Some(heartbeat_interval_ms) => respond.now(ConsumerGroupHeartbeatResponse {
+            member_id: Some(request.member_id),
+            member_epoch: request.member_epoch,
+            heartbeat_interval_ms,
+            ..Default::default()
+        }),
+        None => respond.promptly(answer(context, request)),
+    }
+}
+
+/// The heartbeat interval, if the request only renews a session. It must not overtake an earlier request.
+fn renew(context: &Context<Parts>, request: &ConsumerGroupHeartbeatRequest) -> Option<i32> {
+    let (coordination, view, _) = &context.parts;
+    let is_bare = request.rebalance_timeout_ms == -1
+        && request.rack_id.is_none()
+        && request.subscribed_topic_names.is_none()
+        && request.subscribed_topic_regex.is_none()
+        && request.server_assignor.is_none()
+        && request.topic_partitions.is_none();
+    if !is_bare || !context.is_alone || view.image().feature(GROUP_VERSION) == 0 {
+        return None;
+    }
+    coordination.renew(BareHeartbeat {
+        group: &request.group_id,
+        member_id: &request.member_id,
+        member_epoch: request.member_epoch,
+        instance_id: request.instance_id.as_deref(),
+    })
+}
+
+async fn answer(
+    context: Context<Parts>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let (coordination, view, settings) = &context.parts;

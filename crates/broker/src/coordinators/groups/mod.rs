@@ -7,6 +7,7 @@ mod machine;
 mod offsets_topic;
 mod orphans;
 mod reports;
+mod shared;
 mod task;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,9 +15,9 @@ use std::sync::{Arc, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use milena_group::{
-    ChangeShareOffsets, CommitOffsets, ConsumerDescription, ConsumerHeartbeat, DeleteGroup, DeleteOffsets,
-    Event, Groups, Heartbeat, HeartbeatRefused, Join, Leave, MemberUpdate, Refusal, Reply, RequestId,
-    ShareHeartbeat, Sync, TopicId,
+    BareHeartbeat, ChangeShareOffsets, CommitOffsets, ConsumerDescription, ConsumerHeartbeat, DeleteGroup,
+    DeleteOffsets, Event, Groups, Heartbeat, HeartbeatRefused, Join, Leave, MemberUpdate, Refusal, Reply,
+    RequestId, ShareHeartbeat, Sync, TopicId,
 };
 use milena_quorum::GroupHandle;
 use tokio::sync::{mpsc, oneshot};
@@ -26,7 +27,10 @@ pub(crate) use catalog::Catalogs;
 pub(crate) use machine::{Applied, CoordinationMachine, CoordinationState, Decided, TRANSACTION};
 pub(crate) use offsets_topic::{ChangedGroups, OffsetsTopic};
 pub(crate) use orphans::run as remove_orphans;
+use shared::SharedCoordinator;
 pub(crate) use task::run;
+
+use crate::controller::raft_leadership::is_followed;
 
 /// Interface of the group coordinator for requests.
 #[derive(Clone)]
@@ -35,6 +39,7 @@ pub(crate) struct Coordination {
     /// a free place could be overtaken by a later commit of the same connection.
     calls: mpsc::UnboundedSender<Call>,
     next_request: Arc<AtomicU64>,
+    coordinator: Arc<SharedCoordinator>,
     groups: Arc<RwLock<Groups>>,
     raft: GroupHandle,
     /// `offsets.commit.timeout.ms`.
@@ -42,7 +47,10 @@ pub(crate) struct Coordination {
 }
 
 /// Receiving end of [`Coordination`], for the coordinator's task.
-pub(crate) struct Calls(mpsc::UnboundedReceiver<Call>);
+pub(crate) struct Calls {
+    queue: mpsc::UnboundedReceiver<Call>,
+    coordinator: Arc<SharedCoordinator>,
+}
 
 enum Call {
     /// A request with its reply channel.
@@ -70,7 +78,9 @@ impl Coordination {
     /// is COORDINATOR_NOT_AVAILABLE, as in Apache Kafka; the change may still take effect later.
     pub(crate) fn new(groups: Arc<RwLock<Groups>>, raft: GroupHandle, patience: Duration) -> (Self, Calls) {
         let (calls, queue) = mpsc::unbounded_channel();
-        (Self { calls, next_request: Arc::default(), groups, raft, patience }, Calls(queue))
+        let coordinator = Arc::new(SharedCoordinator::new());
+        let receiver = Calls { queue, coordinator: Arc::clone(&coordinator) };
+        (Self { calls, next_request: Arc::default(), coordinator, groups, raft, patience }, receiver)
     }
 
     /// Whether any group has stored state.
@@ -109,6 +119,16 @@ impl Coordination {
         heartbeat: Box<ConsumerHeartbeat>,
     ) -> Result<MemberUpdate, HeartbeatRefused> {
         self.member_update(|id| Event::ConsumerHeartbeat(id, heartbeat)).await
+    }
+
+    /// ConsumerGroupHeartbeat of a member at rest, answered on the caller's thread. Returns the heartbeat interval;
+    /// after `None` the caller uses [`Self::consumer_heartbeat`].
+    pub(crate) fn renew(&self, heartbeat: BareHeartbeat<'_>) -> Option<i32> {
+        if !is_followed(&self.raft) {
+            return None;
+        }
+        let mut coordinator = self.coordinator.try_lock()?;
+        coordinator.as_mut()?.renew(self.coordinator.now(), heartbeat, &*self.groups.try_read().ok()?)
     }
 
     /// ShareGroupHeartbeat; waits for the log if the group is changing.

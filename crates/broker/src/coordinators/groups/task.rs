@@ -11,12 +11,12 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, RwLock};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use milena_group::{
-    Command, Coordinator, Effect, Event, Failure, Groups, Now, ProposalId, Reply, RequestId, Settings,
+    Command, Coordinator, Effect, Event, Failure, Groups, ProposalId, Reply, RequestId, Settings,
 };
 use milena_quorum::{LeaderInfo, ProposeError, Proposer};
 use tokio::sync::oneshot;
@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::reports::report;
+use super::shared::SharedCoordinator;
 use super::{Applied, Call, Calls, Catalogs, Query};
 use crate::controller::client_service::{Clients, Position};
 use crate::controller::raft_leadership::is_followed;
@@ -58,8 +59,7 @@ struct Task {
     groups: Arc<RwLock<Groups>>,
     settings: Settings,
     catalogs: Catalogs,
-    started: Instant,
-    coordinator: Option<Coordinator>,
+    coordinator: Arc<SharedCoordinator>,
     /// Consecutive checks that found no quorum.
     failed_checks: u32,
     /// Log index to apply before coordinating again.
@@ -75,7 +75,7 @@ struct Task {
 
 /// Runs until `shutdown`.
 pub(crate) async fn run(
-    mut calls: Calls,
+    Calls { mut queue, coordinator }: Calls,
     raft: Proposer<Applied>,
     groups: Arc<RwLock<Groups>>,
     settings: Settings,
@@ -89,8 +89,7 @@ pub(crate) async fn run(
         groups,
         settings,
         catalogs,
-        started: Instant::now(),
-        coordinator: None,
+        coordinator,
         failed_checks: 0,
         must_apply: None,
         waiting: HashMap::new(),
@@ -107,7 +106,7 @@ pub(crate) async fn run(
     let mut stopped = pin!(shutdown.cancelled());
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     loop {
-        let deadline = task.deadline().map(tokio::time::Instant::from_std);
+        let deadline = task.coordinator.deadline().map(tokio::time::Instant::from_std);
         if let Some(deadline) = deadline.filter(|it| *it != timer.deadline()) {
             timer.as_mut().reset(deadline);
         }
@@ -122,11 +121,11 @@ pub(crate) async fn run(
                 let now = *leader.borrow();
                 task.check_quorum(now);
             }
-            Ok(()) = images.changed(), if task.coordinator.is_some() => task.pass_catalog(),
+            Ok(()) = images.changed(), if task.is_coordinating() => task.pass_catalog(),
             Some(outcome) = task.proposals.next() => task.step(outcome),
             () = &mut timer, if deadline.is_some() => task.step(Event::Tick),
             () = tokio::time::sleep(RETRY_INTERVAL), if !task.quorum_waiters.is_empty() => task.retry_waiting(),
-            count = calls.0.recv_many(&mut taken, CALLS_PER_ROUND) => {
+            count = queue.recv_many(&mut taken, CALLS_PER_ROUND) => {
                 if count == 0 {
                     break;
                 }
@@ -138,13 +137,17 @@ pub(crate) async fn run(
 }
 
 impl Task {
+    fn is_coordinating(&self) -> bool {
+        self.coordinator.lock().is_some()
+    }
+
     /// Stops coordinating after several checks without a quorum: the other members may have a new coordinator, and
     /// requests that wait here for them would wait in vain. When a quorum follows again in the same term, coordination
     /// resumes with the groups as they are in the log.
     fn check_quorum(&mut self, leader: LeaderInfo) {
         let is_cut_off = leader.is_self && !is_followed(&self.raft);
         self.failed_checks = if is_cut_off { self.failed_checks + 1 } else { 0 };
-        match self.coordinator.is_some() {
+        match self.is_coordinating() {
             true if self.failed_checks == MAX_FAILED_CHECKS => {
                 warn!(
                     term = leader.term,
@@ -176,9 +179,9 @@ impl Task {
             event,
             Event::Heartbeat(..) | Event::Join(..) | Event::Sync(..) | Event::ConsumerHeartbeat(..)
         );
-        let is_open = match self.coordinator {
-            Some(_) => !is_followed(&self.raft),
-            None => self.raft.leader().borrow().leader.is_none(),
+        let is_open = match self.is_coordinating() {
+            true => !is_followed(&self.raft),
+            false => self.raft.leader().borrow().leader.is_none(),
         };
         confirms && is_open
     }
@@ -202,7 +205,8 @@ impl Task {
 
     /// Starts coordinating in `term`, or stops.
     fn lead(&mut self, term: Option<u64>) {
-        if let Some(coordinator) = self.coordinator.take() {
+        let former = self.coordinator.lock().take();
+        if let Some(coordinator) = former {
             coordinator.resign(&mut self.effects);
             self.perform();
             // Another coordinator in the same term would take their results for its own.
@@ -211,7 +215,7 @@ impl Task {
         self.must_apply = None;
         if let Some(term) = term {
             self.failed_checks = 0;
-            let now = self.now();
+            let (mut shared, now) = (self.coordinator.lock(), self.coordinator.now());
             let groups = self.groups.read().unwrap();
             info!(term, groups = groups.group_count(), event = "quorum", "coordinating consumer groups");
             let coordinator = Coordinator::new(term, now, &groups, self.settings.clone());
@@ -221,7 +225,7 @@ impl Task {
                      expire for a day, by when it must be right"
                 );
             }
-            self.coordinator = Some(coordinator);
+            *shared = Some(coordinator);
         }
         self.pass_catalog();
     }
@@ -236,7 +240,7 @@ impl Task {
             Call::Request(event, id, reply) => {
                 if self.must_wait(&event) {
                     self.quorum_waiters.push(WaitingRequest { event, id, reply, since: Instant::now() });
-                } else if self.coordinator.is_some() {
+                } else if self.is_coordinating() {
                     self.waiting.insert(id, reply);
                     self.step(event);
                 }
@@ -252,7 +256,7 @@ impl Task {
     }
 
     fn query(&self, query: Query) {
-        let Some(coordinator) = &self.coordinator else { return };
+        let Some(coordinator) = &*self.coordinator.lock() else { return };
         let groups = self.groups.read().unwrap();
         match query {
             Query::Describe(names, answer) => {
@@ -270,9 +274,8 @@ impl Task {
     }
 
     fn step(&mut self, event: Event) {
-        let now = self.now();
-        if let Some(coordinator) = &mut self.coordinator {
-            coordinator.step(now, event, &self.groups.read().unwrap(), &mut self.effects);
+        if let Some(coordinator) = &mut *self.coordinator.lock() {
+            coordinator.step(self.coordinator.now(), event, &self.groups.read().unwrap(), &mut self.effects);
         }
         self.perform();
     }
@@ -300,16 +303,6 @@ impl Task {
                 }
             }
         }
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        let at = self.coordinator.as_ref()?.next_deadline()?;
-        Some(self.started + Duration::from_millis(at))
-    }
-
-    fn now(&self) -> Now {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now { monotonic_ms: self.started.elapsed().as_millis() as u64, unix_ms: unix.as_millis() as i64 }
     }
 }
 

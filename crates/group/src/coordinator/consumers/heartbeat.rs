@@ -60,9 +60,9 @@ impl Turn<'_> {
         has_changed: bool,
     ) -> Option<MemberUpdate> {
         let (id, now) = (heartbeat.member_id.as_str(), self.now.monotonic_ms);
-        let member = group.state.member(id)?;
-        let (ownership, unacknowledged) =
-            (&member.ownership, &mut group.sessions.get_mut(id)?.unacknowledged_since);
+        let revision = group.is_stored().then_some(group.state.header.revision);
+        let (member, session) = (group.state.member(id)?, group.sessions.get_mut(id)?);
+        let (ownership, unacknowledged) = (&member.ownership, &mut session.unacknowledged_since);
         let is_acknowledged = heartbeat.owned.as_ref().is_some_and(|it| ownership.assigned.keys().eq(it));
         let is_overdue =
             !is_acknowledged && unacknowledged.is_some_and(|at| now >= at + REPEAT_ASSIGNMENT_MS);
@@ -71,10 +71,12 @@ impl Turn<'_> {
         if is_acknowledged || tells {
             *unacknowledged = (!is_acknowledged).then_some(now);
         }
+        let is_at_target = ownership.is_at_target();
+        session.at_rest = revision.filter(|_| is_at_target && unacknowledged.is_none());
         let update = MemberUpdate {
             member_id: id.to_owned(),
             member_epoch: group.state.epoch_of(member),
-            heartbeat_interval_ms: self.heartbeat_interval_ms(group, member),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(group, is_at_target),
             assignment: tells.then(|| ownership.assigned.keys().copied().collect()),
         };
         match ownership.revoking.is_empty() {
@@ -86,9 +88,8 @@ impl Turn<'_> {
 
     /// A member hears of a change only in an answer, so the interval is as short as the load allows: at rest, one
     /// heartbeat per millisecond over all groups.
-    pub(super) fn heartbeat_interval_ms(&self, group: &LiveConsumerGroup, member: &ConsumerMember) -> i32 {
+    pub(super) fn heartbeat_interval_ms(&self, group: &LiveConsumerGroup, is_at_target: bool) -> i32 {
         let is_unsettled = group.assigned_at.is_some_and(|at| self.now.monotonic_ms < at + UNSETTLED_MS);
-        let is_at_target = group.state.is_share_group() || member.ownership.is_at_target();
         let wanted = match () {
             () if group.state.is_assigning() || !is_at_target => {
                 WAITING_INTERVAL_MS.max(group.state.len() / WAITING_RATE)

@@ -1,6 +1,6 @@
 //! One consumer group as its coordinator sees it: the group with all decisions so far, and what waits for the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use prost::Message;
@@ -19,7 +19,9 @@ pub(super) struct LiveConsumerGroup {
     pub id: Arc<str>,
     /// Ahead of the applied group by `in_flight` and `next`. Its revision is that of the applied group.
     pub state: ConsumerGroup,
-    pub sessions: BTreeMap<Arc<str>, MemberSession>,
+    /// Hashed, because a search among thousands of ids costs more than the rest of a heartbeat. No decision may depend on
+    /// their order.
+    pub sessions: HashMap<Arc<str>, MemberSession>,
     pub patterns: Patterns,
     pub timings: GroupTimings,
     /// Index of the catalog that `timings` are from.
@@ -51,6 +53,8 @@ pub(super) struct MemberSession {
     pub rebalance_alarm: Alarm,
     /// When the member was sent an assignment that it has not reported back.
     pub unacknowledged_since: Option<u64>,
+    /// The revision of the group at which the member was found to have its target, and to know it.
+    pub at_rest: Option<u64>,
 }
 
 /// What one entry of the log decides.

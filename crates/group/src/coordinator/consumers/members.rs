@@ -217,7 +217,7 @@ impl Turn<'_> {
         self.desk.timers.forget(session.rebalance_alarm, timer(group, id, MemberTimeout::Rebalance));
     }
 
-    fn after(&self, timeout_ms: i32) -> u64 {
+    pub(super) fn after(&self, timeout_ms: i32) -> u64 {
         self.now.monotonic_ms.saturating_add(u64::try_from(timeout_ms).unwrap_or(0))
     }
 }
@@ -230,6 +230,6 @@ impl LiveConsumerGroup {
     }
 }
 
-fn timer(group: &Arc<str>, member_id: &str, timeout: MemberTimeout) -> Timer {
+pub(super) fn timer(group: &Arc<str>, member_id: &str, timeout: MemberTimeout) -> Timer {
     Timer::Consumer(Arc::clone(group), ConsumerTimer::Member(member_id.into(), timeout))
 }

@@ -11,6 +11,7 @@ mod describe;
 mod heartbeat;
 mod live;
 mod members;
+mod rest;
 mod share_heartbeat;
 mod target;
 

@@ -61,7 +61,7 @@ impl Turn<'_> {
         Ok(MemberUpdate {
             member_id: id.clone(),
             member_epoch: group.state.epoch_of(member),
-            heartbeat_interval_ms: self.heartbeat_interval_ms(group, member),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(group, true),
             assignment: tells.then(|| member.ownership.target.clone()),
         })
     }
