@@ -138,7 +138,7 @@ mod tests {
             raft.clone(),
             groups,
             Settings::default(),
-            groups::Catalogs::empty(),
+            groups::Catalogs::empty(milena_levels::Level::FIRST),
             stop.clone(),
         ));
         // Refused until the task has noticed that this node leads.

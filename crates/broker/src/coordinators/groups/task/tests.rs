@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
-use milena_group::{Heartbeat, Join, Protocol, Refusal, Sync};
+use milena_group::{BareHeartbeat, ConsumerHeartbeat, Heartbeat, Join, Protocol, Refusal, Sync};
+use milena_levels::Level;
 use milena_quorum::message::{
     AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -104,6 +105,17 @@ fn join() -> Join {
     }
 }
 
+fn consumer_join() -> Box<ConsumerHeartbeat> {
+    Box::new(ConsumerHeartbeat {
+        group: "new".to_owned(),
+        member_id: "m".to_owned(),
+        rebalance_timeout_ms: Some(1_000),
+        topics: Some(Vec::new()),
+        owned: Some(Default::default()),
+        ..Default::default()
+    })
+}
+
 /// Repeats a request until it returns `wanted`.
 async fn until<T: PartialEq, F: Future<Output = T>>(wanted: T, mut ask: impl FnMut() -> F) {
     let asked = async {
@@ -147,7 +159,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
     let stop = CancellationToken::new();
     let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), PATIENCE);
     let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
-    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
+    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(Level::NEWEST), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
     let (group, member_id) = ("g".to_owned(), "c-1".to_owned());
     let sync = Sync {
@@ -168,10 +180,18 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
         async move { coordination.join(Join { fresh_uuid: "2".to_owned(), ..join() }).await }
     });
     until(Err(Refusal::RebalanceInProgress), || coordination.heartbeat(heartbeat.clone())).await;
+    let member_epoch = coordination.consumer_heartbeat(consumer_join()).await.unwrap().member_epoch;
+    coordination
+        .consumer_heartbeat(Box::new(ConsumerHeartbeat { member_epoch, ..*consumer_join() }))
+        .await
+        .unwrap();
+    let at_rest = BareHeartbeat { group: "new", member_id: "m", member_epoch, instance_id: None };
+    until(true, || ready(coordination.renew(at_rest).is_some())).await;
 
     // A short loss of the quorum delays requests but ends no session.
     wire.0.is_cut.store(true, Ordering::SeqCst);
     until(false, || ready(is_followed(&leader))).await;
+    assert_eq!(coordination.renew(at_rest), None);
     let late = tokio::spawn({
         let (coordination, heartbeat) = (coordination.clone(), heartbeat.clone());
         async move { coordination.heartbeat(heartbeat).await }
@@ -204,17 +224,9 @@ async fn command_of_a_higher_level_than_the_clusters_is_not_written() {
     let (coordination, calls) =
         Coordination::new(state.groups.clone(), raft.handle(), Duration::from_secs(60));
     let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
-    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(), stop.clone()));
+    tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(Level::FIRST), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
-    let heartbeat = milena_group::ConsumerHeartbeat {
-        group: "new".to_owned(),
-        member_id: "m".to_owned(),
-        rebalance_timeout_ms: Some(1_000),
-        topics: Some(Vec::new()),
-        owned: Some(Default::default()),
-        ..Default::default()
-    };
-    let refused = coordination.consumer_heartbeat(Box::new(heartbeat)).await;
+    let refused = coordination.consumer_heartbeat(consumer_join()).await;
     assert_eq!(refused, Err(Refusal::CoordinatorNotAvailable.into()));
     assert!(!coordination.read().await.unwrap().contains("new"));
     stop.cancel();
