@@ -12,6 +12,7 @@ from harness.cluster import Cluster, Load
 from harness.drivers import NEUTRAL, until
 from harness.monitoring import PATIENT, milena
 from harness.share_groups import ShareGroup
+from harness.share_sessions import ShareSession, partitions_of
 from harness.subscribers import PATIENCE, Subscribers
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the Raft groups are Milena's")
@@ -198,6 +199,26 @@ def test_groups_lose_nothing_when_brokers_are_cut_off(tmp_path):
     if not network.is_possible():
         pytest.skip("network namespaces take root")
     drill(network.NamespacedCluster(tmp_path, SETTINGS), "cut off")
+
+
+def test_follower_names_the_leader_only_if_its_metadata_is_current(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create(TOPIC, 1)
+        leader = cluster.leader(TOPIC)
+        follower = cluster.brokers[leader % 3 + 1]
+        topic = cluster.metadata([TOPIC])["topics"][0]
+        session = ShareSession(follower.address, "queue", "member", topic["topic_id"])
+
+        def error_and_leader():
+            [partition] = partitions_of(session.ask("ShareFetch"))
+            return partition["error_code"], partition["current_leader"]["leader_id"]
+
+        until(lambda: error_and_leader() == (6, leader), PATIENCE, error_and_leader)
+        for broker in cluster.brokers.values():
+            if broker is not follower:
+                broker.freeze()
+        assert error_and_leader() == (6, -1)
+        cluster.make_whole()
 
 
 def test_state_of_a_share_group_follows_the_voters(tmp_path):

@@ -39,7 +39,7 @@ use meters::ShareMeters;
 use partition::{Tenure, WriteQueue};
 use store::ShareStore;
 
-/// Longest wait of a new session for the coordinator's latest state.
+/// Longest wait of a request for the latest state of a Raft group.
 const CATCH_UP_TIME: Duration = Duration::from_millis(500);
 
 /// The share partitions that this broker leads, and the sessions of their members.
@@ -147,6 +147,18 @@ impl Shares {
         let caught_up =
             raft_status::catch_up(&self.cluster.coordination_raft, self.cluster.members.peers.as_ref());
         let _ = tokio::time::timeout(CATCH_UP_TIME, caught_up).await;
+    }
+
+    /// Waits a moment until this broker knows every change of leaders that was committed before the call. Returns whether
+    /// it does.
+    pub(crate) async fn learn_leaders(&self) -> bool {
+        let Cluster { cluster_raft, members, committed, view, .. } = &*self.cluster;
+        let caught_up = async {
+            let is_committed_known = raft_status::catch_up(cluster_raft, members.peers.as_ref()).await;
+            let index = committed.image().index();
+            is_committed_known && view.indexes().wait_for(|it| *it >= index).await.is_ok()
+        };
+        tokio::time::timeout(CATCH_UP_TIME, caught_up).await.unwrap_or(false)
     }
 
     /// On what terms this broker leads the share partition now.

@@ -89,13 +89,26 @@ impl MemberRequest {
         }
     }
 
-    /// The partition's leader, if `code` sends the client there and it is another broker.
-    pub(super) fn leader(&self, (topic_id, index): PartitionId, code: ErrorCode) -> Option<Leader> {
+    /// The leaders of the partitions whose error sends the client to another broker.
+    ///
+    /// The client may have newer metadata than this broker, and these requests carry no leader epoch that would tell.
+    /// franz-go follows an outdated answer and stays with a dead leader, so no leader is named that may be outdated.
+    pub(super) async fn leaders(
+        &self,
+        errors: Vec<(PartitionId, ErrorCode)>,
+    ) -> BTreeMap<PartitionId, Leader> {
+        let is_misdirected = |code| code == ErrorCode::NotLeaderOrFollower;
+        if !errors.iter().any(|it| is_misdirected(it.1)) || !self.shares().learn_leaders().await {
+            return BTreeMap::new();
+        }
+        let misdirected = errors.into_iter().filter(|it| is_misdirected(it.1));
+        misdirected.filter_map(|(id, _)| Some((id, self.leader(id)?))).collect()
+    }
+
+    fn leader(&self, (topic_id, index): PartitionId) -> Option<Leader> {
         let partitions = &self.shares().partitions;
         let (id, epoch) = partitions.leader(&TopicRef::Id(topic_id), index)?;
-        if code != ErrorCode::NotLeaderOrFollower
-            || partitions.get(topic_id, index).is_some_and(|it| it.is_leader())
-        {
+        if partitions.get(topic_id, index).is_some_and(|it| it.is_leader()) {
             return None;
         }
         let endpoint = partitions.view().endpoint(BrokerId(id), &self.context.session.listener)?;

@@ -55,9 +55,11 @@ fn batch(it: share_acknowledge::AcknowledgementBatch) -> AcknowledgementBatch {
 
 async fn response(member: MemberRequest, acknowledged: Acknowledged) -> ShareAcknowledgeResponse {
     let mut endpoints = BTreeMap::new();
-    let partitions = acknowledged.confirmed().await.into_iter().map(|(id, result)| {
-        let leader = result.as_ref().err().and_then(|it| member.leader(id, it.code));
-        let current_leader = leader.map(|it| {
+    let results = acknowledged.confirmed().await;
+    let errors = results.iter().filter_map(|(id, it)| Some((*id, it.as_ref().err()?.code))).collect();
+    let mut leaders = member.leaders(errors).await;
+    let partitions = results.into_iter().map(|(id, result)| {
+        let current_leader = leaders.remove(&id).map(|it| {
             let (host, port) = (it.endpoint.host.into(), it.endpoint.port.into());
             endpoints
                 .insert(it.id, NodeEndpoint { node_id: it.id, host, port, rack: it.rack.map(Into::into) });

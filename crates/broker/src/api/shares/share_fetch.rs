@@ -105,20 +105,23 @@ fn batch(it: share_fetch::AcknowledgementBatch) -> AcknowledgementBatch {
 async fn finish(member: MemberRequest, acknowledged: Acknowledged, acquiring: Acquiring) -> Outcome {
     let acknowledged = acknowledged.confirmed().await;
     let (fetched, throttle) = acquiring.run(&member, acknowledged.values().any(Result::is_err)).await;
+    let refused = acknowledged.iter().filter_map(|(id, it)| Some((*id, it.as_ref().err()?.code)));
+    let failed = fetched.iter().filter_map(|(id, it)| Some((*id, *it.as_ref().err()?)));
+    let errors = refused.chain(failed).collect();
+    let mut leaders = member.leaders(errors).await;
     let mut results: BTreeMap<_, _> = acknowledged.into_iter().map(|(id, it)| (id, (it, Ok(None)))).collect();
     for (id, taken) in fetched {
         results.entry(id).or_insert((Ok(()), Ok(None))).1 = taken.map(Some);
     }
     let mut endpoints = BTreeMap::new();
     let partitions = results.into_iter().map(|(id, (acknowledged, fetched))| {
-        let codes = [fetched.as_ref().err().copied(), acknowledged.as_ref().err().map(|it| it.code)];
-        let current_leader = codes.into_iter().flatten().find_map(|code| member.leader(id, code)).map(|it| {
+        let current_leader = leaders.remove(&id).map(|it| {
             let (host, port) = (it.endpoint.host.into(), it.endpoint.port.into());
             endpoints
                 .insert(it.id, NodeEndpoint { node_id: it.id, host, port, rack: it.rack.map(Into::into) });
             LeaderIdAndEpoch { leader_id: it.id, leader_epoch: it.epoch }
         });
-        let unknown = if codes == [None, None] { 0 } else { -1 };
+        let unknown = if fetched.is_ok() && acknowledged.is_ok() { 0 } else { -1 };
         let current_leader =
             current_leader.unwrap_or(LeaderIdAndEpoch { leader_id: unknown, leader_epoch: unknown });
         let (acknowledge_error_code, acknowledge_error_message) = code_and_message(acknowledged);
