@@ -4,6 +4,7 @@ MILENA_TEST_BROKER chooses (`milena`, the default, or `apache`); MILENA_BIN name
 they talk to, and were written against Apache Kafka first.
 """
 
+import contextlib
 import os
 import pathlib
 import random
@@ -143,8 +144,10 @@ class Broker:
     def freeze(self, frozen=True):
         """Stops or continues the process with those that it has started, as a container's runtime does."""
         for thread in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
-            for child in (thread / "children").read_text().split():
-                os.kill(int(child), signal.SIGSTOP if frozen else signal.SIGCONT)
+            # A thread may end meanwhile.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                for child in (thread / "children").read_text().split():
+                    os.kill(int(child), signal.SIGSTOP if frozen else signal.SIGCONT)
         os.kill(self.pid, signal.SIGSTOP if frozen else signal.SIGCONT)
 
     def resident_bytes(self):
