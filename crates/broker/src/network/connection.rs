@@ -114,8 +114,8 @@ pub(crate) async fn serve(
     debug!(%peer, reason = %end, "connection ended");
 }
 
-/// One connection. `start` starts the request in a frame and is told whether it is the only one in progress; `answered`
-/// gets its times.
+/// One connection. `start` gets each frame, and whether all earlier requests are answered. `answered` gets the times of
+/// each request.
 struct Connection<S, A> {
     stream: Stream,
     frames: FrameReader,

@@ -154,9 +154,12 @@ impl Shares {
     pub(crate) async fn learn_leaders(&self) -> bool {
         let Cluster { cluster_raft, members, committed, view, .. } = &*self.cluster;
         let caught_up = async {
-            let is_committed_known = raft_status::catch_up(cluster_raft, members.peers.as_ref()).await;
+            if !raft_status::catch_up(cluster_raft, members.peers.as_ref()).await {
+                return false;
+            }
             let index = committed.image().index();
-            is_committed_known && view.indexes().wait_for(|it| *it >= index).await.is_ok()
+            view.applied(index).await;
+            true
         };
         tokio::time::timeout(CATCH_UP_TIME, caught_up).await.unwrap_or(false)
     }

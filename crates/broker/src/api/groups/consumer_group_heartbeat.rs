@@ -46,7 +46,8 @@ pub(crate) fn start(context: Context<Parts>, mut request: ConsumerGroupHeartbeat
     }
 }
 
-/// The heartbeat interval, if the request only renews a session. It must not overtake an earlier request.
+/// Renews the session of a member at rest and returns its heartbeat interval. A heartbeat behind an unanswered request
+/// gets `None`, because it would overtake that request.
 fn renew(context: &Context<Parts>, request: &ConsumerGroupHeartbeatRequest) -> Option<i32> {
     let (coordination, view, _) = &context.parts;
     let is_bare = request.rebalance_timeout_ms == -1

@@ -2,9 +2,11 @@
 
 use std::hint::spin_loop;
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use milena_group::{Coordinator, Now};
+
+use crate::clock;
 
 /// Attempts of a connection to take the lock: a few microseconds.
 const TRIES: usize = 200;
@@ -32,8 +34,7 @@ impl SharedCoordinator {
 
     /// To be read under the lock, so that the coordinator's time never goes back.
     pub(super) fn now(&self) -> Now {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now { monotonic_ms: self.started.elapsed().as_millis() as u64, unix_ms: unix.as_millis() as i64 }
+        Now { monotonic_ms: self.started.elapsed().as_millis() as u64, unix_ms: clock::unix_ms() }
     }
 
     /// When the coordinator's next timer is due.
