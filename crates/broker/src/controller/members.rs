@@ -1,14 +1,16 @@
 //! Membership of the Raft groups: their leaders make the changes, and other nodes send requests to them.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use milena_group::{Groups, ShareQuorum};
 use milena_peer::message::change_members_request::Change;
 use milena_peer::message::change_members_response::Outcome;
 use milena_peer::message::{ChangeMembersRequest, NotLeader, Peer};
 use milena_peer::{Addresses, Peers};
 use milena_quorum::{ChangeError, GroupHandle, GroupStatus, NodeId};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::raft_status;
 use crate::controller::raft_leadership;
@@ -172,8 +174,10 @@ fn store_address(addresses: &Addresses, peer: &Peer) {
 pub(crate) struct Members {
     /// `cluster` and `coordination`.
     pub(crate) groups: [GroupHandle; 2],
-    /// Once it is formed, it has the members of `coordination`.
+    /// Once it is formed, its leader gives it the members of `coordination`.
     pub(crate) share: GroupHandle,
+    /// The state of `coordination`, which says whether `share` is formed.
+    pub(crate) coordinated: Arc<RwLock<Groups>>,
     pub(crate) addresses: Addresses,
     pub(crate) peers: Option<Peers>,
 }
@@ -200,12 +204,40 @@ impl Members {
         self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())).collect()
     }
 
-    /// Makes a change to all groups, one after the other.
+    /// Makes a change to `cluster` and `coordination`, and waits until `share` has the same voters.
+    ///
+    /// The change is not sent to `share`. That group may still lack an earlier change, and a removal before an earlier
+    /// addition would leave it with too few voters to survive a failure.
     pub(crate) async fn change(&self, change: &Change) -> Result<(), MembersError> {
-        for group in self.formed() {
+        for group in &self.groups {
             self.change_one(group, change).await?;
         }
-        Ok(())
+        if matches!(change, Change::AddLearner(_)) {
+            return Ok(());
+        }
+        timeout(PATIENCE, self.await_share()).await.map_err(|_| MembersError::TimedOut {
+            group: self.share.id().name(),
+            last: "its voters are not yet those of coordination; start all voters".to_owned(),
+        })
+    }
+
+    /// Waits until `share` has committed the voters of `coordination`, if a share group has made it necessary.
+    async fn await_share(&self) {
+        let ([_, coordination], peers) = (&self.groups, self.peers.as_ref());
+        // A new node may not have read yet that `share` is formed.
+        while !raft_status::catch_up(coordination, peers).await {
+            tokio::time::sleep(PAUSE).await;
+        }
+        while self.coordinated.read().unwrap().share_quorum() != ShareQuorum::Unneeded {
+            let present = raft_status::of_leader(&self.share, peers).await;
+            if present.leader.is_some()
+                && present.voters == coordination.status().voters
+                && self.share.wait_applied(present.last_index.unwrap_or(0)).await
+            {
+                return;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     /// Whether this node is a member of `cluster` and `coordination`, by its own information.

@@ -100,6 +100,7 @@ impl Joined {
         let members = Members {
             groups: [quorum.cluster.handle(), quorum.coordination.handle()],
             share: quorum.shares.raft.handle(),
+            coordinated: Arc::clone(&quorum.coordinated.groups),
             addresses: peering.as_ref().map(|it| it.join_service.addresses.clone()).unwrap_or_default(),
             peers: quorum.peers.clone(),
         };

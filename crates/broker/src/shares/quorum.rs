@@ -95,7 +95,7 @@ impl QuorumKeeper {
         }
     }
 
-    /// Makes the members those of `coordination` while this node leads.
+    /// Makes the members those of `coordination` while this node leads. No other code changes them.
     async fn follow_members(&self) {
         let (raft, Some(peers)) = (&self.store.raft, &self.members.peers) else { return };
         let mut leader = raft.leader();
