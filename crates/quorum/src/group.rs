@@ -131,15 +131,21 @@ impl GroupHandle {
         let metrics = self.inner.raft.data_metrics();
         let now = metrics.borrow_watched();
         let last_log = now.last_log.map(|at| (at.committed_leader_id().term, at.index()));
-        let metrics = self.inner.raft.server_metrics();
-        let is_quorum = metrics.borrow_watched().membership_config.voter_ids().eq([self.inner.node]);
         let quorum_acked_ago = match &now.last_quorum_acked {
             _ if !leader.is_self => None,
             // A quorum of one needs no acknowledgement.
-            _ if is_quorum => Some(Duration::ZERO),
+            _ if self.is_only_voter() => Some(Duration::ZERO),
             acked => acked.as_ref().map(|acked| acked.elapsed()),
         };
         Vitals { leader, last_log, quorum_acked_ago }
+    }
+
+    /// Allocates nothing, unlike openraft's `voter_ids`: a coordinator asks for every heartbeat.
+    fn is_only_voter(&self) -> bool {
+        let metrics = self.inner.raft.server_metrics();
+        let now = metrics.borrow_watched();
+        let mut voters = now.membership_config.membership().get_joint_config().iter().flatten().peekable();
+        voters.peek().is_some() && voters.all(|id| *id == self.inner.node)
     }
 
     /// Transfers the leadership to `to`, if it is up to date. Watch [`GroupHandle::leader`] for the outcome: this node

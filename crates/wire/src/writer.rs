@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::{EncodeError, Records, Text, Uuid};
+use crate::{EncodeError, Records, SpareBuffer, Text, Uuid};
 
 /// From this length on a slice is chained instead of copied: one more element of a vectored
 /// write costs about as much as copying this many bytes.
@@ -29,7 +29,8 @@ impl Writer {
 
     /// An empty frame with room for `capacity` bytes of small fields.
     pub fn with_capacity(capacity: usize) -> Self {
-        Writer { buffer: BytesMut::with_capacity(capacity), ..Writer::default() }
+        thread_local!(static SPARE: SpareBuffer = SpareBuffer::default());
+        Writer { buffer: SPARE.with(|spare| spare.take(capacity)), ..Writer::default() }
     }
 
     /// Bytes written so far, chained ones included.

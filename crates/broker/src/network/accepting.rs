@@ -23,7 +23,6 @@ use crate::network::listener_sasl::ListenerSasl;
 use crate::network::listener_tls::ListenerTls;
 use crate::network::login::{self, Refused};
 use crate::network::pending_logins::PendingLogin;
-use crate::network::request_meter::RequestMeter;
 use crate::network::session_login::SessionLogin;
 use crate::network::unserved_clients::UnservedClients;
 
@@ -79,6 +78,7 @@ pub(crate) async fn accept(
         };
         let accepted = tokio::select! {
             () = closing.cancelled() => break,
+            () = shutdown.cancelled() => break,
             accepted = next => accepted,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
         };
@@ -108,7 +108,7 @@ pub(crate) async fn accept(
                     };
                     if let Err(wait) = services.quotas.connected(peer.ip()).await {
                         // Closed at once, the client would connect again at once.
-                        shutdown.run_until_cancelled(tokio::time::sleep(wait)).await;
+                        tokio::time::sleep(wait).await;
                         return debug!(%peer, ?wait, "client disconnected: connection_creation_rate");
                     }
                     if let Err(refusal) =
@@ -126,7 +126,9 @@ pub(crate) async fn accept(
         }
     }
     drop(listener);
-    while connections.join_next().await.is_some() {}
+    // The connections do not watch the token themselves: that would take its lock for every request.
+    shutdown.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
+    connections.shutdown().await;
     Ok(())
 }
 
@@ -144,12 +146,9 @@ async fn serve(
     let opening = handshake::open(accepted, entrance.tls.as_deref());
     let Some(opened) = end.run_until_cancelled(opening).await else { return Ok(()) };
     let mut stream = opened?;
-    let meter = Arc::new(RequestMeter::new(&services));
-    let dispatcher = |principal, has_token| {
-        let session = Session::new(Arc::clone(&entrance.name), peer, principal, &services);
-        let session = Session { has_token, ..session };
-        Dispatcher::new(Arc::clone(&services), session, Arc::clone(&limits.unserved), Arc::clone(&meter))
-    };
+    let session = |principal| Session::new(Arc::clone(&entrance.name), peer, principal, &services);
+    let dispatcher =
+        |principal| Dispatcher::new(Arc::clone(&services), session(principal), Arc::clone(&limits.unserved));
     let Some(sasl) = &entrance.sasl else {
         let principal = principal_of(&stream, &entrance.names)?;
         if stream.peer_certificate().is_some()
@@ -158,16 +157,16 @@ async fn serve(
             // openssl prints a subject in another order than access control lists need it.
             info!(%peer, listener = &*entrance.name, principal = principal.as_str(), "client with a certificate connected");
         }
-        let dispatcher = dispatcher(principal, false);
+        let dispatcher = dispatcher(principal);
         services.meters.successful_authentications.add(entrance.has_logins().into());
         drop(pending);
         let frames = FrameReader::new(limits.request_max_bytes, &limits.budget);
-        connection::serve(stream, frames, dispatcher, limits.clone(), shutdown).await;
+        connection::serve(stream, frames, dispatcher, limits.clone()).await;
         return Ok(());
     };
     let pending = pending.expect("a listener with logins counts those that are pending");
     let mut frames = FrameReader::for_login(sasl.max_token, &limits.login_budget);
-    let stranger = dispatcher(Principal::anonymous(), false);
+    let stranger = dispatcher(Principal::anonymous());
     // Boxed, so that the task of a client without a login has no room for one.
     let versions = |frame| stranger.start(frame, true);
     let login = Box::pin(login::login(peer.ip(), &pending, &mut stream, &mut frames, sasl, versions));
@@ -178,9 +177,10 @@ async fn serve(
     let (principal, has_token) = (identity.principal.clone(), identity.delegation_token.is_some());
     let login = Arc::new(SessionLogin::new(peer.ip(), Arc::clone(sasl), identity));
     let frames = frames.with_limits(limits.request_max_bytes, &limits.budget);
-    let dispatcher = dispatcher(principal.clone(), has_token).with_login(Arc::clone(&login));
+    let dispatcher =
+        stranger.with_login(Session { has_token, ..session(principal.clone()) }, Arc::clone(&login));
     let is_revoked = tokio::select! {
-        () = connection::serve(stream, frames, dispatcher, limits.clone(), shutdown) => false,
+        () = connection::serve(stream, frames, dispatcher, limits.clone()) => false,
         () = login.revoked() => true,
     };
     if let Some(refused) = login.refused() {

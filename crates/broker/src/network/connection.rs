@@ -12,7 +12,6 @@
 //! A single task serves the connection, so that a request with an immediate response needs no hand-over between
 //! threads.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -22,8 +21,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_transport::Stream;
 use milena_wire::ApiKey;
+use smallvec::SmallVec;
 use tokio::time::{Instant, Sleep};
-use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use crate::api::response::{Outcome, Started};
@@ -86,40 +85,31 @@ enum End {
     Idle,
     #[error("closed by the client")]
     Client,
-    #[error("broker shuts down")]
-    Shutdown,
 }
 
-/// Serves a connection until either side ends it.
-pub(crate) async fn serve(
-    stream: Stream,
-    frames: FrameReader,
-    dispatcher: Dispatcher,
-    limits: Limits,
-    shutdown: CancellationToken,
-) {
+/// Serves a connection until either side ends it, or until the future is dropped.
+pub(crate) async fn serve(stream: Stream, frames: FrameReader, dispatcher: Dispatcher, limits: Limits) {
     let peer = stream.peer_addr().map_or_else(|_| "unknown".to_owned(), |address| address.to_string());
     let alternatives = Arc::clone(&limits.alternatives);
     let answered = |request: &AnsweredRequest| dispatcher.answered(request);
     let start = |frame, is_alone| dispatcher.start(frame, is_alone);
     let mut connection = Connection::new(stream, frames, start, answered, limits);
-    let end = tokio::select! {
-        end = connection.run() => end,
-        () = shutdown.cancelled() => End::Shutdown,
-    };
-    connection.stream.announce_end();
+    let end = connection.run().await;
     if let End::Input(error) = &end {
         dispatcher.log_foreign_input(error, &alternatives);
     }
     debug!(%peer, reason = %end, "connection ended");
 }
 
+/// The requests in progress, oldest first. A single one needs no memory of its own.
+type UnderWay = SmallVec<[Started; 1]>;
+
 /// One connection. `start` gets each frame, and whether all earlier requests are answered. `answered` gets the times of
 /// each request.
 struct Connection<S, A> {
     stream: Stream,
     frames: FrameReader,
-    under_way: VecDeque<Started>,
+    under_way: UnderWay,
     /// Bytes of the responses in `under_way`.
     ready_bytes: usize,
     /// Accounts for these bytes and for those of the current response that the client has not yet read.
@@ -132,12 +122,18 @@ struct Connection<S, A> {
     limits: Limits,
 }
 
+impl<S, A> Drop for Connection<S, A> {
+    fn drop(&mut self) {
+        self.stream.announce_end();
+    }
+}
+
 impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
     fn new(stream: Stream, frames: FrameReader, start: S, answered: A, limits: Limits) -> Self {
         Self {
             stream,
             frames,
-            under_way: VecDeque::new(),
+            under_way: UnderWay::new(),
             ready_bytes: 0,
             unsent: limits.answers.charge(),
             muted_until: None,
@@ -173,7 +169,7 @@ impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
                 self.mute(*pause);
             }
             self.ready_bytes += started.ready_bytes();
-            self.under_way.push_back(started);
+            self.under_way.push(started);
         }
         if self.send_ready().await? {
             return Ok(());
@@ -220,35 +216,41 @@ impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
 
     /// Whether the newest request does not allow others to start yet.
     fn is_gated(&self) -> bool {
-        matches!(self.under_way.back(), Some(Started::Gated(_)))
+        matches!(self.under_way.last(), Some(Started::Gated(_)))
     }
 
     /// Sends the ready responses at the head of the queue. Returns whether there were any.
     async fn send_ready(&mut self) -> Result<bool, End> {
-        let (mut slices, mut settled) = (VecDeque::new(), 0);
-        let mut refused = None;
-        while let Some(Started::Done(_)) = self.under_way.front() {
+        let (mut slices, mut settled) = (Vec::new(), 0);
+        let (mut refused, mut longest_pause) = (None, None);
+        for started in &mut self.under_way {
+            self.ready_bytes = self.ready_bytes.saturating_sub(started.ready_bytes());
+            let Started::Done(outcome) = started else { break };
             settled += 1;
-            match self.under_way.pop_front() {
-                Some(Started::Done(Outcome::Answer(answer))) => {
-                    self.ready_bytes = self.ready_bytes.saturating_sub(answer.iter().map(Bytes::len).sum());
-                    slices.extend(answer);
+            let answer = match outcome {
+                Outcome::Answer(answer) => answer,
+                Outcome::Throttled(answer, pause) => {
+                    longest_pause = longest_pause.max(Some(*pause));
+                    answer
                 }
-                Some(Started::Done(Outcome::Throttled(answer, pause))) => {
-                    self.ready_bytes = self.ready_bytes.saturating_sub(answer.iter().map(Bytes::len).sum());
-                    slices.extend(answer);
-                    self.mute(pause);
-                }
-                Some(Started::Done(Outcome::Close(why))) => {
-                    refused = Some(why);
+                Outcome::Silence => continue,
+                Outcome::Close(why) => {
+                    refused = Some(*why);
                     break;
                 }
-                _ => {}
+            };
+            match slices.is_empty() {
+                true => slices = std::mem::take(answer),
+                false => slices.append(answer),
             }
+        }
+        self.under_way.drain(..settled);
+        if let Some(pause) = longest_pause {
+            self.mute(pause);
         }
         let (unsent, behind) = (&mut self.unsent, self.ready_bytes);
         let waits = |left| unsent.set(behind + left);
-        write_all(&mut self.stream, slices, self.limits.max_idle, waits).await.map_err(End::Output)?;
+        write_all(&mut self.stream, slices.into(), self.limits.max_idle, waits).await.map_err(End::Output)?;
         self.unsent.set(self.ready_bytes);
         if settled > 0 {
             self.clock.sent(settled, std::time::Instant::now(), &self.answered);
@@ -276,13 +278,9 @@ async fn idle_for(max_idle: Duration, mut timer: Pin<&mut Sleep>) {
 /// Polls the requests in progress and begins those that may begin. Ready when the oldest request is complete, so that
 /// all ready responses are sent together, or when the newest one allows others to start. Adds the bytes of the
 /// responses to `ready_bytes`.
-fn settle(
-    under_way: &mut VecDeque<Started>,
-    ready_bytes: &mut usize,
-    context: &mut TaskContext<'_>,
-) -> Poll<()> {
+fn settle(under_way: &mut UnderWay, ready_bytes: &mut usize, context: &mut TaskContext<'_>) -> Poll<()> {
     let (mut done, mut is_open) = (0, false);
-    if let Some(newest) = under_way.back_mut()
+    if let Some(newest) = under_way.last_mut()
         && let Started::Gated(gate) = newest
         && let Poll::Ready(opened) = gate.as_mut().poll(context)
     {
@@ -307,7 +305,7 @@ fn settle(
         *started = Started::Done(outcome);
         *ready_bytes += started.ready_bytes();
     }
-    for (at, started) in under_way.range_mut(done..).enumerate() {
+    for (at, started) in under_way[done..].iter_mut().enumerate() {
         match started {
             // The oldest request was polled above.
             Started::Waiting(_) if at == 0 => {}
@@ -343,7 +341,7 @@ mod tests {
     struct Requests {
         begun: Arc<Mutex<Vec<usize>>>,
         tell: Vec<Option<oneshot::Sender<()>>>,
-        under_way: VecDeque<Started>,
+        under_way: UnderWay,
     }
 
     impl Requests {
@@ -360,12 +358,12 @@ mod tests {
 
         fn prompt(&mut self) {
             let request = self.request();
-            self.under_way.push_back(Started::Prompt(Prompt::new(request)));
+            self.under_way.push(Started::Prompt(Prompt::new(request)));
         }
 
         fn waiting(&mut self) {
             let request = self.request();
-            self.under_way.push_back(Started::Waiting(request));
+            self.under_way.push(Started::Waiting(request));
         }
 
         /// Completes `these`. Returns the requests that have begun, the number of completed ones at the head of the

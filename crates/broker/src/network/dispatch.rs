@@ -48,23 +48,19 @@ pub(crate) struct Dispatcher {
     /// On a listener with logins.
     login: Option<Arc<SessionLogin>>,
     unserved: Arc<UnservedClients>,
-    meter: Arc<RequestMeter>,
+    meter: RequestMeter,
 }
 
 impl Dispatcher {
     /// The dispatcher of one client.
-    pub(crate) fn new(
-        services: Arc<Services>,
-        session: Session,
-        unserved: Arc<UnservedClients>,
-        meter: Arc<RequestMeter>,
-    ) -> Self {
+    pub(crate) fn new(services: Arc<Services>, session: Session, unserved: Arc<UnservedClients>) -> Self {
+        let meter = RequestMeter::new(&services);
         Self { services, session: Arc::new(session), login: None, unserved, meter }
     }
 
-    /// The same for a client that has logged in.
-    pub(crate) fn with_login(self, login: Arc<SessionLogin>) -> Self {
-        Self { login: Some(login), ..self }
+    /// Goes on with the session of the client, which has logged in.
+    pub(crate) fn with_login(self, session: Session, login: Arc<SessionLogin>) -> Self {
+        Self { session: Arc::new(session), login: Some(login), ..self }
     }
 
     /// Starts one request. A response that needs no waiting is ready when this returns. `is_alone` if all earlier

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use milena_wire::SpareBuffer;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 use crate::memory_budget::{Charge, MemoryBudget};
@@ -90,8 +91,8 @@ impl FrameReader {
         }
         self.buffer.advance(PREFIX);
         let frame = self.buffer.split_to(size).freeze();
-        if size > self.common && self.buffer.is_empty() {
-            // Otherwise the connection would keep the buffer of its largest request.
+        if self.buffer.is_empty() && (size > self.common || self.sends_little) {
+            // Otherwise the connection would keep the buffer of its largest request, or the thread's spare one.
             self.buffer = BytesMut::new();
         }
         self.charge.set(self.buffer.len().saturating_sub(self.chunk));
@@ -123,17 +124,19 @@ impl FrameReader {
         }
     }
 
-    /// Replaces the empty buffer by one that is just large enough for the bytes that arrive.
+    /// Replaces the empty buffer by a small one for the bytes that arrive.
     fn poll_little(
         &mut self,
         socket: Pin<&mut impl AsyncRead>,
         context: &mut Context<'_>,
     ) -> Poll<std::io::Result<usize>> {
+        thread_local!(static SPARE: SpareBuffer = SpareBuffer::default());
         self.buffer = BytesMut::new();
         let mut bytes = [MaybeUninit::uninit(); LITTLE];
         let mut bytes = ReadBuf::uninit(&mut bytes[..LITTLE.min(self.chunk)]);
         ready!(socket.poll_read(context, &mut bytes))?;
-        self.buffer = BytesMut::from(bytes.filled());
+        self.buffer = SPARE.with(|spare| spare.take(bytes.filled().len()));
+        self.buffer.extend_from_slice(bytes.filled());
         Poll::Ready(Ok(self.buffer.len()))
     }
 

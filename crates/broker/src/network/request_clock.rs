@@ -1,10 +1,10 @@
 //! Takes the times of the requests of one connection. The end of one step is the start of the next, so that the clock is
 //! read once for each request, wait and write.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use milena_wire::ApiKey;
+use smallvec::SmallVec;
 
 use crate::latencies::RequestTimes;
 
@@ -26,7 +26,7 @@ pub(super) struct RequestClock {
     latest: Instant,
     /// When the latest intended wait ended.
     waited_until: Instant,
-    in_progress: VecDeque<InProgress>,
+    in_progress: SmallVec<[InProgress; 1]>,
 }
 
 struct InProgress {
@@ -42,7 +42,7 @@ struct InProgress {
 
 impl RequestClock {
     pub(super) fn new(now: Instant) -> Self {
-        Self { received: now, latest: now, waited_until: now, in_progress: VecDeque::new() }
+        Self { received: now, latest: now, waited_until: now, in_progress: SmallVec::new() }
     }
 
     /// The connection continues after a wait. `has_input` if that ended with new bytes, or with the end of a throttle
@@ -57,7 +57,7 @@ impl RequestClock {
     /// The handler of the next request has returned.
     pub(super) fn started(&mut self, api: Option<ApiKey>, bytes: usize, was_ready: bool, now: Instant) {
         let began = std::mem::replace(&mut self.latest, now);
-        self.in_progress.push_back(InProgress {
+        self.in_progress.push(InProgress {
             api,
             bytes,
             received: self.received,
