@@ -243,3 +243,27 @@ def test_state_of_a_share_group_follows_the_voters(tmp_path):
         # The partition's next leader must read the state, from a majority that needs the new voter.
         cluster.brokers[leader].kill()
         assert group.take_unfinished() == unfinished
+
+
+def test_late_founder_has_enabled_both_group_protocols_when_it_is_ready(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS)
+
+    def protocols(asked):
+        answer = cluster.ask(
+            "ApiVersions",
+            3,
+            to=asked,
+            client_software_name="test",
+            client_software_version="1",
+        )
+        features = {it["name"] for it in answer["finalized_features"]}
+        return features & {"group.version", "share.version"}
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(cluster.stop)
+        cluster.brokers[2].launch()
+        cluster.brokers[1].start()
+        # The missing founder might run an earlier release.
+        assert protocols(1) == set()
+        cluster.brokers[3].start()
+        assert protocols(3) == {"group.version", "share.version"}

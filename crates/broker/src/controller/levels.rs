@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_config::BrokerConfig;
 use milena_levels::{FEATURE, Level, RELEASE};
 use milena_metadata::decide::features::{self, FeatureUpdate, UpgradeType};
 use milena_metadata::decide::upgrade::{self, Member, Said};
-use milena_metadata::{BrokerId, Image};
+use milena_metadata::{BrokerId, Image, Refusal};
 use milena_peer::Identity;
 use milena_peer::message::HelloRequest;
-use milena_quorum::NodeId;
+use milena_quorum::{GroupStatus, NodeId};
 use tracing::{info, warn};
 
-use super::{Committed, Controller, Members, raft_status};
+use super::{ChangeError, Committed, Controller, Members, raft_status};
 use crate::clock;
 use crate::settings::Settings;
 
@@ -74,15 +75,33 @@ async fn ask_one(members: &Members, node: NodeId) -> Member {
     Member { id, said }
 }
 
+/// Gives a new cluster its id and its level. Every node calls this before it registers, so a late founder has raised the
+/// level by the time it is ready: clients take the refusal of a group protocol as final.
+pub(crate) async fn format(
+    members: &Members,
+    controller: &Controller,
+    config: &BrokerConfig,
+    cluster_id: &str,
+) -> Result<(), ChangeError<Refusal>> {
+    let level = of_new_cluster(members, &controller.image()).await;
+    controller.change(|image| Ok(features::format(image, cluster_id, level))).await?;
+    if upgrade::awaits_founder(&controller.image()) && config.upgrade_finalize() == "auto" {
+        raise(members, controller, Duration::ZERO).await;
+    }
+    Ok(())
+}
+
 /// The first level of a new cluster: the newest that all founders know, or [`Level::FIRST`] for the time being if one does
 /// not answer. `None` if one is of the first release, which knows no levels.
-pub(crate) async fn of_new_cluster(members: &Members, image: &Image) -> Option<Level> {
+async fn of_new_cluster(members: &Members, image: &Image) -> Option<Level> {
     if image.cluster_id().is_some() {
         return None;
     }
     let asking = async {
         loop {
-            let founders = ask(members, image).await;
+            // `coordination` has no other members, and its first election may take longer than this wait.
+            let GroupStatus { voters, learners, .. } = members.groups[0].status();
+            let founders = join_all(voters.union(&learners).map(|node| ask_one(members, *node))).await;
             if founders.iter().all(|founder| founder.said.is_some()) {
                 return founders;
             }
@@ -130,16 +149,19 @@ pub(crate) async fn raise_when_due(
         if !leads || settings.broker().upgrade_finalize() != "auto" || own().up_for < after {
             continue;
         }
-        let image = committed.image();
-        let asked = ask(&members, &image).await;
-        let Some(level) = upgrade::due(&image, &asked, after) else { continue };
-        let update =
-            FeatureUpdate { name: FEATURE.to_owned(), level: level.0, upgrade: UpgradeType::Upgrade };
-        let node = BrokerId(members.groups[0].node_id().0 as i32);
-        let update = [update];
-        match controller.change(|image| features::update(image, node, &update, &asked, false)).await {
-            Ok(_) => info!(%level, "every node knows the next level; the cluster writes at it from now on"),
-            Err(error) => warn!(%level, %error, "the cluster's level was not raised"),
-        }
+        raise(&members, &controller, after).await;
+    }
+}
+
+/// Raises the level if every node knows the next one and has run for `after`.
+async fn raise(members: &Members, controller: &Controller, after: Duration) {
+    let image = controller.image();
+    let asked = ask(members, &image).await;
+    let Some(level) = upgrade::due(&image, &asked, after) else { return };
+    let update = [FeatureUpdate { name: FEATURE.to_owned(), level: level.0, upgrade: UpgradeType::Upgrade }];
+    let node = BrokerId(members.groups[0].node_id().0 as i32);
+    match controller.change(|image| features::update(image, node, &update, &asked, false)).await {
+        Ok(_) => info!(%level, "every node knows the next level; the cluster writes at it from now on"),
+        Err(error) => warn!(%level, %error, "the cluster's level was not raised"),
     }
 }

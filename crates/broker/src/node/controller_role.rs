@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_metadata::decide::{controllers, features};
+use milena_metadata::decide::controllers;
 use milena_metadata::{BrokerId, DedicatedController, Refusal};
 use tokio::runtime::Handle;
 use tokio::time::Instant as Deadline;
@@ -91,8 +91,7 @@ async fn try_to_register(
 ) -> Result<(), ChangeError<Refusal>> {
     let (controller, cluster_id) = (&member.controller, &member.meta.cluster_id);
     controller.catch_up(deadline).await.map_err(ChangeError::Unknown)?;
-    let level = levels::of_new_cluster(&member.members, &controller.image()).await;
-    controller.change(|image| Ok(features::format(image, cluster_id, level))).await?;
+    levels::format(&member.members, controller, &member.config, cluster_id).await?;
     controller.change(|image| controllers::register(image, own)).await?;
     Ok(())
 }

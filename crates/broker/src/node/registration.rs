@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_config::BrokerConfig;
 use milena_log::MetaProperties;
 use milena_metadata::decide::brokers::{self, Kept, Registration};
-use milena_metadata::decide::{directories, features};
+use milena_metadata::decide::directories;
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal};
 use milena_wire::Uuid;
 use tokio::time::Instant;
@@ -140,8 +140,7 @@ impl<'a> BrokerRegistration<'a> {
         deadline: Instant,
     ) -> Result<BrokerEpoch, ChangeError<Refusal>> {
         controller.catch_up(deadline).await.map_err(ChangeError::Unknown)?;
-        let level = levels::of_new_cluster(self.members, &controller.image()).await;
-        controller.change(|image| Ok(features::format(image, &self.meta.cluster_id, level))).await?;
+        levels::format(self.members, controller, self.config, &self.meta.cluster_id).await?;
         let gone = self.gone(&controller.image()).await;
         controller.change(|image| brokers::register(image, self.config, &self.request(image, &gone))).await?;
         let image = controller.image();

@@ -73,20 +73,25 @@ fn readers(image: &Image, members: &[Member]) -> BTreeSet<BrokerId> {
     brokers.chain(controllers).chain(members.iter().map(|member| member.id)).collect()
 }
 
-/// How long every node must have run before the level rises automatically. Normally `configured`, which leaves time for
-/// a rollback. A cluster that was founded at the first level, because a founder did not answer in time, has no earlier
+/// Whether the cluster was founded at the first level because a founder did not answer in time. It has no earlier
 /// release to roll back to.
+pub fn awaits_founder(image: &Image) -> bool {
+    image.feature(FEATURE) == Level::FIRST.0
+}
+
+/// How long every node must have run before the level rises automatically. Normally `configured`, which leaves time for
+/// a rollback.
 pub fn patience(image: &Image, configured: Duration) -> Duration {
-    if image.feature(FEATURE) == Level::FIRST.0 { Duration::ZERO } else { configured }
+    if awaits_founder(image) { Duration::ZERO } else { configured }
 }
 
 /// The level to which the cluster is raised automatically: if every member knows it and has run for `after`, and no broker
-/// is fenced.
+/// is fenced. The brokers of a new cluster may still be starting.
 pub fn due(image: &Image, members: &[Member], after: Duration) -> Option<Level> {
     let (now, next) = (image.level(), Level::NEWEST);
     let is_settled = |member: &Member| member.said.as_ref().is_some_and(|said| said.up_for >= after);
     let is_due = now < next
-        && image.brokers().all(|broker| !broker.fenced)
+        && (awaits_founder(image) || image.brokers().all(|broker| !broker.fenced))
         && members.iter().all(is_settled)
         && hindrances(image, members, next).is_empty();
     is_due.then_some(next)
