@@ -102,7 +102,8 @@ async fn of_new_cluster(members: &Members, image: &Image) -> Option<Level> {
             // `coordination` has no other members, and its first election may take longer than this wait.
             let GroupStatus { voters, learners, .. } = members.groups[0].status();
             let founders = join_all(voters.union(&learners).map(|node| ask_one(members, *node))).await;
-            if founders.iter().all(|founder| founder.said.is_some()) {
+            // The status of a node that has just joined may not name any member yet.
+            if !founders.is_empty() && founders.iter().all(|founder| founder.said.is_some()) {
                 return founders;
             }
             tokio::time::sleep(PAUSE).await;
