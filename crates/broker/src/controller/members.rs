@@ -204,6 +204,11 @@ impl Members {
         self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())).collect()
     }
 
+    /// How far `share` is with its formation, by this node's state of `coordination`.
+    pub(crate) fn share_stage(&self) -> ShareQuorum {
+        self.coordinated.read().unwrap().share_quorum()
+    }
+
     /// Makes a change to `cluster` and `coordination`, and waits until `share` has the same voters.
     ///
     /// The change is not sent to `share`. That group may still lack an earlier change, and a removal before an earlier
@@ -228,7 +233,7 @@ impl Members {
         while !raft_status::catch_up(coordination, peers).await {
             tokio::time::sleep(PAUSE).await;
         }
-        while self.coordinated.read().unwrap().share_quorum() != ShareQuorum::Unneeded {
+        while self.share_stage() != ShareQuorum::Unneeded {
             let present = raft_status::of_leader(&self.share, peers).await;
             if present.leader.is_some()
                 && present.voters == coordination.status().voters

@@ -58,7 +58,7 @@ impl Dispatcher {
         Self { services, session: Arc::new(session), login: None, unserved, meter }
     }
 
-    /// Goes on with the session of the client, which has logged in.
+    /// The dispatcher after a login: the session is that of the user, and the meter stays.
     pub(crate) fn with_login(self, session: Session, login: Arc<SessionLogin>) -> Self {
         Self { session: Arc::new(session), login: Some(login), ..self }
     }

@@ -49,7 +49,7 @@ impl QuorumKeeper {
             changes.borrow_and_update();
             let coordinates = self.coordination.leader().borrow().is_self;
             let has_leader = self.store.raft.leader().borrow().leader.is_some();
-            match self.stage() {
+            match self.members.share_stage() {
                 ShareQuorum::Formed => return,
                 ShareQuorum::Unneeded => {
                     let _ = changes.changed().await;
@@ -72,10 +72,6 @@ impl QuorumKeeper {
         }
     }
 
-    fn stage(&self) -> ShareQuorum {
-        self.coordinated.groups.read().unwrap().share_quorum()
-    }
-
     async fn note(&self, command: &milena_group::Command) {
         let _ = timeout(PATIENCE, self.coordination.propose(command.encode().into())).await;
     }
@@ -86,7 +82,7 @@ impl QuorumKeeper {
         if founders.contains(&raft.node_id())
             && !raft.is_formed()
             && raft_status::catch_up(&self.coordination, self.members.peers.as_ref()).await
-            && self.stage() != ShareQuorum::Formed
+            && self.members.share_stage() != ShareQuorum::Formed
         {
             match raft.form(&founders).await {
                 Ok(()) => info!(group = %raft.id(), ?founders, "Raft group formed for the first share group"),
@@ -95,7 +91,7 @@ impl QuorumKeeper {
         }
     }
 
-    /// Makes the members those of `coordination` while this node leads. No other code changes them.
+    /// Makes the members those of `coordination` while this node leads. [`Members::change`] waits for this.
     async fn follow_members(&self) {
         let (raft, Some(peers)) = (&self.store.raft, &self.members.peers) else { return };
         let mut leader = raft.leader();

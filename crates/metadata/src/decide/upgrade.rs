@@ -86,7 +86,7 @@ pub fn patience(image: &Image, configured: Duration) -> Duration {
 }
 
 /// The level to which the cluster is raised automatically: if every member knows it and has run for `after`, and no broker
-/// is fenced. The brokers of a new cluster may still be starting.
+/// is fenced. Fenced brokers do not hold back a cluster that awaits a founder, because they may still be starting.
 pub fn due(image: &Image, members: &[Member], after: Duration) -> Option<Level> {
     let (now, next) = (image.level(), Level::NEWEST);
     let is_settled = |member: &Member| member.said.as_ref().is_some_and(|said| said.up_for >= after);
