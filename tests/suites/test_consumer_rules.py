@@ -9,6 +9,7 @@ from harness.drivers import until
 from harness.monitoring import milena_json
 from harness.probe import Observer, make
 from harness.probe_consumer_groups import TOPIC, ProbedGroup, joining
+from harness.relay import relay
 from harness.wire import Peer
 
 pytestmark = pytest.mark.skipif(
@@ -61,6 +62,23 @@ def test_migration_policy(tmp_path, policy, upgrade, classic_join, type_afterwar
         assert (
             milena_json(broker, "group", "describe", "g")[0]["type"] == type_afterwards
         )
+
+
+def test_group_that_migrates_while_it_is_described_is_found(tmp_path):
+    describe_groups, joins = 15, []
+
+    def migrate(api_key):
+        # The tool has just heard that the group is no consumer group.
+        if api_key == describe_groups:
+            joins.append(join(broker)["error_code"])
+
+    broker = Broker(tmp_path)
+    with relay(broker.address, migrate) as address:
+        broker.settings["advertised.listeners"] = f"PLAINTEXT://{address}"
+        with broker:
+            ProbedGroup(observed(broker), "g").classic_start()
+            [group] = milena_json(broker, "group", "describe", "g")
+    assert (joins, group["type"], len(group["members"])) == ([0], "consumer", 2)
 
 
 def test_limits_and_the_session_of_a_group_hold_and_leave_events(tmp_path):

@@ -175,10 +175,12 @@ pub async fn describe(client: &Client, group: &str) -> Result<GroupDescription, 
         Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             describe_classic(client, group).await
         }
-        // If both protocols miss the group, Apache's tools print the words of the first.
-        Err(first) if is_not_found(&first) => describe_classic(client, group)
-            .await
-            .map_err(|error| if is_not_found(&error) { first } else { error }),
+        Err(error) if is_not_found(&error) => match describe_classic(client, group).await {
+            // The group may have become a consumer group between the two requests. If it does not exist, Apache's
+            // tools print the words of this answer.
+            Err(error) if is_not_found(&error) => describe_new(client, group).await,
+            described => described,
+        },
         described => described,
     }
 }
