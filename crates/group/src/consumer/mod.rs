@@ -33,7 +33,8 @@ pub(crate) const FIRST_EPOCH: i32 = 1;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ConsumerGroup {
     pub header: ConsumerGroupHeader,
-    members: BTreeMap<Arc<str>, Box<ConsumerMember>>,
+    /// A member is never changed in place, so the coordinator's copy of the group shares it.
+    members: BTreeMap<Arc<str>, Arc<ConsumerMember>>,
     /// The member that has a partition assigned or is revoking it.
     owners: BTreeMap<(TopicId, i32), Arc<str>>,
     /// Member ids by group instance id.
@@ -99,17 +100,27 @@ impl ConsumerGroup {
     }
 
     /// Adds or replaces a member. The members of one change may be put in any order.
-    pub fn put(&mut self, id: Arc<str>, member: ConsumerMember) {
+    pub fn put(&mut self, id: Arc<str>, member: impl Into<Arc<ConsumerMember>>) {
+        let member = member.into();
         self.remove(&id);
         self.owners.extend(member.ownership.owned().map(|it| (it, Arc::clone(&id))));
         if let Some(instance) = &member.profile.instance_id {
             self.statics.insert(instance.clone(), Arc::clone(&id));
         }
         self.classic_members += usize::from(member.is_classic());
-        self.members.insert(id, Box::new(member));
+        self.members.insert(id, member);
     }
 
-    pub fn remove(&mut self, id: &str) -> Option<ConsumerMember> {
+    /// If the member is the same in both groups, drops this group's copy and uses the other one.
+    pub fn reuse_member(&mut self, other: &Self, id: &str) {
+        if let Some((id, member)) = other.members.get_key_value(id)
+            && self.members.get(id) == Some(member)
+        {
+            self.put(Arc::clone(id), Arc::clone(member));
+        }
+    }
+
+    pub fn remove(&mut self, id: &str) -> Option<Arc<ConsumerMember>> {
         let member = self.members.remove(id)?;
         for partition in member.ownership.owned() {
             if self.owner(&partition) == Some(id) {
@@ -120,7 +131,7 @@ impl ConsumerGroup {
             self.statics.remove(instance);
         }
         self.classic_members -= usize::from(member.is_classic());
-        Some(*member)
+        Some(member)
     }
 
     /// The member epoch. A member with nothing to give up follows the assignment epoch without a record, so a rebalance

@@ -135,7 +135,7 @@ impl Entry {
 
 impl ConsumerGroup {
     pub(super) fn store_member(&mut self, id: &str, change: &stored::MemberChange, changes: &mut Changes) {
-        let mut member = self.remove(&change.member_id).unwrap_or_default();
+        let mut member = self.remove(&change.member_id).map(Arc::unwrap_or_clone).unwrap_or_default();
         if let Some(profile) = &change.profile {
             changes.put(member_key(MEMBER_PROFILE, id, &change.member_id), profile.encode_to_vec());
             member.profile = Arc::new(profile.clone());

@@ -176,6 +176,9 @@ impl ConsumerGroups {
             }
         };
         (group.state.header.revision, group.is_in_doubt) = (revision, false);
+        if let Some(applied) = turn.groups.assigned_members(id) {
+            decisions.members.iter().for_each(|member_id| group.state.reuse_member(applied, member_id));
+        }
         decisions.replies.into_iter().for_each(|(request, reply)| turn.reply(request, reply));
         turn.effects.extend(decisions.reports.into_iter().map(|it| Effect::Report(id.to_owned(), it)));
         if decisions.classic.is_none() {
