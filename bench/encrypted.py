@@ -1,5 +1,6 @@
 """What TLS costs: one broker beside one broker, each with an unencrypted and an encrypted listener."""
 
+import collections
 import json
 import pathlib
 import secrets
@@ -21,6 +22,8 @@ CIPHER = "TLS_AES_256_GCM_SHA384"
 # Large enough that librdkafka's Python costs less than the broker.
 RECORD = 10 * 1024
 CONNECTIONS = 5_000
+# Whether the producer of each topic of a round uses TLS. The first topic is not counted: Kafka's virtual machine compiles code.
+TURNS = (True, False, True, True, False)
 
 
 def run(bench, folder):
@@ -52,7 +55,7 @@ def start(folder, kind, authority):
 
 
 def cpu(bench, sides, authority):
-    """CPU time of the brokers for each GiB: of one producer, and of one consumer that reads it again."""
+    """CPU time of the brokers for each GiB: of one producer, and of consumers with and without TLS that read the same topic."""
     payload = bytes(range(256)) * (RECORD // 256)
     count = bench.megabytes * 1_000_000 // RECORD
 
@@ -61,30 +64,40 @@ def cpu(bench, sides, authority):
         security = {"security.protocol": "SSL", "ssl.ca.location": str(authority.pem)} if encrypted else {}
         return {"bootstrap.servers": at, **security}
 
+    def produce(side, encrypted, topic):
+        producer = confluent_kafka.Producer(client(side, encrypted) | {"acks": 1, "linger.ms": 5, "queue.buffering.max.messages": 1_000_000})
+        for _ in range(count):
+            producer.produce(topic, payload, partition=0)
+        assert producer.flush(120) == 0
+
+    def consume(side, encrypted, topic):
+        consumer = confluent_kafka.Consumer(client(side, encrypted) | {"group.id": "bench", "enable.auto.commit": False})
+        consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
+        read = 0
+        while read < count:
+            records = consumer.consume(min(1_000, count - read), 30)
+            assert records and not any(record.error() for record in records), records[:1]
+            read += len(records)
+        consumer.close()
+
     def measure(side):
-        figures = {}
-        # The first round of each side makes connections and, in the virtual machine, code.
-        for name, encrypted in (("warm-up", True), ("plain", False), ("TLS", True)):
+        costs = collections.defaultdict(list)
+
+        def timed(way, load, encrypted, topic):
+            before = cpu_seconds(side)
+            load(side, encrypted, topic)
+            costs[f"{'TLS' if encrypted else 'plain'} {way}"].append((cpu_seconds(side) - before) / (count * RECORD / GIB))
+
+        for turn, encrypted in enumerate(TURNS):
             topic = bench.fresh_topic(side)
             back_memory(count * RECORD)
-            before = cpu_seconds(side)
-            producer = confluent_kafka.Producer(client(side, encrypted) | {"acks": 1, "linger.ms": 5, "queue.buffering.max.messages": 1_000_000})
-            for _ in range(count):
-                producer.produce(topic, payload, partition=0)
-            assert producer.flush(120) == 0
-            produced = cpu_seconds(side)
-            consumer = confluent_kafka.Consumer(client(side, encrypted) | {"group.id": "bench", "enable.auto.commit": False})
-            consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
-            read = 0
-            while read < count:
-                records = consumer.consume(min(1_000, count - read), 30)
-                assert records and not any(record.error() for record in records), records[:1]
-                read += len(records)
-            figures[f"{name} produced"] = (produced - before) / (count * RECORD / GIB)
-            figures[f"{name} consumed"] = (cpu_seconds(side) - produced) / (count * RECORD / GIB)
-            consumer.close()
+            timed("produced", produce, encrypted, topic)
+            timed("consumed", consume, encrypted, topic)
+            timed("consumed", consume, not encrypted, topic)
             bench.forget_topic(side, topic)
-        return figures
+            if turn == 0:
+                costs.clear()
+        return {name: statistics.mean(each) for name, each in costs.items()}
 
     figures = bench.alternate("TLS", sides, measure)
     for way in ("produced", "consumed"):

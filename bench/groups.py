@@ -22,9 +22,18 @@ from harness.broker import CACHE, Broker
 from harness.cluster import Cluster
 from harness.drivers import until
 from harness.wire import Peer, create_topic
-from host import cpu_seconds
+from host import cpu_seconds, memory_mib
 
 Figures = dict[str, float]
+
+
+@contextlib.contextmanager
+def started(folder: pathlib.Path, kind: str) -> Iterator[Broker]:
+    with Broker(folder, kind=kind) as broker:
+        with Peer(broker.address) as peer:
+            # Kafka creates its offsets topic with this.
+            peer.ask("FindCoordinator", 4, key_type=0, coordinator_keys=["any"])
+        yield broker
 
 
 @contextlib.contextmanager
@@ -100,6 +109,14 @@ def start(broker: Broker) -> Figures:
     }
 
 
+def load_at_rest(broker: Broker) -> float:
+    """Percent of a core during a whole session, in which each member's timer comes due once."""
+    time.sleep(5)
+    before, began = cpu_seconds(broker), time.monotonic()
+    time.sleep(45)
+    return 100 * (cpu_seconds(broker) - before) / (time.monotonic() - began)
+
+
 def rest(broker: Broker) -> Figures:
     with group("heartbeats", broker.address, "rest", 100) as add:
         began = time.monotonic()
@@ -115,14 +132,20 @@ def rest(broker: Broker) -> Figures:
 
         until(is_stable, 180, lambda: "10,000 members in a stable group")
         joined = time.monotonic() - began
-        time.sleep(5)
-        before, began = cpu_seconds(broker), time.monotonic()
-        # A whole session, so that each member's timer comes due once.
-        time.sleep(45)
-        load = (cpu_seconds(broker) - before) / (time.monotonic() - began)
+        load = load_at_rest(broker)
     return {
         "10,000 members join within 5 s: stable after (s; target 30)": joined,
-        "10,000 members at rest (% of a core; target 5)": 100 * load,
+        "10,000 members at rest (% of a core; target 5)": load,
+    }
+
+
+def small_groups(broker: Broker) -> Figures:
+    with group("small-groups", broker.address, "small", 10) as add:
+        add(100_000)
+        load, memory = load_at_rest(broker), memory_mib(broker, "VmRSS")
+    return {
+        "10,000 groups of 10 at rest (% of a core; target 100)": load,
+        "10,000 groups of 10: resident memory (MiB; target 200)": memory,
     }
 
 
@@ -158,20 +181,23 @@ def failover(folder: pathlib.Path) -> Figures:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=("handover", "start", "rest", "failover"))
+    parser.add_argument(
+        "--only", choices=("handover", "start", "rest", "small_groups", "failover")
+    )
     parser.add_argument("--without-apache", action="store_true")
     parser.add_argument("--out", type=pathlib.Path, help="file for the figures as JSON")
     arguments = parser.parse_args()
     figures: dict[str, Figures] = {"milena": {}, "apache": {}}
     with tempfile.TemporaryDirectory(prefix="bench-groups-") as folder:
         for kind in ["milena"] if arguments.without_apache else figures:
-            with Broker(pathlib.Path(folder, kind), kind=kind) as broker:
-                with Peer(broker.address) as peer:
-                    # Kafka creates its offsets topic with this.
-                    peer.ask("FindCoordinator", 4, key_type=0, coordinator_keys=["any"])
+            with started(pathlib.Path(folder, kind), kind) as broker:
                 for measure in (handover, start, rest):
                     if arguments.only in (None, measure.__name__):
                         figures[kind] |= measure(broker)
+            if arguments.only in (None, "small_groups"):
+                # A new process, whose memory is that of these groups.
+                with started(pathlib.Path(folder, f"{kind}-small"), kind) as broker:
+                    figures[kind] |= small_groups(broker)
         if arguments.only in (None, "failover"):
             figures["milena"] |= failover(pathlib.Path(folder, "cluster"))
     print("| measure | Milena | Apache Kafka | ratio |\n|---|---|---|---|")

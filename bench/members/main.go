@@ -1,10 +1,11 @@
 // Many members of one consumer group in one process, for bench/groups.py.
 //
-//	members clients|heartbeats BOOTSTRAP TOPIC PARTITIONS FETCH_WAIT
+//	members clients|heartbeats|small-groups BOOTSTRAP TOPIC PARTITIONS FETCH_WAIT
 //
 // Each line of the standard input is a number of members to add. The answer is a line of JSON, once the partitions are
 // shared evenly again. `clients` are whole franz-go consumers. `heartbeats` only take part in the group, each over a
-// connection of its own; BOOTSTRAP must be the coordinator. The group has the name of the topic.
+// connection of its own; BOOTSTRAP must be the coordinator. The group has the name of the topic. `small-groups` are
+// such members in 10,000 groups of 10, which must be added at once.
 package main
 
 import (
@@ -24,7 +25,12 @@ func main() {
 	bootstrap, topic := os.Args[2], os.Args[3]
 	partitions, err := strconv.Atoi(os.Args[4])
 	check(err)
-	member := map[string]func(string, string, int, *ledger){"clients": consume, "heartbeats": heartbeat}[os.Args[1]]
+	member := map[string]func(string, string, int, *ledger){
+		"clients": consume, "heartbeats": heartbeat, "small-groups": smallGroupMember,
+	}[os.Args[1]]
+	if os.Args[1] == "small-groups" {
+		partitions *= smallGroups
+	}
 	group := newLedger(partitions)
 	for members := 0; ; {
 		var more int
