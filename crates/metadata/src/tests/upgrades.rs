@@ -190,3 +190,14 @@ fn level_rises_by_itself_when_all_have_run_long_enough_and_are_well() {
     lab.commit(raised.unwrap());
     assert_eq!(due(lab.image(), &members, after), None, "it has risen");
 }
+
+#[test]
+fn fenced_broker_does_not_hold_back_a_cluster_that_awaits_a_founder() {
+    let mut lab = Lab::of(2);
+    lab.fence(2);
+    let first = vec![Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: Level::FIRST.0 })];
+    lab.commit(Decision { records: first, answer: () });
+    let members = [member(1, NEWEST, 0), member(2, NEWEST, 0)];
+    assert_eq!(due(lab.image(), &members, Duration::ZERO), Some(Level::NEWEST));
+    assert_eq!(due(lab.image(), &[member(1, NEWEST, 0), silent(2)], Duration::ZERO), None);
+}
