@@ -149,6 +149,18 @@ class Broker:
                 for child in (thread / "children").read_text().split():
                     os.kill(int(child), signal.SIGSTOP if frozen else signal.SIGCONT)
         os.kill(self.pid, signal.SIGSTOP if frozen else signal.SIGCONT)
+        # The other threads go on until the one that gets the signal has had its turn.
+        deadline = time.monotonic() + START_PATIENCE
+        while frozen and self.has_running_thread():
+            assert time.monotonic() < deadline, "the broker does not stop"
+            time.sleep(0.001)
+
+    def has_running_thread(self):
+        for thread in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                if (thread / "stat").read_text().rsplit(") ", 1)[1][0] in "RS":
+                    return True
+        return False
 
     def resident_bytes(self):
         for line in pathlib.Path(f"/proc/{self.pid}/status").read_text().splitlines():
