@@ -58,7 +58,7 @@ impl Dispatcher {
         Self { services, session: Arc::new(session), login: None, unserved, meter }
     }
 
-    /// The dispatcher after a login: the session is that of the user, and the meter stays.
+    /// Replaces the session by that of the user who has logged in. The meter keeps the id and software of the client.
     pub(crate) fn with_login(self, session: Session, login: Arc<SessionLogin>) -> Self {
         Self { session: Arc::new(session), login: Some(login), ..self }
     }
