@@ -245,9 +245,9 @@ def test_clients_of_a_stopped_leader_go_on_with_its_successor(cluster, driver):
     try:
         load.wait_acked(100)
         at = now_us()
-        os.kill(cluster.brokers[old].pid, signal.SIGSTOP)
+        cluster.brokers[old].freeze()
         until(lambda: cluster.leader(topic, to=others(cluster, old)[0]) != old, 10, lambda: "nobody took over")
-        os.kill(cluster.brokers[old].pid, signal.SIGCONT)
+        cluster.brokers[old].freeze(False)
         load.wait_acked(100, patience=40)
         print(f"{driver.name}: without an acknowledgement for {load.longest_gap(at):.3f} s while broker {old} was stopped")
         cluster.wait_whole(topic, 60)
@@ -308,7 +308,7 @@ def test_a_coordinator_that_nobody_follows_names_nobody(cluster):
     until(coordinates, 30, lambda: told())
     cluster.create("left-alone", assignment=[[old, *others(cluster, old)]], min_insync_replicas=1)
     for broker in others(cluster, old):
-        os.kill(cluster.brokers[broker].pid, signal.SIGSTOP)
+        cluster.brokers[broker].freeze()
     # It learns of their silence as they would of its own.
     until(lambda: told()["error_code"] == COORDINATOR_NOT_AVAILABLE, 30, lambda: told())
     until(lambda: not is_ready(cluster, old), 30, lambda: "it stays ready")
@@ -317,7 +317,7 @@ def test_a_coordinator_that_nobody_follows_names_nobody(cluster):
     answer = cluster.ask("Produce", 9, to=old, **produced)["responses"][0]["partition_responses"][0]
     assert answer["error_code"] == NOT_LEADER_OR_FOLLOWER
     for broker in others(cluster, old):
-        os.kill(cluster.brokers[broker].pid, signal.SIGCONT)
+        cluster.brokers[broker].freeze(False)
     until(lambda: told()["error_code"] == 0 and is_ready(cluster, old), 30, lambda: told())
 
 
@@ -343,13 +343,13 @@ def test_a_leader_that_may_have_successors_sends_no_consumer_back(cluster):
 
     assert told() == (OFFSET_OUT_OF_RANGE, 0), "there is no successor"
     for broker in others(cluster, old):
-        os.kill(cluster.brokers[broker].pid, signal.SIGSTOP)
+        cluster.brokers[broker].freeze()
     try:
         seen = []
         until(lambda: seen.append(told()) or seen[-1] == (NOT_LEADER_OR_FOLLOWER,) * 2, 30, lambda: seen[-1])
     finally:
         for broker in others(cluster, old):
-            os.kill(cluster.brokers[broker].pid, signal.SIGCONT)
+            cluster.brokers[broker].freeze(False)
     cluster.wait_whole("replaced", 60)
 
 
@@ -361,8 +361,8 @@ def test_a_reader_that_starts_while_a_leader_moves_finds_the_new_one(cluster):
         cluster.produce("read-while-moved", batch([(None, b"%d" % partition)]), partition=partition)
     for partition in range(3):
         old = cluster.leader("read-while-moved", partition)
-        os.kill(cluster.brokers[old].pid, signal.SIGSTOP)
-        wakes = threading.Timer(1, os.kill, (cluster.brokers[old].pid, signal.SIGCONT))
+        cluster.brokers[old].freeze()
+        wakes = threading.Timer(1, cluster.brokers[old].freeze, (False,))
         wakes.start()
         try:
             for _ in range(3):
@@ -379,7 +379,7 @@ def test_a_leader_that_lost_its_followers_sends_waiting_producers_away(cluster):
     cluster.create("cut-off", assignment=[[old, *others(cluster, old)]])
     with Peer(cluster.brokers[old].address, patience=25) as peer:
         for broker in others(cluster, old):
-            os.kill(cluster.brokers[broker].pid, signal.SIGSTOP)
+            cluster.brokers[broker].freeze()
         try:
             # Its lease still holds: the records are taken.
             began = time.monotonic()
@@ -392,7 +392,7 @@ def test_a_leader_that_lost_its_followers_sends_waiting_producers_away(cluster):
             waited = time.monotonic() - began
         finally:
             for broker in others(cluster, old):
-                os.kill(cluster.brokers[broker].pid, signal.SIGCONT)
+                cluster.brokers[broker].freeze(False)
     print(f"answered after {waited * 1e3:.0f} ms")
     assert code == NOT_LEADER_OR_FOLLOWER and waited < 5
     cluster.wait_whole("cut-off", 60)

@@ -280,7 +280,7 @@ def test_broker_that_cannot_tell_of_its_failed_directory_ends(failing):
     others = [cluster.brokers[i] for i in (2, 3)]
     with Peer(broker.address) as peer:
         for other in others:
-            os.kill(other.pid, signal.SIGSTOP)
+            other.freeze()
         fail(broker.dirs[1])
         for partition in range(2):
             peer.send("Produce", 9, **wire.produce_fields("t", wire.batch(), acks=1, partition=partition))

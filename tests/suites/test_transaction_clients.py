@@ -8,7 +8,6 @@ and each program meets its successor. Nobody may stand still, and what they told
 
 import collections
 import os
-import signal
 import time
 
 import pytest
@@ -67,9 +66,9 @@ class Day:
         self.goes_on("after the death of the coordinator")
         victim.start()
         victim = cluster.brokers[cluster.leader(f"{first.driver}-out")]
-        os.kill(victim.pid, signal.SIGSTOP)
+        victim.freeze()
         time.sleep(3)
-        os.kill(victim.pid, signal.SIGCONT)
+        victim.freeze(False)
         self.goes_on("after a leader hung for three seconds")
         for it in self.loops:
             it.loop.pause()

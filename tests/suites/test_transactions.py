@@ -9,7 +9,6 @@ each, so that a history can be checked: nothing aborted is ever seen, nothing co
 import collections
 import os
 import re
-import signal
 import time
 
 import pytest
@@ -64,9 +63,9 @@ def moved(cluster):
         cluster.brokers[victim].start()
         # The coordinator hangs for longer than anybody waits for it.
         victim = cluster.coordinator(f"{TRANSFORMERS[0]}-transform", key_type=1)
-        os.kill(cluster.brokers[victim].pid, signal.SIGSTOP)
+        cluster.brokers[victim].freeze()
         goes_on()
-        os.kill(cluster.brokers[victim].pid, signal.SIGCONT)
+        cluster.brokers[victim].freeze(False)
         # Zombies: a loop hangs, another takes its place, and then it wakes up.
         for it in loops:
             it.loop.pause()
@@ -124,7 +123,7 @@ def test_history_of_transactions_has_no_anomaly(cluster):
                 victims = list(cluster.brokers)
             for victim in victims:
                 if fault == "stop the coordinator":
-                    os.kill(cluster.brokers[victim].pid, signal.SIGSTOP)
+                    cluster.brokers[victim].freeze()
                 else:
                     cluster.brokers[victim].kill()
             if fault == "kill all brokers":
