@@ -112,6 +112,11 @@ def until(condition, patience, what):
         time.sleep(0.02)
 
 
+def await_line(broker, words):
+    """Waits for `words` in the broker's log. A client may see the outcome before the broker has logged the reason."""
+    until(lambda: words in broker.log.read_text(), 10, lambda: f"no line with {words}")
+
+
 def lately():
     """Milliseconds of a minute ago, for records: retention takes what is old by its time stamp, and the future is refused."""
     return int(time.time() * 1000) - 60_000

@@ -11,6 +11,7 @@ import pytest
 
 from harness.broker import KIND, REPO, Broker, free_port
 from harness.delegation_tokens import Client
+from harness.drivers import await_line
 from harness.tools import Tools
 
 MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
@@ -163,7 +164,7 @@ def test_controller_removes_expired_tokens_and_their_connections_end(tmp_path):
         with Client(node.logins, token=(token["id"], token["hmac"])) as holder:
             settled(lambda: alice.renew(token["hmac"])[0], NOT_FOUND)
             assert holder.closed()
-        assert "delegation token removed: it has expired" in node.log.read_text()
+        await_line(node, "delegation token removed: it has expired")
 
 
 def properties(path, module, options):

@@ -20,7 +20,7 @@ from harness.broker import KIND, Broker, free_port
 from harness.certificates import Authority, run
 from harness.cluster import MILENA
 from harness.delegation_tokens import Client, text
-from harness.drivers import until
+from harness.drivers import await_line, until
 from harness.tokens import Issuer
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="reads Milena's log")
@@ -113,10 +113,6 @@ def metrics(broker):
         urllib.request.Request(f"http://127.0.0.1:{broker.http}/metrics", headers=login), timeout=30
     ) as page:
         return page.read().decode()
-
-
-def await_line(broker, words):
-    until(lambda: words in broker.log.read_text(), 10, lambda: f"no line with {words}")
 
 
 def refusal(broker, mechanism, attempt):

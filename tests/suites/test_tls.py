@@ -14,7 +14,7 @@ import pytest
 
 from harness.broker import KIND, Broker, free_port
 from harness.certificates import PASSWORD, Authority
-from harness.drivers import until
+from harness.drivers import await_line, until
 from harness.tools import Tools
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the settings of this file are for Milena's formats")
@@ -110,9 +110,8 @@ def test_client_without_a_trusted_certificate_gets_nothing(secure, authority, tm
     with socket.create_connection(("127.0.0.1", secure.ports["MUTUAL"]), timeout=5) as client:
         with pytest.raises(ssl.SSLError, match="UNKNOWN_CA"), context.wrap_socket(client, server_hostname="localhost") as encrypted:
             encrypted.recv(1)
-    said = secure.log.read_text()
-    assert "the client shows no certificate of a trusted authority, and ssl.client.auth is required" in said
-    assert "the client's certificate is not accepted" in said
+    await_line(secure, "the client shows no certificate of a trusted authority, and ssl.client.auth is required")
+    await_line(secure, "the client's certificate is not accepted")
 
 
 def test_apaches_tools_with_javas_stores(secure, authority, topic, tmp_path):
@@ -159,6 +158,7 @@ def test_client_with_the_wrong_protocol_is_disconnected_without_a_byte_and_the_l
     ):
         for _ in range(3):
             assert answer_to(ports[listener], first_bytes) == b""
+        await_line(secure, words[0])
         lines = [line for line in secure.log.read_text().splitlines() if words[0] in line]
         assert len(lines) == 1 and all(word in lines[0] for word in words), lines
 
