@@ -234,18 +234,28 @@ def test_tools_metrics_and_events_show_a_group_that_migrates(cluster, topic, gro
     group.wait_shared(
         {topic: PARTITIONS}, old, group.start("franz-go", topic, "consumer", "static")
     )
-    describe = ("kafka-consumer-groups", "--describe", "--group", topic, "--verbose")
-    for line in (
-        describe,
-        (*describe, "--members"),
-        (*describe, "--state"),
-        ("kafka-groups", "--list"),
-    ):
-        words = (*line, "--bootstrap-server", cluster.bootstrap)
-        ours = subprocess.check_output([MILENA, *words], text=True, timeout=PATIENCE)
-        assert sorted(ours.splitlines()) == sorted(
-            Tools("4.3.1").run(*words).splitlines()
+    at = ("--bootstrap-server", cluster.bootstrap)
+
+    def ours(*words):
+        text = subprocess.check_output(
+            [MILENA, *words, *at], text=True, timeout=PATIENCE
         )
+        return sorted(text.splitlines())
+
+    def apaches(*words):
+        return sorted(Tools("4.3.1").run(*words, *at).splitlines())
+
+    describe = ("kafka-consumer-groups", "--describe", "--group", topic, "--verbose")
+    for words in (describe, (*describe, "--members"), (*describe, "--state")):
+        assert ours(*words) == apaches(*words)
+    # A group of an earlier test may change its type meanwhile, when its killed members time out.
+    for _ in range(3):
+        before, want, after = (
+            tool("kafka-groups", "--list") for tool in (ours, apaches, ours)
+        )
+        if before == after:
+            break
+    assert before == want == after
 
     shown = described(cluster, topic)
     assert (shown["type"], shown["state"], shown["assignor"]) == (
