@@ -8,13 +8,19 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import org.apache.kafka.clients.consumer.CommitFailedException;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 class Subscriber implements ConsumerRebalanceListener {
+    private final Runnable commit;
+
+    Subscriber(Runnable commit) { this.commit = commit; }
+
     static void run(String[] a) {
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", a[0], "group.id", a[2],
             "auto.offset.reset", "earliest", "auto.commit.interval.ms", 500));
@@ -30,8 +36,10 @@ class Subscriber implements ConsumerRebalanceListener {
         input.setDaemon(true);
         input.start();
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
-            if (a[1].startsWith("^")) consumer.subscribe(new SubscriptionPattern(a[1]), new Subscriber());
-            else consumer.subscribe(List.of(a[1]), new Subscriber());
+            // The cooperative consumer commits by itself only before it joins, and reads on until the revocation.
+            var listener = new Subscriber(a[3].equals("cooperative") ? consumer::commitSync : () -> {});
+            if (a[1].startsWith("^")) consumer.subscribe(new SubscriptionPattern(a[1]), listener);
+            else consumer.subscribe(List.of(a[1]), listener);
             while (input.isAlive()) {
                 for (var record : consumer.poll(Duration.ofMillis(100))) {
                     System.out.printf("{\"topic\": \"%s\", \"partition\": %d, \"offset\": %d}%n", record.topic(), record.partition(), record.offset());
@@ -57,7 +65,15 @@ class Subscriber implements ConsumerRebalanceListener {
 
     public void onPartitionsAssigned(Collection<TopicPartition> partitions) { tell("assigned", partitions); }
 
-    public void onPartitionsRevoked(Collection<TopicPartition> partitions) { tell("revoked", partitions); }
+    public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+        try {
+            commit.run();
+        } catch (CommitFailedException | RebalanceInProgressException refused) {
+            // A failure shows as records that are read twice.
+            System.err.println(refused);
+        }
+        tell("revoked", partitions);
+    }
 
     public void onPartitionsLost(Collection<TopicPartition> partitions) { tell("lost", partitions); }
 }
