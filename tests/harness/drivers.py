@@ -112,9 +112,9 @@ def until(condition, patience, what):
         time.sleep(0.02)
 
 
-def await_line(broker, words):
+def await_line(broker, words, patience=10):
     """Waits for `words` in the broker's log. A client may see the outcome before the broker has logged the reason."""
-    until(lambda: words in broker.log.read_text(), 10, lambda: f"no line with {words}")
+    until(lambda: words in broker.log.read_text(), patience, lambda: f"no line with {words}")
 
 
 def lately():

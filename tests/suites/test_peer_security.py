@@ -10,7 +10,7 @@ import pytest
 from harness.broker import KIND
 from harness.certificates import Authority
 from harness.cluster import MILENA, Cluster, Load, judged
-from harness.drivers import BY_NAME, until
+from harness.drivers import BY_NAME, await_line, until
 from harness.wire import batch
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="these are settings of Milena's")
@@ -142,7 +142,7 @@ def test_certificates_of_nodes_are_told_from_those_of_clients(tmp_path):
         greeting = b"\1" + (2).to_bytes(8, "big") + b"\0"
         port = cluster.brokers[1].port + 1
         assert answer(port, greeting + PREFACE, client) == b""
-        until(lambda: "its certificate is not that of node 2" in cluster.brokers[1].log.read_text(), 5, lambda: "no word of it")
+        await_line(cluster.brokers[1], "its certificate is not that of node 2", 5)
 
 
 def test_login_between_brokers_protects_them_too(tmp_path):

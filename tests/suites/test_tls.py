@@ -181,7 +181,7 @@ def test_renewed_certificate_is_used_without_a_restart_and_a_damaged_one_is_not(
     old = certificate(port, authority)
 
     secure.key.write_text(secure.key.read_text()[:300])
-    until(lambda: "changed certificates not used" in secure.log.read_text(), 30, lambda: "a word about the damaged file")
+    await_line(secure, "changed certificates not used", 30)
     assert certificate(port, authority) == old
 
     authority.issue("broker")

@@ -13,7 +13,7 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 
 from harness.broker import KIND, REPO, Broker, free_port
 from harness.certificates import Authority
-from harness.drivers import until
+from harness.drivers import await_line, until
 from harness.tokens import Issuer, Server
 from harness.tools import Tools
 
@@ -74,9 +74,6 @@ class Tokens:
         path = self.directory / f"{name}.properties"
         path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         return "--bootstrap-server", f"127.0.0.1:{self.ports[listener]}", "--command-config", path
-
-    def said(self):
-        return self.broker.log.read_text()
 
 
 @pytest.fixture(scope="module")
@@ -143,7 +140,7 @@ def test_tokens_that_prove_nothing_are_refused(tokens):
         client = confluent_kafka.Producer(tokens.client(lambda token=token: token) | {"error_cb": errors.append})
         until(lambda: client.poll(0.1) or errors, 10, lambda: "an error at the client")
         assert errors[0].code() == confluent_kafka.KafkaError._AUTHENTICATION and '{"status":"invalid_token"}' in errors[0].str()
-        until(lambda: reason in tokens.said(), 5, lambda: reason)
+        await_line(tokens.broker, reason, 5)
 
 
 def test_session_ends_with_the_token_unless_the_client_shows_another(tokens):
