@@ -58,7 +58,7 @@ impl Dispatcher {
         Self { services, session: Arc::new(session), login: None, unserved, meter }
     }
 
-    /// Replaces the session by that of the user who has logged in. The meter keeps the id and software of the client.
+    /// Switches to the logged-in user's session. The request meter keeps the client's id and software name.
     pub(crate) fn with_login(self, session: Session, login: Arc<SessionLogin>) -> Self {
         Self { session: Arc::new(session), login: Some(login), ..self }
     }
