@@ -16,6 +16,9 @@ import time
 REPO = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(os.environ.get("MILENA_TEST_CACHE", REPO / ".cache"))
 KIND = os.environ.get("MILENA_TEST_BROKER", "milena")
+MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/debug/milena"))
+# Set by `tests/run --full`.
+FULL = os.environ.get("MILENA_TEST_FULL") == "1"
 START_PATIENCE = 60.0
 # Ports that were given away: who has them may not listen yet, or not just now.
 taken = set()
@@ -98,7 +101,7 @@ class Broker:
             "listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
             "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
         }
-        command = [str(self.binary or os.environ.get("MILENA_BIN", REPO / "target/release/milena")), "serve"]
+        command = [str(self.binary or MILENA), "serve"]
         if "log.dirs" not in self.settings:
             command += ["--data-dir", str(self.data)]
         for key, value in {**listen, **self.settings}.items():

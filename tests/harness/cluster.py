@@ -2,18 +2,16 @@
 
 import concurrent.futures
 import json
-import os
 import signal
 import subprocess
 import time
 
 from harness import wire
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.drivers import until
 from harness.wire import Peer, Refused
 
 NOT_LEADER_OR_FOLLOWER = 6
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 
 
 class Cluster:

@@ -7,10 +7,9 @@ import subprocess
 import pytest
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import Authority, run
 
-MILENA = os.environ.get("MILENA_BIN", REPO / "target/release/milena")
 MODULES = "org.apache.kafka.common.security"
 # The user of PLAIN, and those of SCRAM: each has a password for one mechanism.
 PASSWORDS = {"paula": "plain secret", "sam": "scram secret", "susan": "other secret"}

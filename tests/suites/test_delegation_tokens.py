@@ -3,18 +3,16 @@
 
 import base64
 import contextlib
-import os
 import subprocess
 import time
 
 import pytest
 
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.delegation_tokens import Client
 from harness.drivers import await_line
 from harness.tools import Tools
 
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 SECURITY = "org.apache.kafka.common.security"
 USERS = ("admin", "alice", "bob", "carol")
 DISABLED, NOT_FOUND, OWNER_MISMATCH, NOT_ALLOWED, DENIED, EXPIRED, INVALID_TYPE = range(61, 68)

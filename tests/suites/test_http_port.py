@@ -2,7 +2,6 @@
 """Metrics and probes over HTTP: open codes, protected names, and encryption with a certificate of the general settings."""
 
 import base64
-import os
 import ssl
 import subprocess
 import urllib.error
@@ -10,12 +9,10 @@ import urllib.request
 
 import pytest
 
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import Authority
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the port is Milena's")
-
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 
 
 @pytest.fixture(scope="module")

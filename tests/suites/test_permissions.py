@@ -17,14 +17,13 @@ import kafka.errors
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import PASSWORD, Authority
 from harness.drivers import until
 from harness.tools import Tools
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the first user comes from a variable of Milena's")
 
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 MECHANISMS = ("SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN")
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 Error = confluent_kafka.KafkaError

@@ -9,11 +9,10 @@ import subprocess
 
 import pytest
 
-from harness.broker import REPO, free_port
+from harness.broker import MILENA, free_port
 from harness.drivers import until
 from harness.tools import Tools
 
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 APACHE = Tools("4.3.1")
 PATIENCE = 60
 

@@ -1,7 +1,6 @@
 # suite: permissions, needs java, beside others, 90 s
 """Logins with signed tokens (OAUTHBEARER): real clients, renewed keys, and tokens that anybody could make."""
 
-import os
 import subprocess
 import time
 
@@ -11,7 +10,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from harness.broker import KIND, REPO, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import Authority
 from harness.drivers import await_line, until
 from harness.tokens import Issuer, Server
@@ -19,7 +18,6 @@ from harness.tools import Tools
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka wants the addresses of keys in options of its Java machine")
 
-MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/release/milena"))
 MODULE = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 
 
