@@ -1,7 +1,7 @@
 # suite: differential, needs java, alone, 35 s
 """Milena beside Apache Kafka 4.3.1: everything that a client sees, compared; each difference is explained in docs/compatibility.md.
 
-The tables of that page are read here: a difference that is not listed fails, and so does a row that no difference needs.
+differences.py has the patterns: a difference that none covers fails, and so does a pattern that covers nothing.
 MILENA_DIFFERENCES=FILE also writes all differences there.
 """
 
@@ -12,10 +12,10 @@ import re
 
 import pytest
 
-from harness.broker import KIND, REPO, Broker
+from differences import PATTERNS
+from harness.broker import KIND, Broker
 from harness.probe import observe
 
-PAGE = REPO / "docs/compatibility.md"
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
     "group.share.min.record.lock.duration.ms": "1000",
@@ -24,16 +24,6 @@ SETTINGS = {
 # What Kafka's own server.properties sets and Milena is given too; where to listen and to store is each broker's own.
 OWN = ("listeners", "advertised.listeners", "log.dirs", "process.roles", "controller.quorum.voters", "controller.listener.names")
 ABSENT = "(absent)"
-
-
-def listed():
-    """The patterns in the first column of the page's tables; a row may hold several."""
-    patterns = []
-    for line in PAGE.read_text().splitlines():
-        first = re.match(r"\| (`[^|]+`) \|", line)
-        if first:
-            patterns += re.findall(r"`([^`]+)`", first.group(1))
-    return patterns
 
 
 def matches(path, pattern):
@@ -65,12 +55,11 @@ def differences(tmp_path_factory):
 
 
 def test_every_difference_is_explained(differences):
-    patterns = listed()
-    unlisted = {path: pair for path, pair in differences.items() if not any(matches(path, pattern) for pattern in patterns)}
+    unlisted = {path: pair for path, pair in differences.items() if not any(matches(path, pattern) for pattern in PATTERNS)}
     shown = "\n".join(f"{path}: Kafka {str(a)[:100]}, Milena {str(b)[:100]}" for path, (a, b) in list(unlisted.items())[:40])
-    assert not unlisted, f"{len(unlisted)} differences are not in docs/compatibility.md:\n{shown}"
+    assert not unlisted, f"{len(unlisted)} differences are not in differences.py and docs/compatibility.md:\n{shown}"
 
 
 def test_no_explanation_is_out_of_date(differences):
-    idle = [pattern for pattern in listed() if not any(matches(path, pattern) for path in differences)]
+    idle = [pattern for pattern in PATTERNS if not any(matches(path, pattern) for path in differences)]
     assert not idle, f"nothing differs there any more: {idle}"
