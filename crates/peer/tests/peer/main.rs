@@ -1,0 +1,4 @@
+//! Nodes that talk to each other over gRPC on loopback.
+
+mod cluster;
+mod liveness;

@@ -1,0 +1,8 @@
+//! The seeds that every build runs, and the mistakes that the simulator must notice.
+
+mod bugs;
+mod groups;
+mod levels;
+mod openraft;
+mod seeds;
+mod transactions;
