@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
-use uapi::c::{SO_RCVLOWAT, SOL_SOCKET, c_int};
 
 /// The largest TLS record with its header. Up to this much of the expected bytes may have left the socket already.
 const RECORD: usize = 5 + 16 * 1024 + 2 * 1024;
@@ -44,7 +43,7 @@ impl LowWaterMark {
             mark = 1;
         }
         if mark != self.mark {
-            uapi::setsockopt(socket.as_raw_fd(), SOL_SOCKET, SO_RCVLOWAT, &(mark as c_int))?;
+            set_receive_low_water(socket, mark as libc::c_int)?;
             self.mark = mark;
         }
         Ok(())
@@ -58,6 +57,15 @@ impl LowWaterMark {
     fn is_overdue(&mut self, context: &mut Context<'_>) -> bool {
         self.patience.get_or_insert_with(|| Box::pin(sleep(PATIENCE))).as_mut().poll(context).is_ready()
     }
+}
+
+#[allow(unsafe_code, reason = "neither socket2 nor rustix has this option")]
+fn set_receive_low_water(socket: &TcpStream, bytes: libc::c_int) -> io::Result<()> {
+    let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
+    // SAFETY: the borrow keeps the descriptor open, and the kernel only reads `length` bytes at `value`, which are `bytes`.
+    let result =
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, length) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]
