@@ -117,12 +117,35 @@ build_release() {
     return $code
 }
 
-# The last release, for the tests of upgrades. Returns 2 in a clone without its history.
+# The first and the last release, for the tests of upgrades. Returns 2 in a clone without their history.
 prepare_release() {
-    local commit
-    commit=$(cat "$repo/tests/upgrades/last-release")
-    git -C "$repo" cat-file -e "$commit^{commit}" || return 2
-    stamped "release-${commit:0:7}" <(echo "$commit"; rustc -vV) -- build_release "$commit"
+    local which commit
+    for which in first last; do
+        commit=$(cat "$repo/tests/upgrades/$which-release")
+        git -C "$repo" cat-file -e "$commit^{commit}" || return 2
+        stamped "release-${commit:0:7}" <(echo "$commit"; rustc -vV) -- build_release "$commit" || return 1
+    done
+}
+
+# Debian's ShellCheck comes last: its version cannot be chosen.
+install_shellcheck() {
+    command -v shellcheck >/dev/null || [ -x "$cache/shellcheck/bin/shellcheck" ] && return 0
+    if command -v micromamba >/dev/null; then
+        micromamba create --yes --quiet --prefix "$cache/shellcheck" --channel conda-forge shellcheck=0.11.0 </dev/null && return 0
+    fi
+    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+        { apt-get install -y -q shellcheck || { apt-get update -q && apt-get install -y -q shellcheck; }; } </dev/null >&2
+        return
+    fi
+    echo "shellcheck is not installed (Debian: apt-get install shellcheck)"
+    return 2
+}
+
+# The tools of tests/lint, but for Go's.
+prepare_lint() {
+    local list=$repo/tests/lib/lint-requirements.txt
+    command -v python3 >/dev/null || { echo "python3 is not installed, and ruff and mypy need it"; return 2; }
+    stamped venv-lint "$list" -- venv venv-lint "$list" && install_shellcheck
 }
 
 # A container engine, running or to be started. Returns 3 where the kernel lets none run.
