@@ -165,7 +165,7 @@ fn serve(loaded: Loaded) -> ExitCode {
                 ExitCode::SUCCESS
             }
             reason = running.failed() => {
-                error!(reason, event = "node", "the metadata quorum has stopped; the node cannot go on");
+                error!(reason, event = "node", "the node has failed and stops");
                 ExitCode::FAILURE
             }
         };
