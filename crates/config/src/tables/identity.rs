@@ -88,7 +88,7 @@ settings! { BrokerConfig part 0 IDENTITY:
         Refused("no Java classes are loaded, so the policy would not be enforced");
     /// Partitions in one answer of DescribeTopicPartitions.
     max_request_partition_size_limit: "max.request.partition.size.limit", Int = 2000, AtLeast(1), ReadOnly, Now;
-    /// Move leadership to other brokers before stopping.
+    /// Move leadership to other brokers before stopping. Milena always does so; only `false` is not obeyed.
     controlled_shutdown_enable: "controlled.shutdown.enable", Boolean = true, Any, ReadOnly, Later;
     /// Offer API versions that may still change.
     unstable_api_versions_enable: "unstable.api.versions.enable", Boolean = false, Any, ReadOnly,

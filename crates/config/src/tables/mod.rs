@@ -25,8 +25,8 @@ pub static BROKER: [(&str, &[Setting]); 10] = [
     ("Groups and offsets", groups::GROUPS),
     ("Transactions", transactions::TRANSACTIONS),
     ("Security", security::SECURITY),
-    ("SASL: Kerberos, OAuth, logins", sasl::SASL),
-    ("Quotas, tiered storage, metrics", clients::CLIENTS),
+    ("Logins with OAuth", sasl::SASL),
+    ("Quotas", clients::CLIENTS),
     ("Milena's own", milena::MILENA),
 ];
 
