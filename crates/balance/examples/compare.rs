@@ -1,4 +1,4 @@
-//! Prints the table of `docs/balancer.md`: the balancer, a greedy rule and a model of Cruise Control on simulated
+//! Prints the comparison of decision 16 in `docs/decisions`: the balancer, a greedy rule and a model of Cruise Control on simulated
 //! clusters. An argument sets the seed.
 
 #[path = "../tests/simulation/cluster.rs"]
