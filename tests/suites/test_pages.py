@@ -1,0 +1,100 @@
+# suite: pages, beside others, 1 s
+"""The pages agree with the code and with each other: quoted messages, links, differences from Kafka, the changelog.
+
+A page quotes a message as a span of code, or in a block marked `log`, and writes `..` for a value or for what it
+leaves out.
+"""
+
+import re
+
+import pytest
+from differences import DIFFERENCES
+from harness import pages
+from harness.broker import REPO
+
+MANUAL = [REPO / "README.md", *sorted(REPO.glob("docs/**/*.md"))]
+# The changelog may quote what earlier releases said, and the pages for developers quote tests.
+ALL = [*MANUAL, REPO / "CHANGELOG.md", *REPO.glob("crates/*/README.md"), *REPO.glob("tests/*/README.md")]
+
+SOURCE = """
+// "a comment is no message"
+fn report(node: i32, kind: &str) {
+    let quote = '"';
+    warn!(event = "disk", "damaged batches found: leadership of those partitions handed over");
+    error!("node {node} is of an earlier release: stop it and start it \\
+            with this release");
+    info!("{kind} was removed", kind = "quota");
+}
+
+#[cfg(test)]
+mod tests {
+    const OLD: &str = "batches have rotted here";
+}
+"""
+
+
+def is_product(path):
+    parts = path.relative_to(REPO / "crates").with_suffix("").parts
+    return parts[0] != "sim" and not any(re.search(r"(^|_)(tests|testing)$", part) for part in parts)
+
+
+def stale_quotes(page, messages, commands):
+    return [quote for quote in pages.quotes(page, commands) if messages.lacks(quote)]
+
+
+def test_quoted_messages_are_in_the_code():
+    sources = filter(is_product, REPO.glob("crates/*/src/**/*.rs"))
+    messages = pages.Messages(text for path in sources for text in pages.strings(path.read_text()))
+    texts = {str(path.relative_to(REPO)): path.read_text() for path in MANUAL}
+    commands = pages.programs(texts.values())
+    assert sum(len(pages.quotes(text, commands)) for text in texts.values()) > 40, "the quotes are no longer found"
+    stale = [f"{name}: {quote}" for name, text in texts.items() for quote in stale_quotes(text, messages, commands)]
+    assert not stale, "the code has no such message (a command? see PROGRAMS in harness/pages.py):\n" + "\n".join(stale)
+
+
+@pytest.mark.parametrize(
+    ("page", "stale"),
+    [
+        ("| `batches have rotted here` | check the disk |", ["batches have rotted here"]),
+        ("It logs `a comment is\nno message`.", ["a comment is no message"]),
+        ("`node 2 is of an older release ..`", ["node 2 is of an older release .."]),
+        ("`damaged batches found: leadership is gone`", ["damaged batches found: leadership is gone"]),
+        ("`password was removed`", ["password was removed"]),
+        ("```log\ndisk on fire\n```", ["disk on fire"]),
+        ("`damaged batches found: ..`, `quota was removed`", []),
+        ("`node 2 is of an earlier release: stop it and start it with this release`", []),
+        ("`milena topic list`, `topic list`, `cargo test`, `tests/run clients crash`, `up == 0`, `acks=all`", []),
+        ("`hostname --fqdn`, `UPDATE_DOCS=1 cargo test`, `kafka-storage.sh format now`, `GET /metrics`", []),
+        ("`{type: LoadBalancer, host: a}`, `2 / (CPU per byte)`", []),
+        ("```python\nprint(`not a message`)\n```", []),
+    ],
+)
+def test_only_messages_that_the_code_lacks_are_reported(page, stale):
+    commands = pages.programs(["```sh\nmilena topic list\n```"])
+    assert stale_quotes(page, pages.Messages(pages.strings(SOURCE)), commands) == stale
+
+
+def test_links_resolve():
+    broken = [f"{path.relative_to(REPO)}: {link}" for path in ALL for link in pages.broken_links(path)]
+    assert not broken, "\n".join(broken)
+
+
+def test_missing_files_and_headings_are_reported(tmp_path):
+    (tmp_path / "other.md").write_text("## Read `__offsets`, twice\n\n```sh\n# comment\n```\n")
+    page = tmp_path / "page.md"
+    page.write_text(
+        "# Top\n[a](#top) [b](other.md#read-__offsets-twice) [c](https://example.org/x) `[d](code)`\n"
+        "[e](gone.md) [f](#gone) [g](other.md#comment)\n"
+    )
+    assert pages.broken_links(page) == ["gone.md", "#gone", "other.md#comment"]
+
+
+@pytest.mark.parametrize("heading", DIFFERENCES)
+def test_compatibility_has_the_differences_that_the_comparison_allows(heading):
+    page = (REPO / "docs/compatibility.md").read_text()
+    assert pages.first_column(page, heading) == [difference.row for difference in DIFFERENCES[heading]]
+
+
+def test_changelog_has_a_section_for_this_version():
+    version = re.search(r'^version = "(.+)"', (REPO / "Cargo.toml").read_text(), re.MULTILINE)[1]
+    assert version in pages.HEADING.findall((REPO / "CHANGELOG.md").read_text())
