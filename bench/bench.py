@@ -32,9 +32,15 @@ def main():
     parser.add_argument("--transactions", action="store_true", help="one broker on each side: transactions, the cleaner, many producer ids")
     parser.add_argument("--tls", action="store_true", help="one broker on each side: the same load with and without TLS, the memory of encrypted connections")
     parser.add_argument("--all", action="store_true", help="one broker, then three, then transactions, then TLS")
-    parser.add_argument("--only", help="only measures whose name begins so: start, idle, produce, 'produce 1024 none', latency, end to end, commits, flush; replication, full load; transactions, ready-made, cleaner, producer ids; tls, connections, failover")
+    parser.add_argument("--only", help="only measures whose name begins so, separated by commas: start, idle, produce, 'produce 1024 none', latency, end to end, commits, flush; replication, full load; transactions, ready-made, cleaner, producer ids; tls, connections, failover")
+    parser.add_argument("--against", default="apache", help="the other side: apache, none, or the path of another binary of Milena")
+    parser.add_argument("--seconds", type=int, help="length of a round of latency and commits (10)")
     parser.add_argument("--out", default=str(REPO / "target/bench.json"))
     arguments = parser.parse_args()
+    if arguments.against != "apache" and (arguments.all or arguments.transactions or arguments.tls):
+        parser.error("--against works with one broker and with --cluster")
+    if arguments.against not in ("apache", "none") and not os.access(arguments.against, os.X_OK):
+        parser.error(f"--against: {arguments.against} is not a program; a relative path begins at the repository")
     bench = Bench(arguments.driver, arguments)
     if arguments.all:
         parts = (single, cluster, full_load, transactions, encrypted)
@@ -43,7 +49,8 @@ def main():
     else:
         parts = (transactions if arguments.transactions else encrypted if arguments.tls else single,)
     if arguments.only:
-        parts = [part for part in parts if (part is full_load) == "full load".startswith(arguments.only)]
+        wants_full_load = any("full load".startswith(word) for word in bench.only)
+        parts = [part for part in parts if (wants_full_load if part is full_load else bench.wanted_beyond("full load"))]
     bench.head()
     for part in parts:
         folder = pathlib.Path(tempfile.mkdtemp(prefix="milena-bench-"))
@@ -55,7 +62,7 @@ def main():
     out = pathlib.Path(arguments.out)
     out.parent.mkdir(parents=True, exist_ok=True)
     machine = {"load_average": os.getloadavg(), "cores": os.cpu_count(), "kernel": os.uname().release, "seconds_since_epoch": int(time.time())}
-    out.write_text(json.dumps({"machine": machine, "rounds": bench.rounds, "rows": bench.rows}, indent=1))
+    out.write_text(json.dumps({"machine": machine, "against": arguments.against, "rounds": bench.rounds, "rows": bench.rows}, indent=1))
     print(f"written to {out}")
 
 

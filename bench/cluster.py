@@ -1,5 +1,6 @@
 """Three brokers beside three brokers, replication factor 3, min.insync.replicas 2, acks=all."""
 
+import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,9 +19,9 @@ MIB = float(1 << 20)
 class Cluster:
     """Three nodes on loopback, each broker and controller; the same settings for both kinds."""
 
-    def __init__(self, folder, kind):
+    def __init__(self, folder, kind, binary=None):
         self.kind = kind
-        self.nodes = [Broker(folder / f"{kind}-{n}", kind=kind) for n in (1, 2, 3)]
+        self.nodes = [Broker(folder / f"{kind}-{n}", kind=kind, binary=binary) for n in (1, 2, 3)]
         self.address = ",".join(node.address for node in self.nodes)
         voters = ",".join(f"{n}@127.0.0.1:{node.port + 1}" for n, node in enumerate(self.nodes, 1))
         for n, node in enumerate(self.nodes, 1):
@@ -68,8 +69,8 @@ class Cluster:
 
 
 def run(bench, folder):
-    with Cluster(folder, "apache") as kafka, Cluster(folder, "milena") as milena:
-        sides = (kafka, milena)
+    with contextlib.ExitStack() as running:
+        sides = [running.enter_context(Cluster(folder, kind, bench.binary(kind))) for kind in bench.kinds]
         if bench.wanted("idle"):
             idle(bench, sides)
         warm_up(bench, sides, replicas=3)

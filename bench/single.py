@@ -1,5 +1,7 @@
 """One broker beside one broker, acks=1."""
 
+import contextlib
+import math
 import os
 import subprocess
 import time
@@ -14,13 +16,13 @@ from table import TARGETS
 def run(bench, folder):
     if bench.wanted("start"):
         start(bench, folder)
-    if bench.only and "start".startswith(bench.only):
+    if not bench.wanted_beyond("start"):
         return
-    with Broker(folder / "apache", kind="apache") as kafka, Broker(folder / "milena", kind="milena") as milena:
-        brokers = (kafka, milena)
+    with contextlib.ExitStack() as running:
+        brokers = [running.enter_context(Broker(folder / kind, kind=kind, binary=bench.binary(kind))) for kind in bench.kinds]
         if bench.wanted("idle"):
             idle(bench, brokers)
-        if bench.only and "idle".startswith(bench.only):
+        if not bench.wanted_beyond("start", "idle"):
             return
         warm_up(bench, brokers)
         for size in (1024, 100):
@@ -40,7 +42,7 @@ def run(bench, folder):
 
 def start(bench, folder):
     bench.say("start to first acknowledged record")
-    figures = {kind: [first_acknowledged(Broker(folder / f"first-{kind}-{n}", kind=kind)) for n in range(bench.rounds)] for kind in ("apache", "milena")}
+    figures = {kind: [first_acknowledged(Broker(folder / f"first-{kind}-{n}", kind=kind, binary=bench.binary(kind))) for n in range(bench.rounds)] for kind in bench.kinds}
     bench.add("start to first acknowledged record", "s", figures, target=TARGETS["start to first acknowledged record"])
 
 
@@ -56,14 +58,23 @@ def idle(bench, brokers):
 
 
 def warm_up(bench, sides, replicas=1):
-    """The virtual machine compiles what is hot; it gets its chance before anything counts."""
+    """Each side takes and serves 2 GB before anything counts: a JVM needs about that much to compile what is hot."""
+    count = 20_000 if bench.rounds == 1 else 200_000
+    loads = [("produce", {"codec": codec, "producers": 2}) for codec in ("none", "lz4", "zstd")]
+    loads += [("produce", {"codec": "none"}), ("ready-made", {"codec": "none"})]
+    acks = "all" if replicas > 1 else "1"
     for side in sides:
         bench.say(f"warming up: {side.kind}")
-        topic = bench.fresh_topic(side, 4, replicas)
-        for codec in ("none", "lz4", "zstd"):
-            bench.drive("produce", side, topic, count=20_000 if bench.rounds == 1 else 200_000, codec=codec, producers=2)
-        bench.drive("consume", side, topic, count=20_000)
-        bench.forget_topic(side, topic)
+        for _ in range(max(math.ceil(bench.warm_up_bytes / (len(loads) * count * 1024)), 1)):
+            topic = bench.fresh_topic(side, 4, replicas)
+            for command, options in loads:
+                bench.drive(command, side, topic, size=1024, count=count, acks=acks, **options)
+            bench.drive("consume", side, topic, count=len(loads) * count)
+            if bench.wanted("commits"):
+                bench.drive("commits", side, topic, seconds=2)
+            bench.forget_topic(side, topic)
+    # Or the kernel would write these records back during a measure.
+    os.sync()
 
 
 def throughput(bench, brokers, size, codec):

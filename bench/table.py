@@ -39,18 +39,32 @@ class Bench:
         self.driver = driver
         self.rounds = 1 if arguments.quick else 3
         self.megabytes = 50 if arguments.quick else 400
-        self.seconds = 3 if arguments.quick else 10
+        self.seconds = arguments.seconds or (3 if arguments.quick else 10)
+        self.warm_up_bytes = 0 if arguments.quick else 2_000_000_000
         self.full_load_seconds = 30 if arguments.quick else 600
-        self.only = arguments.only
+        self.only = [word.strip() for word in arguments.only.split(",")] if arguments.only else []
+        # The kind of the other side, if there is one; a baseline is another binary of Milena.
+        self.other = {"apache": "apache", "none": None}.get(arguments.against, "baseline")
+        self.baseline = arguments.against if self.other == "baseline" else None
+        self.kinds = (self.other, "milena") if self.other else ("milena",)
         self.rows = []
         self.topics = 0
 
     def wanted(self, word):
         """Whether the measures called `word`, or some of them, are to be taken."""
-        return not self.only or word.startswith(self.only) or self.only.startswith(word)
+        return not self.only or any(word.startswith(it) or it.startswith(word) for it in self.only)
+
+    def wanted_beyond(self, *words):
+        """Whether any measure is to be taken that is not called by one of `words`."""
+        return not self.only or not all(any(word.startswith(it) for word in words) for it in self.only)
+
+    def binary(self, kind):
+        """The binary of a side, if it is not the one under test."""
+        return self.baseline if kind == "baseline" else None
 
     def head(self):
-        print(f"{'':<72} {'unit':>9} {'Kafka 4.3.1':>12} {'Milena':>12} {'better':>8}  target", flush=True)
+        other = "Kafka 4.3.1" if self.other == "apache" else self.other or ""
+        print(f"{'':<72} {'unit':>9} {other:>12} {'Milena':>12} {'better':>8}  target", flush=True)
 
     def say(self, what):
         """Tells a person what takes so long; the table is on standard output."""
@@ -65,7 +79,10 @@ class Bench:
 
     def add(self, what, unit, figures, larger_is_better=False, target=None, aim=None):
         """`figures` holds the rounds of each side, by its kind. `target` is a ratio, `aim` what Milena's own figure is to reach."""
-        kafka, milena = (statistics.median(figures[kind]) for kind in ("apache", "milena"))
+        milena = statistics.median(figures["milena"])
+        kafka = statistics.median(figures[self.other]) if self.other else 0
+        if self.other != "apache":
+            target = None
         ratio = (milena / kafka if larger_is_better else kafka / milena) if kafka and milena else None
         if aim is not None:
             sign, reached, wanted = (">=", milena >= aim, aim) if larger_is_better else ("<=", milena <= aim, aim)
@@ -74,10 +91,12 @@ class Bench:
             too_small = kafka > 0 and milena == 0 and not larger_is_better
             sign, reached, wanted = ">=", target is not None and (too_small or (ratio or 0) >= target), f"{target}x"
         verdict = f"{sign} {wanted} {'reached' if reached else 'missed'}" if (target, aim) != (None, None) else ""
-        row = {"what": what, "unit": unit, "kafka": kafka, "milena": milena, "times_better": ratio, "target": target, "aim": aim, "verdict": verdict, "rounds": figures}
+        row = {"what": what, "unit": unit, "kafka": kafka if self.other else None, "milena": milena, "times_better": ratio, "target": target, "aim": aim, "verdict": verdict, "rounds": figures}
         self.rows.append(row)
         shown = f"{ratio:.1f}x" if ratio else "-"
-        print(f"{what:<72} {unit:>9} {kafka:>12,.2f} {milena:>12,.2f} {shown:>8}  {verdict}", flush=True)
+        digits = 3 if milena < 0.1 else 2
+        other = f"{kafka:,.{digits}f}" if self.other else "-"
+        print(f"{what:<72} {unit:>9} {other:>12} {milena:>12,.{digits}f} {shown:>8}  {verdict}", flush=True)
 
     def judge(self, what, unit, figure, aim=None):
         """A figure of Milena alone, which `aim` is the most for."""
@@ -92,7 +111,7 @@ class Bench:
             for side in sides:
                 self.say(f"{what}: {side.kind}, round {round + 1} of {self.rounds}")
                 for name, value in measure(side).items():
-                    figures.setdefault(name, {"apache": [], "milena": []})[side.kind].append(value)
+                    figures.setdefault(name, {kind: [] for kind in self.kinds})[side.kind].append(value)
         return figures
 
     def fresh_topic(self, broker, partitions=1, replicas=1):
