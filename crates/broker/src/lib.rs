@@ -27,6 +27,7 @@ mod recent;
 mod replicas;
 mod settings;
 mod shares;
+mod task;
 #[cfg(test)]
 mod testing;
 mod view;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_quorum::{NodeId, Unreachable};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, async_trait};
@@ -55,27 +56,31 @@ impl Balance for Service {
 
 impl Peers {
     /// Asks the broker `to` for its load.
-    pub async fn sample(
+    pub fn sample(
         &self,
         to: NodeId,
         request: SampleRequest,
         patience: Duration,
-    ) -> Result<SampleResponse, Unreachable> {
-        let call = self.call(to, Purpose::Balance);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.sample(request)).await
+    ) -> BoxFuture<'_, Result<SampleResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Balance);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.sample(request)).await
+        })
     }
 
     /// Asks the controller `to` for the balancer's report.
-    pub async fn balance_report(
+    pub fn balance_report(
         &self,
         to: NodeId,
         request: ReportRequest,
         patience: Duration,
-    ) -> Result<ReportResponse, Unreachable> {
-        let call = self.call(to, Purpose::Balance);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.report(request)).await
+    ) -> BoxFuture<'_, Result<ReportResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Balance);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.report(request)).await
+        })
     }
 }
 

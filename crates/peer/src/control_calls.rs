@@ -10,6 +10,7 @@ use crate::line::reason;
 use crate::network::{Call, Peers, Purpose};
 use crate::purpose::Connector;
 use crate::security::PeerSecurity;
+use futures_util::future::BoxFuture;
 use milena_quorum::{NodeId, Unreachable};
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
@@ -17,14 +18,18 @@ use tonic::{Request, Response, Status};
 
 impl PeerSecurity {
     /// Asks the node at `address` (host:port) for its identity. The error contains the reason if there is no response.
-    pub async fn hello(
-        &self,
-        address: &str,
+    pub fn hello<'a>(
+        &'a self,
+        address: &'a str,
         request: HelloRequest,
         patience: Duration,
-    ) -> Result<HelloResponse, String> {
-        let asked = self.say_hello(address, request);
-        tokio::time::timeout(patience, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+    ) -> BoxFuture<'a, Result<HelloResponse, String>> {
+        Box::pin(async move {
+            let asked = self.say_hello(address, request);
+            tokio::time::timeout(patience, asked)
+                .await
+                .unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        })
     }
 
     async fn say_hello(&self, address: &str, request: HelloRequest) -> Result<HelloResponse, String> {
@@ -43,51 +48,59 @@ impl PeerSecurity {
 impl Peers {
     /// Proposes a command to a group that `to` leads. After an [`Unreachable`] the command may or may not have taken
     /// effect.
-    pub async fn propose(
+    pub fn propose(
         &self,
         to: NodeId,
         request: ProposeRequest,
         patience: Duration,
-    ) -> Result<ProposeResponse, Unreachable> {
-        let call = self.call(to, Purpose::Control);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.propose(request)).await
+    ) -> BoxFuture<'_, Result<ProposeResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.propose(request)).await
+        })
     }
 
     /// Asks the leader of a group for the index that a linearizable read must wait for.
-    pub async fn read_index(
+    pub fn read_index(
         &self,
         to: NodeId,
         request: ReadIndexRequest,
         patience: Duration,
-    ) -> Result<ReadIndexResponse, Unreachable> {
-        let call = self.call(to, Purpose::Control);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.read_index(request)).await
+    ) -> BoxFuture<'_, Result<ReadIndexResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.read_index(request)).await
+        })
     }
 
     /// Asks a node for its information about a group.
-    pub async fn status(
+    pub fn status(
         &self,
         to: NodeId,
         request: StatusRequest,
         patience: Duration,
-    ) -> Result<StatusResponse, Unreachable> {
-        let call = self.call(to, Purpose::Control);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.status(request)).await
+    ) -> BoxFuture<'_, Result<StatusResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.status(request)).await
+        })
     }
 
     /// Asks the leader of a group to change its members.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         to: NodeId,
         request: ChangeMembersRequest,
         patience: Duration,
-    ) -> Result<ChangeMembersResponse, Unreachable> {
-        let call = self.call(to, Purpose::Control);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.change_members(request)).await
+    ) -> BoxFuture<'_, Result<ChangeMembersResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.change_members(request)).await
+        })
     }
 }
 

@@ -4,6 +4,9 @@
 //! requests to [`milena_quorum::Inbound`]. [`Peers`] is the client side and implements [`milena_quorum::Network`].
 //! Calls contain the cluster id and the ids of both nodes, so that a wrong address reaches neither another cluster nor
 //! another node.
+//!
+//! Calls return boxed futures: rustc compiles the body of an `async fn` in the crate that awaits it, and with it much of
+//! tonic and hyper.
 #![warn(missing_docs)]
 
 mod addresses;
@@ -15,6 +18,7 @@ mod identity;
 mod line;
 pub mod liveness;
 mod network;
+mod own_services;
 mod peer_stream;
 mod purpose;
 pub mod replica;

@@ -109,19 +109,21 @@ impl Peers {
 
     /// Replaces unprotected connections if a node at their other end has learnt to protect them, as after a restart with a
     /// secret. Meant to be called from time to time.
-    pub async fn protect_more(&self) {
-        let security = self.security();
-        if security.mode() != Mode::Prefer {
-            return;
-        }
-        for node in security.plain_links() {
-            let Some(address) = self.shared.addresses.get(node) else { continue };
-            if security.is_understood_at(&address, node).await {
-                security.begin_round();
-                self.renew();
+    pub fn protect_more(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let security = self.security();
+            if security.mode() != Mode::Prefer {
                 return;
             }
-        }
+            for node in security.plain_links() {
+                let Some(address) = self.shared.addresses.get(node) else { continue };
+                if security.is_understood_at(&address, node).await {
+                    security.begin_round();
+                    self.renew();
+                    return;
+                }
+            }
+        })
     }
 
     fn renew(&self) {

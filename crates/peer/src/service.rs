@@ -9,6 +9,7 @@ use crate::purpose::is_bulk;
 use crate::routes::Routes;
 use crate::security::PeerSecurity;
 use futures_util::future;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use milena_quorum::message::{
     AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
@@ -49,23 +50,25 @@ pub async fn serve(
 /// Serves other nodes until `closing`, and returns when all connections are closed; services end their streams at the
 /// same signal. Connections without incoming data are probed every second and closed if there is no response.
 /// Connections for bulk data run on the runtime `bulk`, the others on the current one.
-pub async fn serve_on(
+pub fn serve_on(
     listener: TcpListener,
     security: PeerSecurity,
     routes: Routes,
     bulk: &Handle,
     closing: CancellationToken,
-) -> Result<(), ServeError> {
-    let (to_bulk, for_bulk) = mpsc::channel(ACCEPTED);
-    let (to_control, for_control) = mpsc::channel(ACCEPTED);
-    let listener = Listener::new(closed_first(listener))?;
-    let accepting = accept(listener, to_bulk, to_control);
-    let accepting = tokio::spawn(closing.clone().run_until_cancelled_owned(accepting));
-    let bulk = bulk.spawn(serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()));
-    let served = serve_streams(for_control, security, routes, closing).await;
-    accepting.abort();
-    // The listener has ended, normally or with its runtime.
-    bulk.await.unwrap_or(Ok(())).and(served)
+) -> BoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(async move {
+        let (to_bulk, for_bulk) = mpsc::channel(ACCEPTED);
+        let (to_control, for_control) = mpsc::channel(ACCEPTED);
+        let listener = Listener::new(closed_first(listener))?;
+        let accepting = accept(listener, to_bulk, to_control);
+        let accepting = tokio::spawn(closing.clone().run_until_cancelled_owned(accepting));
+        let bulk = bulk.spawn(serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()));
+        let served = serve_streams(for_control, security, routes, closing).await;
+        accepting.abort();
+        // The listener has ended, normally or with its runtime.
+        bulk.await.unwrap_or(Ok(())).and(served)
+    })
 }
 
 /// Accepted connections that wait to be served.

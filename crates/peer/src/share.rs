@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_quorum::{NodeId, Unreachable};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, async_trait};
@@ -82,41 +83,47 @@ impl SharePartitions for Service<dyn Leading> {
 impl Peers {
     /// Proposes a command to the leader `to` of the Raft group `share`. After an [`Unreachable`] it may or may not take
     /// effect.
-    pub async fn store_shares(
+    pub fn store_shares(
         &self,
         to: NodeId,
         request: StoreRequest,
         patience: Duration,
-    ) -> Result<StoreResponse, Unreachable> {
-        let call = self.call(to, Purpose::Shares);
-        let request = call.request(request);
-        // The answer has the state of each share partition that is taken over.
-        let mut client = ShareStateClient::new(call.channel()?).max_decoding_message_size(usize::MAX);
-        call.within(patience, client.store(request)).await
+    ) -> BoxFuture<'_, Result<StoreResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Shares);
+            let request = call.request(request);
+            // The answer has the state of each share partition that is taken over.
+            let mut client = ShareStateClient::new(call.channel()?).max_decoding_message_size(usize::MAX);
+            call.within(patience, client.store(request)).await
+        })
     }
 
     /// Asks the leader `to` of partitions about a share group.
-    pub async fn inspect_shares(
+    pub fn inspect_shares(
         &self,
         to: NodeId,
         request: InspectRequest,
         patience: Duration,
-    ) -> Result<InspectResponse, Unreachable> {
-        let call = self.call(to, Purpose::Shares);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.inspect(request)).await
+    ) -> BoxFuture<'_, Result<InspectResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Shares);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.inspect(request)).await
+        })
     }
 
     /// Sends a batch to the leader `to` of a dead letter queue. After an [`Unreachable`] it may or may not be written.
-    pub async fn append_dead_letters(
+    pub fn append_dead_letters(
         &self,
         to: NodeId,
         request: AppendDeadLettersRequest,
         patience: Duration,
-    ) -> Result<AppendDeadLettersResponse, Unreachable> {
-        let call = self.call(to, Purpose::Shares);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.append_dead_letters(request)).await
+    ) -> BoxFuture<'_, Result<AppendDeadLettersResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Shares);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.append_dead_letters(request)).await
+        })
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use milena_quorum::{NodeId, Unreachable};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, async_trait};
@@ -70,28 +71,32 @@ impl Transactions for Service {
 
 impl Peers {
     /// Asks `to` to write markers. After an [`Unreachable`] they may or may not be written; they are sent again.
-    pub async fn write_markers(
+    pub fn write_markers(
         &self,
         to: NodeId,
         request: WriteMarkersRequest,
         patience: Duration,
-    ) -> Result<WriteMarkersResponse, Unreachable> {
-        let call = self.call(to, Purpose::Transactions);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.write_markers(request)).await
+    ) -> BoxFuture<'_, Result<WriteMarkersResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Transactions);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.write_markers(request)).await
+        })
     }
 
     /// Asks the coordinator `to` to add partitions to a transaction. After an [`Unreachable`] they may or may not be
     /// added; adding them again is harmless.
-    pub async fn enlist(
+    pub fn enlist(
         &self,
         to: NodeId,
         request: EnlistRequest,
         patience: Duration,
-    ) -> Result<EnlistResponse, Unreachable> {
-        let call = self.call(to, Purpose::Transactions);
-        let request = call.request(request);
-        call.within(patience, client(&call)?.enlist(request)).await
+    ) -> BoxFuture<'_, Result<EnlistResponse, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Transactions);
+            let request = call.request(request);
+            call.within(patience, client(&call)?.enlist(request)).await
+        })
     }
 }
 

@@ -16,6 +16,7 @@ use crate::status::{GroupStatus, LeaderInfo, ReplicaStatus, Vitals};
 use crate::types::{LogId, Raft, Types};
 use crate::wal::Wal;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -150,34 +151,41 @@ impl GroupHandle {
 
     /// Transfers the leadership to `to`, if it is up to date. Watch [`GroupHandle::leader`] for the outcome: this node
     /// accepts no commands until there is a new leader. Therefore a node that cannot be elected is refused.
-    pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), ChangeError> {
-        if to == self.inner.node || !self.status().voters.contains(&to) {
-            return Err(ChangeError::Refused(format!("node {to} is no other voter of {}", self.inner.group)));
-        }
-        let stopped = |fatal| ChangeError::Stopped { reason: self.why(&fatal) };
-        self.inner.raft.trigger().transfer_leader(to).await.map_err(stopped)
+    pub fn transfer_leadership(&self, to: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            if to == self.inner.node || !self.status().voters.contains(&to) {
+                return Err(ChangeError::Refused(format!(
+                    "node {to} is no other voter of {}",
+                    self.inner.group
+                )));
+            }
+            let stopped = |fatal| ChangeError::Stopped { reason: self.why(&fatal) };
+            self.inner.raft.trigger().transfer_leader(to).await.map_err(stopped)
+        })
     }
 
     /// To be called on evidence that the leader is dead (its connections were refused, or a majority finds it silent):
     /// this node stops honouring the leader's lease, and `successor` starts an election at once. To be called on every
     /// survivor with the same successor, the one with the longest log: others cannot win. If the evidence is wrong, a
     /// living leader loses its leadership, nothing else.
-    pub async fn leader_died(&self, leader: NodeId, successor: NodeId) -> Result<(), ChangeError> {
-        let vote = {
-            let metrics = self.inner.raft.server_metrics();
-            let now = metrics.borrow_watched();
-            if now.current_leader != Some(leader) {
-                return Ok(());
+    pub fn leader_died(&self, leader: NodeId, successor: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let vote = {
+                let metrics = self.inner.raft.server_metrics();
+                let now = metrics.borrow_watched();
+                if now.current_leader != Some(leader) {
+                    return Ok(());
+                }
+                now.vote
+            };
+            let request = TransferLeaderRequest::new(vote, successor, None);
+            match unless_ended(&self.inner.raft, self.inner.raft.handle_transfer_leader(request)).await {
+                Some(Ok(Ok(()))) => Ok(()),
+                Some(Ok(Err(error))) => Err(ChangeError::Refused(error.to_string())),
+                Some(Err(fatal)) => Err(ChangeError::Stopped { reason: self.why(&fatal) }),
+                None => Err(ChangeError::Stopped { reason: self.end() }),
             }
-            now.vote
-        };
-        let request = TransferLeaderRequest::new(vote, successor, None);
-        match unless_ended(&self.inner.raft, self.inner.raft.handle_transfer_leader(request)).await {
-            Some(Ok(Ok(()))) => Ok(()),
-            Some(Ok(Err(error))) => Err(ChangeError::Refused(error.to_string())),
-            Some(Err(fatal)) => Err(ChangeError::Stopped { reason: self.why(&fatal) }),
-            None => Err(ChangeError::Stopped { reason: self.end() }),
-        }
+        })
     }
 
     /// Requests a snapshot without waiting for it.
@@ -197,30 +205,34 @@ impl GroupHandle {
     }
 
     /// Waits until the group stops, and returns the reason: a fault, or `shutdown`.
-    pub async fn stopped(&self) -> String {
-        tokio::select! {
-            () = ended(&self.inner.raft) => {}
-            // The core only notices the keeper's end with the next entry, which may take long.
-            () = self.inner.keeper.ended() => {}
-        }
-        self.end()
+    pub fn stopped(&self) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            tokio::select! {
+                () = ended(&self.inner.raft) => {}
+                // The core only notices the keeper's end with the next entry, which may take long.
+                () = self.inner.keeper.ended() => {}
+            }
+            self.end()
+        })
     }
 
     /// Stops the group: proposals fail, the state is stored and flushed.
-    pub async fn shutdown(&self) {
-        let inner = &self.inner;
-        if ended(&inner.raft).now_or_never().is_none() {
-            inner.is_shut_down.store(true, Ordering::Release);
-        }
-        inner.inbound.remove(inner.group);
-        // An error means that the core panicked, which it has logged.
-        let _ = inner.raft.shutdown().await;
-        for task in inner.tasks.lock().unwrap().drain(..) {
-            task.abort();
-        }
-        if let Err(error) = inner.keeper.stop().await {
-            tracing::warn!(group = %inner.group, %error, "applied state not flushed at shutdown");
-        }
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            if ended(&inner.raft).now_or_never().is_none() {
+                inner.is_shut_down.store(true, Ordering::Release);
+            }
+            inner.inbound.remove(inner.group);
+            // An error means that the core panicked, which it has logged.
+            let _ = inner.raft.shutdown().await;
+            for task in inner.tasks.lock().unwrap().drain(..) {
+                task.abort();
+            }
+            if let Err(error) = inner.keeper.stop().await {
+                tracing::warn!(group = %inner.group, %error, "applied state not flushed at shutdown");
+            }
+        })
     }
 
     /// Waits until `bytes` more may be in progress. A command above the whole limit is admitted alone.

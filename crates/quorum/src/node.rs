@@ -24,6 +24,7 @@ use crate::state::{
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
 use crate::wal::{Position, Recovery, Wal};
+use futures_util::future::BoxFuture;
 use openraft::{Config, SnapshotPolicy};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -55,9 +56,11 @@ struct NodeInner {
 
 impl Node {
     /// Opens the directory: replays the log and opens the applied state. Only the log's writer runs afterwards.
-    pub async fn open(config: NodeConfig) -> Result<Node, OpenError> {
-        let disk = RealDisk::new(Arc::clone(&config.disk_health));
-        Node::open_on(Arc::new(disk), config).await
+    pub fn open(config: NodeConfig) -> BoxFuture<'static, Result<Node, OpenError>> {
+        Box::pin(async move {
+            let disk = RealDisk::new(Arc::clone(&config.disk_health));
+            Node::open_on(Arc::new(disk), config).await
+        })
     }
 
     pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: NodeConfig) -> Result<Node, OpenError> {
@@ -99,8 +102,7 @@ impl Node {
         if !self.inner.started.lock().unwrap().insert(group) {
             return Err(OpenError::AlreadyRunning(group.name()));
         }
-        // Boxed, because the future is nested so deeply that callers would meet the compiler's limit.
-        let handle = Box::pin(self.inner.start(group, Box::new(machine), founders)).await?;
+        let handle = self.inner.start(group, Box::new(machine), founders).await?;
         self.inner.groups.lock().unwrap().push(handle.clone());
         Ok(Proposer::new(handle))
     }
@@ -134,18 +136,20 @@ impl Node {
     }
 
     /// Stops all groups and stores and flushes everything.
-    pub async fn shutdown(&self) {
-        let groups = std::mem::take(&mut *self.inner.groups.lock().unwrap());
-        for group in groups {
-            group.shutdown().await;
-        }
-        let (wal, state) = (self.inner.wal.clone(), self.inner.state.clone());
-        let close = move || {
-            state.close();
-            wal.close();
-        };
-        // Joins the log's writer. If that panicked, the panic was logged.
-        let _ = tokio::task::spawn_blocking(close).await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let groups = std::mem::take(&mut *self.inner.groups.lock().unwrap());
+            for group in groups {
+                group.shutdown().await;
+            }
+            let (wal, state) = (self.inner.wal.clone(), self.inner.state.clone());
+            let close = move || {
+                state.close();
+                wal.close();
+            };
+            // Joins the log's writer. If that panicked, the panic was logged.
+            let _ = tokio::task::spawn_blocking(close).await;
+        })
     }
 }
 
@@ -175,82 +179,85 @@ impl NodeInner {
         })
     }
 
-    async fn start(
-        &self,
+    /// Boxed and not generic, so that openraft is compiled in this crate and not in the one that awaits the start.
+    fn start<'a>(
+        &'a self,
         group: GroupId,
         mut machine: Box<dyn AnyMachine>,
-        founders: &BTreeSet<NodeId>,
-    ) -> Result<GroupHandle, OpenError> {
-        let failed = |reason: String| OpenError::Group { group: group.name(), reason };
-        let loaded = self.load(group)?;
-        let Loaded { tree, applied, snapshot } = loaded;
-        let in_snapshot = snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id);
-        let (last, membership) = position_of(&applied).map_err(|error| failed(error.to_string()))?;
-        let pairs = tree.pairs().map_err(|error| failed(error.to_string()))?;
-        let restored =
-            apart(&*self.disk, move || restore(&mut *machine, pairs, last).map(|()| machine)).await;
-        // The state of a later release is not damaged.
-        if !matches!(restored, Ok(Ok(_) | Err(RestoreError::Unreadable(_)))) {
-            self.state.mark_unreadable();
-        }
-        let machine = match restored {
-            Ok(Ok(machine)) => machine,
-            Ok(Err(RestoreError::Unreadable(why))) => return Err(why.into()),
-            Ok(Err(RestoreError::Io(error))) => return Err(failed(error.to_string())),
-            Err(panic) => std::panic::resume_unwind(panic.into_panic()),
-        };
-        let keeper = Keeper::spawn(KeeperSetup {
-            group,
-            disk: self.disk.clone(),
-            dir: self.raft_dir.clone(),
-            tree: KeptTree::new(tree, self.disk.clone(), applied),
-            snapshot,
-            snapshot_after: Amount {
-                bytes: self.config.snapshot_bytes,
-                entries: self.config.snapshot_entries,
-            },
-        });
-        let keeper = Arc::new(keeper.map_err(|error| failed(error.to_string()))?);
-        #[cfg(any(test, feature = "simulation"))]
-        self.keepers.lock().unwrap().push(keeper.clone());
-        self.keep_a_snapshot(group, &keeper, last, in_snapshot)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
-        let (told, applied) = watch::channel(None);
-        let unreadable: Arc<OnceLock<Unreadable>> = Arc::default();
-        let applier = Applier::new(
-            machine,
-            self.disk.clone(),
-            keeper.clone(),
-            last,
-            membership,
-            told,
-            Arc::clone(&unreadable),
-        );
-        let candidacy = Candidacy::new();
-        let queue = self.log_queue.clone();
-        let log = LogStore::new(self.wal.clone(), group, queue, self.config.node_id, candidacy.clone());
-        let network = Outbound {
-            group,
-            disk: self.disk.clone(),
-            network: self.config.network.clone(),
-            candidacy: candidacy.clone(),
-        };
-        let config = self.raft_config(group)?;
-        let raft = Raft::new(self.config.node_id, config, network, log, applier).await;
-        // openraft begins by applying the entries that it knows to be committed.
-        let raft = raft.map_err(|error| match unreadable.get() {
-            Some(why) => OpenError::Unreadable(why.clone()),
-            None => failed(error.to_string()),
-        })?;
-        self.inbound.add(group, raft.clone());
-        let handle = self.handle(group, raft.clone(), keeper, applied, candidacy, unreadable);
-        if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
-            // The caller has no handle to stop the group that has already started.
-            handle.shutdown().await;
-            return Err(error);
-        }
-        Ok(handle)
+        founders: &'a BTreeSet<NodeId>,
+    ) -> BoxFuture<'a, Result<GroupHandle, OpenError>> {
+        Box::pin(async move {
+            let failed = |reason: String| OpenError::Group { group: group.name(), reason };
+            let loaded = self.load(group)?;
+            let Loaded { tree, applied, snapshot } = loaded;
+            let in_snapshot = snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id);
+            let (last, membership) = position_of(&applied).map_err(|error| failed(error.to_string()))?;
+            let pairs = tree.pairs().map_err(|error| failed(error.to_string()))?;
+            let restored =
+                apart(&*self.disk, move || restore(&mut *machine, pairs, last).map(|()| machine)).await;
+            // The state of a later release is not damaged.
+            if !matches!(restored, Ok(Ok(_) | Err(RestoreError::Unreadable(_)))) {
+                self.state.mark_unreadable();
+            }
+            let machine = match restored {
+                Ok(Ok(machine)) => machine,
+                Ok(Err(RestoreError::Unreadable(why))) => return Err(why.into()),
+                Ok(Err(RestoreError::Io(error))) => return Err(failed(error.to_string())),
+                Err(panic) => std::panic::resume_unwind(panic.into_panic()),
+            };
+            let keeper = Keeper::spawn(KeeperSetup {
+                group,
+                disk: self.disk.clone(),
+                dir: self.raft_dir.clone(),
+                tree: KeptTree::new(tree, self.disk.clone(), applied),
+                snapshot,
+                snapshot_after: Amount {
+                    bytes: self.config.snapshot_bytes,
+                    entries: self.config.snapshot_entries,
+                },
+            });
+            let keeper = Arc::new(keeper.map_err(|error| failed(error.to_string()))?);
+            #[cfg(any(test, feature = "simulation"))]
+            self.keepers.lock().unwrap().push(keeper.clone());
+            self.keep_a_snapshot(group, &keeper, last, in_snapshot)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
+            let (told, applied) = watch::channel(None);
+            let unreadable: Arc<OnceLock<Unreadable>> = Arc::default();
+            let applier = Applier::new(
+                machine,
+                self.disk.clone(),
+                keeper.clone(),
+                last,
+                membership,
+                told,
+                Arc::clone(&unreadable),
+            );
+            let candidacy = Candidacy::new();
+            let queue = self.log_queue.clone();
+            let log = LogStore::new(self.wal.clone(), group, queue, self.config.node_id, candidacy.clone());
+            let network = Outbound {
+                group,
+                disk: self.disk.clone(),
+                network: self.config.network.clone(),
+                candidacy: candidacy.clone(),
+            };
+            let config = self.raft_config(group)?;
+            let raft = Raft::new(self.config.node_id, config, network, log, applier).await;
+            // openraft begins by applying the entries that it knows to be committed.
+            let raft = raft.map_err(|error| match unreadable.get() {
+                Some(why) => OpenError::Unreadable(why.clone()),
+                None => failed(error.to_string()),
+            })?;
+            self.inbound.add(group, raft.clone());
+            let handle = self.handle(group, raft.clone(), keeper, applied, candidacy, unreadable);
+            if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
+                // The caller has no handle to stop the group that has already started.
+                handle.shutdown().await;
+                return Err(error);
+            }
+            Ok(handle)
+        })
     }
 
     async fn wait_until_ready(

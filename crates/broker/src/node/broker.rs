@@ -8,7 +8,6 @@ use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint};
 use milena_peer::liveness::Lease;
-use milena_peer::share::share_partitions_service;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -49,6 +48,7 @@ use crate::replicas::housekeeping::Housekeeping;
 use crate::replicas::lost_dirs::LostDirs;
 use crate::replicas::partitions::Partitions;
 use crate::shares::{PartitionService, Shares};
+use crate::task;
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -86,7 +86,12 @@ impl Broker {
         if let Some(liveness) = &member.liveness {
             for group in &member.quorum.groups() {
                 let (committed, stop) = (committed.clone(), shutdown.clone());
-                control.spawn(resign_while_fenced(group.clone(), committed, liveness.clone(), stop));
+                control.spawn(task::of(resign_while_fenced(
+                    group.clone(),
+                    committed,
+                    liveness.clone(),
+                    stop,
+                )));
             }
         }
         let access = Arc::new(Access::new(&config, Arc::clone(&member.view))?);
@@ -134,9 +139,9 @@ impl Broker {
         let connection_gate = Arc::new(ConnectionGate::new(member.liveness.is_some()));
         if let (Some(liveness), Some(stall)) = (&member.liveness, &watches.stall) {
             liveness.request_unfencing(epoch, Arc::clone(&everywhere), &shutdown, control);
-            let (stop, cluster) = (shutdown.clone(), member.quorum.cluster.handle());
+            let cluster = member.quorum.cluster.handle();
             let sending = send_away(liveness.clone(), cluster, stall.stalled(), Arc::clone(&connection_gate));
-            control.spawn(async move { stop.run_until_cancelled(sending).await });
+            control.spawn(task::until(&shutdown, sending));
         }
         member.startup.enter("waiting to be unfenced");
         let unfenced = registration::unfence(&controller, &config, (broker, epoch)).await?;
@@ -191,7 +196,7 @@ impl Broker {
         let lost_dirs = watch::Sender::new(None);
         let tasks = &mut member.tasks;
         let stop = || shutdown.clone();
-        tasks.spawn(Arc::clone(&services.group_lags).run(stop()));
+        tasks.spawn(task::of(Arc::clone(&services.group_lags).run(stop())));
         // A single broker with one directory can neither hand over its partitions nor run without the directory.
         if data_dirs.all().len() > 1 || member.liveness.is_some() {
             let losing = LostDirs {
@@ -204,18 +209,16 @@ impl Broker {
                 epoch,
                 ended: lost_dirs.clone(),
             };
-            tasks.spawn(losing.run(stop()));
+            tasks.spawn(task::of(losing.run(stop())));
         }
-        tasks.spawn(isr_keeper.run(stop()));
-        tasks.spawn(applier.run(groups, transactions, stop()));
+        tasks.spawn(task::of(isr_keeper.run(stop())));
+        tasks.spawn(task::of(applier.run(groups, transactions, stop())));
         coordinating.spawn(tasks, &shutdown);
         for certificate in certificates {
-            let stop = stop();
-            tasks.spawn(async move { _ = stop.run_until_cancelled(certificate.watch()).await });
+            tasks.spawn(task::until(&shutdown, certificate.watch()));
         }
         for tokens in bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()) {
-            let stop = stop();
-            tasks.spawn(async move { _ = stop.run_until_cancelled(tokens.watch()).await });
+            tasks.spawn(task::until(&shutdown, tokens.watch()));
         }
         let cleaner = LogCleaner::new(
             Arc::clone(&partitions),
@@ -223,21 +226,20 @@ impl Broker {
             Arc::clone(&settings),
             Arc::clone(&services.cleaner),
         );
-        tasks.spawn(Housekeeping { partitions, data_dirs, settings }.run(stop()));
+        tasks.spawn(task::of(Housekeeping { partitions, data_dirs, settings }.run(stop())));
         member.view.applied(unfenced).await;
         match first_users::create(&controller, member.data_dirs.first(), &users).await? {
             Some(created) => member.view.applied(created).await,
             None => {
-                let (stop, data_dirs) = (stop(), Arc::clone(&member.data_dirs));
+                let data_dirs = Arc::clone(&member.data_dirs);
                 let waiting = first_users::await_level(controller.clone(), data_dirs, users);
-                tasks.spawn(async move { _ = stop.run_until_cancelled(waiting).await });
+                tasks.spawn(task::until(&shutdown, waiting));
             }
         }
         if is_new && !create_topics.is_empty() {
             let mut topics = FirstTopics { controller, config: config.clone(), wanted: create_topics };
             member.view.applied(topics.create().await?).await;
-            let stop = stop();
-            tasks.spawn(async move { _ = stop.run_until_cancelled(topics.await_brokers()).await });
+            tasks.spawn(task::until(&shutdown, topics.await_brokers()));
         }
         listeners::open_all(&bound)?;
         let mut broker = Self {
@@ -347,11 +349,11 @@ impl Broker {
                 match socket.try_clone() {
                     Ok(second) => {
                         let connection_gate = Arc::clone(&limits.connection_gate);
-                        control.spawn(connection_gate::turn_away(
+                        control.spawn(task::of(connection_gate::turn_away(
                             connection_gate,
                             second,
                             self.closing.clone(),
-                        ));
+                        )));
                     }
                     Err(error) => warn!(%error, "clients cannot be disconnected while the disk has stalled"),
                 }
@@ -384,10 +386,9 @@ fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Pa
         && let Some(identity) = peering.identity()
     {
         let service = PartitionService { shares: Arc::clone(&shares), runtime: Handle::current() };
-        peering.routes.add(share_partitions_service(identity, Arc::new(service)));
+        peering.routes.add_share_partitions(identity, Arc::new(service));
     }
-    let (stop, running) = (member.shutdown.clone(), Arc::clone(&shares).run());
-    member.tasks.spawn(async move { _ = stop.run_until_cancelled(running).await });
+    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&shares).run()));
     shares
 }
 

@@ -17,6 +17,7 @@ use crate::node::start::StartError;
 use crate::operations::http::ControllerProbe;
 use crate::replicas::data_dirs::DataDirs;
 use crate::settings::Settings;
+use crate::task;
 
 /// Pause before a registration that found no quorum is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -42,8 +43,7 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
     let committed = member.quorum.committed.clone();
     let (settings, data_dirs) = (Arc::clone(&member.settings), Arc::clone(&member.data_dirs));
     let following = follow_metadata(settings, data_dirs, committed.clone(), id);
-    let stop = member.shutdown.clone();
-    control.spawn(async move { stop.run_until_cancelled(following).await });
+    control.spawn(task::until(&member.shutdown, following));
     let watches = member.watch(control)?;
     member.startup.end(Arc::new(ControllerProbe {
         members: member.members.clone(),

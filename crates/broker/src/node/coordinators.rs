@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_config::BrokerConfig;
 use milena_group::{Assignor, Migration};
 use milena_metadata::{BrokerEpoch, BrokerId};
-use milena_peer::transactions::{Transactional, transactions_service};
+use milena_peer::transactions::Transactional;
 use milena_quorum::Proposer;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -26,6 +26,7 @@ use crate::node::formation::Peering;
 use crate::node::quorum::Quorum;
 use crate::replicas::partitions::Partitions;
 use crate::settings::Settings;
+use crate::task;
 use crate::view::View;
 
 /// Most bytes of a group's members, of their assignments, or of one commit: each of them is stored with one command.
@@ -96,7 +97,7 @@ impl Coordinators {
         if let Some(peering) = parts.peering
             && let Some(identity) = peering.identity()
         {
-            peering.routes.add(transactions_service(identity, Arc::clone(&service)));
+            peering.routes.add_transactions(identity, Arc::clone(&service));
         }
         let reattempts = Reattempts::of(config);
         let enlister = Enlister::new(raft.handle(), quorum.peers.clone(), Arc::clone(&service), reattempts);
@@ -147,11 +148,18 @@ impl Work {
     pub(crate) fn spawn(self, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         let stop = || shutdown.clone();
         let Self { raft, state, .. } = self;
-        tasks.spawn(groups::remove_orphans(self.groups, self.controller, self.committed, stop()));
-        tasks.spawn(transactions::run(self.proposed, raft.clone(), stop()));
-        tasks.spawn(self.terms.run(stop()));
-        tasks.spawn(self.offsets_topic.run(stop()));
-        tasks.spawn(groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()));
+        tasks.spawn(task::of(groups::remove_orphans(self.groups, self.controller, self.committed, stop())));
+        tasks.spawn(task::of(transactions::run(self.proposed, raft.clone(), stop())));
+        tasks.spawn(task::of(self.terms.run(stop())));
+        tasks.spawn(task::of(self.offsets_topic.run(stop())));
+        tasks.spawn(task::of(groups::run(
+            self.calls,
+            raft,
+            state.groups,
+            self.settings,
+            self.catalogs,
+            stop(),
+        )));
     }
 }
 

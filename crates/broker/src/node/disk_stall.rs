@@ -22,6 +22,7 @@ use crate::controller::fencing::disk_stall_limit;
 use crate::controller::liveness::Liveness;
 use crate::controller::raft_leadership;
 use crate::replicas::data_dir::DataDir;
+use crate::task;
 
 /// How long a disk of this broker has finished no write: zero below the limit. With several disks the longest time
 /// counts, because threads that wait for one disk are soon missing for all.
@@ -58,14 +59,10 @@ impl DiskStall {
         shutdown: &CancellationToken,
         control: &Handle,
     ) {
-        let spawn = |task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
-            let shutdown = shutdown.clone();
-            control.spawn(async move { shutdown.run_until_cancelled(task).await });
-        };
         for group in groups {
-            spawn(Box::pin(hand_over(group, liveness.clone(), self.stalled.clone())));
+            control.spawn(task::until(shutdown, hand_over(group, liveness.clone(), self.stalled.clone())));
         }
-        spawn(Box::pin(report(liveness.clone(), self.stalled.clone())));
+        control.spawn(task::until(shutdown, report(liveness.clone(), self.stalled.clone())));
     }
 }
 

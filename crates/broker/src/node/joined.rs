@@ -21,6 +21,7 @@ use crate::node::start::{StartError, check_meta, restore_meta};
 use crate::operations::http::Startup;
 use crate::random;
 use crate::replicas::data_dir::DataDir;
+use crate::task;
 
 /// Pause before the leader is asked again to confirm the membership.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -82,20 +83,17 @@ impl Joined {
         if let (Some(peering), Some(peers)) = (&peering, &quorum.peers) {
             let (committed, addresses) = (quorum.committed.clone(), peering.join_service.addresses.clone());
             let following = peer_addresses::follow(committed, addresses, peers.clone());
-            let closing = peering.closing.clone();
-            control.spawn(async move { closing.run_until_cancelled(following).await });
+            control.spawn(task::until(&peering.closing, following));
             let (committed, node) = (quorum.committed.clone(), peering.join_service.node);
             let mode = peer_mode::at_start(config, returns);
             let following = peer_mode::follow(committed, node, peers.clone(), mode);
-            let closing = peering.closing.clone();
-            control.spawn(async move { closing.run_until_cancelled(following).await });
+            control.spawn(task::until(&peering.closing, following));
         }
         if let Some(peering) = &peering
             && let Some(identity) = peering.identity()
         {
             let guarding = levels::guard(quorum.committed.clone(), identity);
-            let closing = peering.closing.clone();
-            control.spawn(async move { closing.run_until_cancelled(guarding).await });
+            control.spawn(task::until(&peering.closing, guarding));
         }
         let members = Members {
             groups: [quorum.cluster.handle(), quorum.coordination.handle()],
@@ -111,7 +109,7 @@ impl Joined {
                 if membership.founders.is_empty() {
                     request.gain(config, peering, control).await?;
                 }
-                control.spawn(request.keep(peering.closing.clone()));
+                control.spawn(task::of(request.keep(peering.closing.clone())));
             }
             None if quorum.cluster.status().voters.len() > 1 => {
                 return Err(StartError::NoPeers { node: config.node_id() });
@@ -143,7 +141,7 @@ impl MembershipRequest {
     ) -> Result<(), StartError> {
         let announced = formation::announce(config.clone(), Arc::clone(&peering.join_service));
         if self.members.is_member() {
-            control.spawn(announced);
+            control.spawn(task::of(announced));
             return Ok(());
         }
         info!(node = %peering.join_service.node, "asking to be a member of the quorum");

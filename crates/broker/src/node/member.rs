@@ -7,7 +7,6 @@ use std::sync::Arc;
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_log::MetaProperties;
-use milena_peer::balance::balance_service;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +27,7 @@ use crate::replicas::data_dirs::DataDirs;
 use crate::replicas::disk_space::DiskSpace;
 use crate::settings::Settings;
 use crate::shares::QuorumKeeper;
+use crate::task;
 use crate::view::View;
 
 /// A node that belongs to a cluster.
@@ -88,9 +88,8 @@ impl Member {
         if let Some(peering) = &peering
             && let Some(identity) = peering.identity()
         {
-            peering.routes.add(balance_service(identity, balancer.clone()));
-            let (stop, balancing) = (shutdown.clone(), Arc::clone(&balancer).run());
-            tasks.spawn(async move { _ = stop.run_until_cancelled(balancing).await });
+            peering.routes.add_balance(identity, balancer.clone());
+            tasks.spawn(task::until(&shutdown, Arc::clone(&balancer).run()));
         }
         let commands = Arc::clone(&quorum.committed.applied_commands);
         let timeline = Arc::new(Timeline::new(meta.node_id, data_dirs.first().root(), commands));
@@ -126,43 +125,39 @@ impl Member {
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        let stop = shutdown.clone();
-        control.spawn(async move { stop.run_until_cancelled(raising).await });
+        control.spawn(task::until(shutdown, raising));
         let requiring = peer_mode::require_when_possible(
             self.members.clone(),
             quorum.committed.clone(),
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        let stop = shutdown.clone();
-        control.spawn(async move { stop.run_until_cancelled(requiring).await });
+        control.spawn(task::until(shutdown, requiring));
         let removing = expired_tokens::remove(
             self.members.clone(),
             quorum.committed.clone(),
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        let stop = shutdown.clone();
-        control.spawn(async move { stop.run_until_cancelled(removing).await });
+        control.spawn(task::until(shutdown, removing));
         let keeper = QuorumKeeper {
             store: quorum.shares.clone(),
             coordination: quorum.coordination.clone(),
             coordinated: quorum.coordinated.clone(),
             members: self.members.clone(),
         };
-        let stop = shutdown.clone();
-        control.spawn(async move { stop.run_until_cancelled(keeper.run()).await });
+        control.spawn(task::until(shutdown, keeper.run()));
         // A single node has no other one to which it could transfer anything.
         let Some(liveness) = &self.liveness else { return Ok(DiskWatches { space, stall: None }) };
         let settings = Arc::clone(&self.settings);
         let tasks = ControllerTasks::new(&quorum.cluster, &quorum.committed, liveness, settings);
-        control.spawn(tasks.run(shutdown.clone()));
-        control.spawn(coordination_voters::maintain_voters(
+        control.spawn(task::of(tasks.run(shutdown.clone())));
+        control.spawn(task::of(coordination_voters::maintain_voters(
             quorum.coordination.handle(),
             quorum.cluster.handle(),
             quorum.committed.clone(),
             shutdown.clone(),
-        ));
+        )));
         space.follow(liveness, shutdown, control);
         let stall = DiskStall::watch(data_dirs.all().iter().map(|dir| &**dir), config);
         let stall = stall.map_err(StartError::DiskWatch)?;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use milena_config::BrokerConfig;
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
-use milena_peer::share::share_state_service;
 use milena_quorum::{GroupHandle, GroupId, Network, Node, NodeConfig, NodeId, Proposer, Timers};
 use tokio::runtime::Handle;
 
@@ -98,7 +97,7 @@ impl Quorum {
             }
             peering.serve_raft(quorum.node.inbound());
             if let Some(identity) = peering.identity() {
-                peering.routes.add(share_state_service(identity, Arc::new(quorum.shares.clone())));
+                peering.routes.add_share_state(identity, Arc::new(quorum.shares.clone()));
             }
             peering.join_service.open(Groups {
                 cluster: quorum.cluster.clone(),

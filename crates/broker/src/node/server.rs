@@ -18,6 +18,7 @@ use crate::node::first_users::{self, FirstUsers};
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
 use crate::operations::http::pages::HttpPages;
+use crate::task;
 
 /// A running node.
 pub struct Server {
@@ -63,7 +64,7 @@ impl Server {
                 if first_users::create(controller, data_dir, &users).await?.is_none() {
                     let waiting =
                         first_users::await_level(controller.clone(), Arc::clone(&member.data_dirs), users);
-                    tokio::spawn(member.shutdown.clone().run_until_cancelled_owned(waiting));
+                    tokio::spawn(task::until(&member.shutdown, waiting));
                 }
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "controller started");
@@ -71,8 +72,7 @@ impl Server {
             }
         };
         debug!(event = "node", release = env!("CARGO_PKG_VERSION"), "node started");
-        let (writing, stop) = (member.timeline.clone().start(), member.shutdown.clone());
-        member.tasks.spawn(async move { _ = stop.run_until_cancelled(writing).await });
+        member.tasks.spawn(task::until(&member.shutdown, member.timeline.clone().start()));
         Ok(Self { member, role })
     }
 

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use crate::controller::liveness::Liveness;
 use crate::replicas::data_dir::DataDir;
+use crate::task;
 
 /// Interval between checks whether the directory has failed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -63,8 +64,7 @@ impl DiskSpace {
                 }
             }
         };
-        let shutdown = shutdown.clone();
-        control.spawn(async move { shutdown.run_until_cancelled(reports).await });
+        control.spawn(task::until(shutdown, reports));
     }
 
     /// Waits until the directory with the metadata log has failed and returns the reason. The broker then stops, as

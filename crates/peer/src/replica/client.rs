@@ -1,6 +1,7 @@
 //! The follower's side of replication: one connection with one stream.
 
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
 use milena_quorum::{NodeId, Unreachable};
 use std::pin::Pin;
@@ -32,33 +33,44 @@ pub async fn fetch(
     address: &str,
     positions: impl Stream<Item = Positions> + Send + 'static,
 ) -> Result<BoxStream<'static, Result<Batches, Unreachable>>, Unreachable> {
-    let unreachable = move |reason: String| Unreachable { node: leader, reason };
-    // The stream would keep its connection for ever.
-    let positions = positions.take_until(Box::pin(identity.security().outdated()));
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| unreachable(format!("address {address}: {error}")))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW)
-        .max_frame_size(FRAME);
-    let accepted = async {
-        let channel = endpoint
-            .connect_with_connector(Connector::bulk(identity.security(), leader))
-            .await
-            .map_err(|error| unreachable(whole(&error)))?;
-        let mut client = ReplicaClient::new(channel)
-            .max_decoding_message_size(LONGEST_MESSAGE)
-            .max_encoding_message_size(LONGEST_MESSAGE);
-        let request = identity.call(leader, Outgoing(positions.boxed()));
-        let answer = client.fetch(request).await.map_err(|status| unreachable(reason(&status)))?;
-        check_protocol(answer.metadata(), leader).map_err(unreachable)?;
-        Ok(answer)
-    };
-    let accepted = tokio::time::timeout(CONNECT_TIMEOUT, accepted).await;
-    let answers = accepted.map_err(|_| unreachable("no answer in time".into()))??.into_inner();
-    Ok(answers.map(move |answer| answer.map_err(|status| unreachable(reason(&status)))).boxed())
+    open(identity, leader, address, positions.boxed()).await
+}
+
+fn open<'a>(
+    identity: &'a Identity,
+    leader: NodeId,
+    address: &'a str,
+    positions: BoxStream<'static, Positions>,
+) -> BoxFuture<'a, Result<BoxStream<'static, Result<Batches, Unreachable>>, Unreachable>> {
+    Box::pin(async move {
+        let unreachable = move |reason: String| Unreachable { node: leader, reason };
+        // The stream would keep its connection for ever.
+        let positions = positions.take_until(Box::pin(identity.security().outdated()));
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .map_err(|error| unreachable(format!("address {address}: {error}")))?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE)
+            .keep_alive_timeout(KEEP_ALIVE)
+            .initial_stream_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW)
+            .max_frame_size(FRAME);
+        let accepted = async {
+            let channel = endpoint
+                .connect_with_connector(Connector::bulk(identity.security(), leader))
+                .await
+                .map_err(|error| unreachable(whole(&error)))?;
+            let mut client = ReplicaClient::new(channel)
+                .max_decoding_message_size(LONGEST_MESSAGE)
+                .max_encoding_message_size(LONGEST_MESSAGE);
+            let request = identity.call(leader, Outgoing(positions.boxed()));
+            let answer = client.fetch(request).await.map_err(|status| unreachable(reason(&status)))?;
+            check_protocol(answer.metadata(), leader).map_err(unreachable)?;
+            Ok(answer)
+        };
+        let accepted = tokio::time::timeout(CONNECT_TIMEOUT, accepted).await;
+        let answers = accepted.map_err(|_| unreachable("no answer in time".into()))??.into_inner();
+        Ok(answers.map(move |answer| answer.map_err(|status| unreachable(reason(&status)))).boxed())
+    })
 }
 
 /// An error with its causes: tonic only says "transport error", and the cause "connection refused".

@@ -9,6 +9,7 @@ use crate::answered::unless_ended;
 use crate::error::{ChangeError, OpenError};
 use crate::id::NodeId;
 use crate::types::Types;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};
@@ -20,16 +21,18 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl GroupHandle {
     /// Forms the group, unless this node has a log or has voted. All nodes that call this must name the same voters.
-    pub async fn form(&self, voters: &BTreeSet<NodeId>) -> Result<(), OpenError> {
-        let (raft, members) =
-            (&self.inner.raft, voters.iter().map(|id| (*id, ())).collect::<BTreeMap<_, _>>());
-        let reason = match unless_ended(raft, raft.initialize(members)).await {
-            // Not allowed: the group was formed before.
-            Some(Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_)))) => return Ok(()),
-            Some(Err(error)) => error.to_string(),
-            None => "stopped".to_owned(),
-        };
-        Err(OpenError::Group { group: self.id().name(), reason })
+    pub fn form<'a>(&'a self, voters: &'a BTreeSet<NodeId>) -> BoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            let (raft, members) =
+                (&self.inner.raft, voters.iter().map(|id| (*id, ())).collect::<BTreeMap<_, _>>());
+            let reason = match unless_ended(raft, raft.initialize(members)).await {
+                // Not allowed: the group was formed before.
+                Some(Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_)))) => return Ok(()),
+                Some(Err(error)) => error.to_string(),
+                None => "stopped".to_owned(),
+            };
+            Err(OpenError::Group { group: self.id().name(), reason })
+        })
     }
 
     /// Whether this node knows voters of the group.
@@ -39,44 +42,46 @@ impl GroupHandle {
 
     /// Adds a learner, a member without a vote; waits until it has nearly caught up. The network must already be able
     /// to reach it. Only the leader can do this.
-    pub async fn add_learner(&self, node: NodeId) -> Result<(), ChangeError> {
-        self.changed(self.inner.raft.add_learner(node, (), true)).await
+    pub fn add_learner(&self, node: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.changed(self.inner.raft.add_learner(node, (), true)).await })
     }
 
     /// Makes exactly `voters` the voters: learners among them are promoted, and other voters leave the group. Goes
     /// through a joint configuration and returns when that is left.
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
-        self.change(voters.into(), false).await
+    pub fn change_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.change(voters.into(), false).await })
     }
 
     /// Makes exactly `voters` the voters; former voters remain as learners.
-    pub async fn keep_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
-        self.change(voters.into(), true).await
+    pub fn keep_voters(&self, voters: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.change(voters.into(), true).await })
     }
 
     /// Removes learners.
-    pub async fn remove_learners(&self, nodes: BTreeSet<NodeId>) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::RemoveNodes(nodes), false).await
+    pub fn remove_learners(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { self.change(ChangeMembers::RemoveNodes(nodes), false).await })
     }
 
     /// Waits until no membership change is in progress, or this node does not lead. During a change,
     /// [`GroupHandle::status`] reports old and new voters together, which does not show the requested result.
-    pub async fn settled(&self) {
-        let mut metrics = self.inner.raft.metrics();
-        loop {
-            {
-                let now = metrics.borrow_and_update();
-                let (members, committed) = (&now.membership_config, &now.committed_membership_config);
-                let is_joint = members.membership().get_joint_config().len() > 1;
-                let is_under_way = is_joint || members.log_id() != committed.log_id();
-                if now.state != ServerState::Leader || !is_under_way {
+    pub fn settled(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut metrics = self.inner.raft.metrics();
+            loop {
+                {
+                    let now = metrics.borrow_and_update();
+                    let (members, committed) = (&now.membership_config, &now.committed_membership_config);
+                    let is_joint = members.membership().get_joint_config().len() > 1;
+                    let is_under_way = is_joint || members.log_id() != committed.log_id();
+                    if now.state != ServerState::Leader || !is_under_way {
+                        return;
+                    }
+                }
+                if metrics.changed().await.is_err() {
                     return;
                 }
             }
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
+        })
     }
 
     /// The change continues if the caller drops the future.

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::controller::{AppliedEverywhere, Committed};
 use crate::node::formation::Peering;
 use crate::node::quorum::Quorum;
+use crate::task;
 use crate::view::View;
 
 /// How long Metadata responses that name a dead broker are held back until the controller has fenced it.
@@ -66,12 +67,16 @@ impl Liveness {
             expectations(config),
             Box::new(move || Standing::of(&asked)),
         )?;
-        peering.routes.add(peers.service(peering.closing.clone()));
+        peering.routes.add_liveness(&peers, peering.closing.clone());
         let liveness = Self { peers, me: broker(me), incarnation, committed: quorum.committed.clone() };
-        control.spawn(members::follow(liveness.clone(), quorum.cluster.handle(), shutdown.clone()));
-        control.spawn(members::say_applied(liveness.clone(), Arc::clone(view), shutdown.clone()));
+        control.spawn(task::of(members::follow(liveness.clone(), quorum.cluster.handle(), shutdown.clone())));
+        control.spawn(task::of(members::say_applied(liveness.clone(), Arc::clone(view), shutdown.clone())));
         for group in groups {
-            control.spawn(successor::replace_dead_leaders(liveness.peers.clone(), group, shutdown.clone()));
+            control.spawn(task::of(successor::replace_dead_leaders(
+                liveness.peers.clone(),
+                group,
+                shutdown.clone(),
+            )));
         }
         Ok(liveness)
     }
@@ -89,7 +94,7 @@ impl Liveness {
             saying.broker_epoch = epoch.0;
             saying.wants = Wants::Unfenced;
         });
-        control.spawn(members::report_applied(self.clone(), everywhere, shutdown.clone()));
+        control.spawn(task::of(members::report_applied(self.clone(), everywhere, shutdown.clone())));
     }
 
     /// The state of all other brokers, with notifications of changes, by node id.

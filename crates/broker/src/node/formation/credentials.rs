@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::credentials_error::{CredentialsError, MOST, SHORTEST};
 use super::node_certificates::{self, Certificates};
 use crate::network::sasl_settings;
+use crate::task;
 
 /// How nodes recognise each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +59,7 @@ pub(super) fn load(
         }
         Some(Found::Certificate(listener, settings)) => {
             let certificates = Certificates::load(config, listener, settings, addresses)?;
-            tokio::spawn(closing.clone().run_until_cancelled_owned(Arc::clone(&certificates).watch()));
+            tokio::spawn(task::until(closing, Arc::clone(&certificates).watch()));
             Some(Credentials::Certificates(certificates))
         }
         None => None,

@@ -7,9 +7,7 @@ use std::time::Duration;
 use milena_config::BrokerConfig;
 use milena_config::quorum::join_address;
 use milena_peer::security::Mode;
-use milena_peer::{
-    Addresses, Identity, PeerConfig, PeerSecurity, Peers, Routes, control_service, raft_service, serve_on,
-};
+use milena_peer::{Addresses, Identity, PeerConfig, PeerSecurity, Peers, Routes, serve_on};
 use milena_quorum::{Inbound, NodeId};
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
@@ -20,6 +18,7 @@ use tracing::{error, info};
 use super::{CredentialsError, JoinService, credentials, own_port};
 use crate::controller::peer_mode;
 use crate::network::listeners::{self, ListenError};
+use crate::task;
 
 /// Longest wait for connections of other nodes to close when this one stops.
 const CLOSING: Duration = Duration::from_millis(200);
@@ -66,16 +65,17 @@ impl Peering {
             JoinService::new(node, directory, incarnation, address, addresses, security.clone());
         let join_service = Arc::new(join_service);
         let identity = Arc::new(OnceLock::new());
-        let routes = Routes::default().with(control_service(Arc::clone(&identity), join_service.clone()));
+        let routes = Routes::default();
+        routes.add_control(Arc::clone(&identity), join_service.clone());
         let bulk = Handle::current();
         let serving = sockets.into_iter().map(|socket| {
             let (routes, closing, bulk) = (routes.clone(), closing.clone(), bulk.clone());
             let security = security.clone();
-            control.spawn(async move {
+            control.spawn(task::of(async move {
                 if let Err(error) = serve_on(socket, security, routes, &bulk, closing).await {
                     error!(%error, "peer listener failed");
                 }
-            })
+            }))
         });
         let serving = serving.collect();
         Ok(Some(Self { join_service, routes, closing, identity, serving }))
@@ -97,7 +97,7 @@ impl Peering {
     /// Adds the service for the Raft groups.
     pub(crate) fn serve_raft(&self, inbound: Inbound) {
         if let Some(identity) = self.identity.get() {
-            self.routes.add(raft_service(identity.clone(), inbound, self.closing.clone()));
+            self.routes.add_raft(identity.clone(), inbound, self.closing.clone());
         }
     }
 

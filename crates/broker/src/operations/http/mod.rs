@@ -43,6 +43,7 @@ use tracing::{debug, info, warn};
 use crate::network::handshake;
 use crate::network::listener_tls::ListenerTls;
 use crate::network::listeners::{ListenError, Wildcard, bind_host};
+use crate::task;
 
 pub(crate) use probe::ControllerProbe;
 pub(crate) use startup::Startup;
@@ -75,13 +76,12 @@ pub(crate) fn open(
     };
     let tls = encryption(config)?;
     if let Some(tls) = tls.clone() {
-        let stop = shutdown.clone();
-        tasks.spawn(async move { _ = stop.run_until_cancelled(tls.watch()).await });
+        tasks.spawn(task::until(shutdown, tls.watch()));
     }
     let viewers = Viewers::new(config, !address.ip().to_canonical().is_loopback(), tls.is_some())?;
     let server = Arc::new(HttpServer { node: startup.clone(), viewers, tls });
     for socket in sockets {
-        tasks.spawn(Arc::clone(&server).listen(socket, shutdown.clone()));
+        tasks.spawn(task::of(Arc::clone(&server).listen(socket, shutdown.clone())));
     }
     Ok(Some(address))
 }
