@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::platform;
+
 /// A block device that Linux keeps statistics of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
@@ -9,11 +11,10 @@ pub struct Device {
 }
 
 impl Device {
-    /// The device that holds `path`. `None` for file systems without one: tmpfs, overlay, network.
+    /// The device that holds `path`. `None` for file systems without one: tmpfs, overlay, network. Also `None`
+    /// on other systems than Linux.
     pub fn of(path: &Path) -> Option<Self> {
-        let device = rustix::fs::stat(path).ok()?.st_dev;
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        let found = Self { statistics: format!("/sys/dev/block/{major}:{minor}/stat").into() };
+        let found = Self { statistics: platform::device_statistics(path)? };
         found.completed_writes().map(|_| found)
     }
 

@@ -9,6 +9,7 @@ mod ballast;
 mod device;
 mod health;
 mod page_cache;
+mod platform;
 mod space;
 mod stall;
 mod watch;
