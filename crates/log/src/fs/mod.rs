@@ -3,6 +3,7 @@
 //! Nothing here knows about Kafka. Paths are absolute or relative to the process, as the owner gave them.
 
 mod memory;
+mod platform;
 mod real;
 mod watched;
 
@@ -160,5 +161,5 @@ pub fn read_up_to(file: &dyn File, into: &mut Vec<u8>, position: u64, len: usize
     Ok(())
 }
 
-/// Most pieces one system call takes (Linux: IOV_MAX).
+/// Most pieces one system call takes (IOV_MAX of Linux and macOS).
 const MAX_PIECES: usize = 1024;

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fcntl_lock, flock, syncfs};
+use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;
-use rustix::system::uname;
 
-use super::{Entry, File, FileSystem, Open, Stat, Volume};
+use super::{Entry, File, FileSystem, Open, Stat, Volume, platform};
 use crate::log_dir::LOCK;
 
 /// Files of the operating system.
@@ -102,8 +101,8 @@ fn lock_as_java_too(file: &std::fs::File) -> io::Result<()> {
         Err(_) => false,
     };
     match flock(file, NonBlockingLockExclusive) {
-        // NFS implements `flock` as a record lock with another owner. It conflicts with the lock just taken, and
-        // suffices alone.
+        // NFS and macOS implement `flock` as a record lock with another owner. It conflicts with the lock just taken,
+        // and suffices alone.
         Err(Errno::WOULDBLOCK) if has_record_lock => {
             fcntl_lock(file, Unlock)?;
             Ok(flock(file, NonBlockingLockExclusive)?)
@@ -120,18 +119,8 @@ struct RealVolume {
 
 impl Volume for RealVolume {
     fn sync(&self) -> io::Result<()> {
-        match syncfs_tells_errors(&uname().release().to_string_lossy()) {
-            true => Ok(syncfs(&self.file)?),
-            false => sync_tree(&self.dir),
-        }
+        platform::sync_volume(&self.file, || sync_tree(&self.dir))
     }
-}
-
-/// Whether `syncfs` reports writes that were lost, as it does from Linux 5.8 on.
-fn syncfs_tells_errors(release: &str) -> bool {
-    let mut numbers =
-        release.split(|char: char| !char.is_ascii_digit()).map_while(|part| part.parse::<u32>().ok());
-    (numbers.next(), numbers.next()) >= (Some(5), Some(8))
 }
 
 /// Syncs every file and directory below `dir` by itself. What is durable already costs next to nothing.
@@ -142,13 +131,13 @@ fn sync_tree(dir: &Path) -> io::Result<()> {
             // Opening and closing the lock file would release its record lock.
             _ if entry.file_name() == LOCK => Ok(()),
             kind if kind.is_dir() => sync_tree(&entry.path()),
-            kind if kind.is_file() => std::fs::File::open(entry.path()).and_then(|file| file.sync_all()),
+            kind if kind.is_file() => std::fs::File::open(entry.path()).and_then(platform::sync_part),
             _ => Ok(()),
         };
         // Removed since the listing.
         synced.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     }
-    std::fs::File::open(dir)?.sync_all()
+    platform::sync_part(std::fs::File::open(dir)?)
 }
 
 impl File for std::fs::File {
@@ -165,14 +154,11 @@ impl File for std::fs::File {
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        match fallocate(self, FallocateFlags::KEEP_SIZE, 0, len) {
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
-            reserved => Ok(reserved?),
-        }
+        platform::reserve(self, len)
     }
 
     fn sync(&self) -> io::Result<()> {
-        // Enough for a grown or shortened file: `fdatasync` also syncs the length.
+        // Enough for a grown or shortened file: `fdatasync` also syncs the length. On macOS this is `F_FULLFSYNC`.
         self.sync_data()
     }
 
@@ -198,21 +184,6 @@ fn stat(metadata: &std::fs::Metadata) -> Stat {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn kernels_that_tell_errors_of_a_whole_file_system_are_known_by_their_release() {
-        for (release, want) in [
-            ("5.8.0", true),
-            ("5.15.0-91-generic", true),
-            ("6.1", true),
-            ("10.0.1", true),
-            ("5.7.19", false),
-            ("4.18.0-553.el8_10.x86_64", false),
-            ("", false),
-        ] {
-            assert_eq!(syncfs_tells_errors(release), want, "{release}");
-        }
-    }
 
     #[test]
     fn tree_is_synced_with_all_that_is_in_it() {
