@@ -6,6 +6,7 @@
 mod connect;
 mod listen;
 mod low_water;
+mod platform;
 mod read_ahead;
 mod stream;
 

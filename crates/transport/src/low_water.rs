@@ -4,13 +4,14 @@
 //! one, which costs more than decrypting it.
 
 use std::io;
-use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::task::Context;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
+
+use crate::platform;
 
 /// The largest TLS record with its header. Up to this much of the expected bytes may have left the socket already.
 const RECORD: usize = 5 + 16 * 1024 + 2 * 1024;
@@ -39,11 +40,11 @@ impl LowWaterMark {
     /// the socket as readable at once (since 4.18).
     pub(crate) fn adjust(&mut self, socket: &TcpStream, context: &mut Context<'_>) -> io::Result<()> {
         let mut mark = self.expected.saturating_sub(RECORD).min(HIGHEST);
-        if mark < RECORD || self.is_overdue(context) {
+        if !platform::CAN_RAISE_LOW_WATER || mark < RECORD || self.is_overdue(context) {
             mark = 1;
         }
         if mark != self.mark {
-            set_receive_low_water(socket, mark as libc::c_int)?;
+            platform::set_receive_low_water(socket, mark as libc::c_int)?;
             self.mark = mark;
         }
         Ok(())
@@ -57,15 +58,6 @@ impl LowWaterMark {
     fn is_overdue(&mut self, context: &mut Context<'_>) -> bool {
         self.patience.get_or_insert_with(|| Box::pin(sleep(PATIENCE))).as_mut().poll(context).is_ready()
     }
-}
-
-#[allow(unsafe_code, reason = "neither socket2 nor rustix has this option")]
-fn set_receive_low_water(socket: &TcpStream, bytes: libc::c_int) -> io::Result<()> {
-    let (value, length) = ((&raw const bytes).cast(), size_of_val(&bytes) as libc::socklen_t);
-    // SAFETY: the borrow keeps the descriptor open, and the kernel only reads `length` bytes at `value`, which are `bytes`.
-    let result =
-        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, value, length) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]
@@ -100,6 +92,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "the mark is raised on Linux only")]
     async fn reader_wakes_for_most_of_the_expected_bytes_or_after_a_while() {
         for (expected, sent, want) in [
             ([0; 2], 1, 1),

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use crate::platform;
 use crate::read_ahead::ReadAhead;
 
 /// Bytes that are encrypted before they are written. With rustls' 64 KiB a fetch of 1 MiB takes 16 writes.
@@ -102,9 +103,10 @@ impl Stream {
         SockRef::from(self.socket()).set_keepalive(true)
     }
 
-    /// Ends the connection if sent data is not acknowledged within `patience`.
+    /// Ends the connection if sent data is not acknowledged within `patience`. Only Linux can; other systems use
+    /// their own, longer limit.
     pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        SockRef::from(self.socket()).set_tcp_user_timeout(Some(patience))
+        platform::set_user_timeout(self.socket(), patience)
     }
 
     fn socket(&self) -> &TcpStream {
