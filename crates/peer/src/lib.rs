@@ -20,6 +20,7 @@ pub mod liveness;
 mod network;
 mod own_services;
 mod peer_stream;
+mod platform;
 mod purpose;
 pub mod replica;
 mod routes;

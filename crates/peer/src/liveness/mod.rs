@@ -135,11 +135,10 @@ impl Liveness {
     }
 }
 
-/// Gives the calling thread a higher priority than others on this machine, if permitted (root, CAP_SYS_NICE). For
-/// threads that send heartbeats and need only microseconds.
+/// Gives the calling thread a higher priority than others on this machine, if permitted (Linux: root,
+/// CAP_SYS_NICE). For threads that send heartbeats and need only microseconds.
 pub fn urgent() {
-    // On Linux "this process" is the calling thread. Without the permission the priority does not change.
-    let _ = rustix::process::setpriority_process(None, URGENT);
+    crate::platform::set_thread_niceness(URGENT);
 }
 
 async fn run(board: Arc<Board>, identity: Identity, addresses: Addresses, stop: CancellationToken) {
