@@ -5,6 +5,7 @@ mod across_dirs;
 mod checkpoints;
 mod existing_logs;
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -269,6 +270,7 @@ impl DataDir {
         }
         let path = self.root.partition_path(topic, index);
         if path.exists() {
+            refuse_other_case(&path)?;
             // Includes the directory of a deleted partition that could not be renamed.
             self.set_aside(topic, index)?;
         }
@@ -441,6 +443,27 @@ impl DataDir {
         warn!(topic, partition = index, path = %path.display(), "directory set aside: it belongs to no topic");
         Ok(())
     }
+}
+
+/// Fails if `path` exists only because the file system ignores case, as that of macOS does by default. The directory
+/// then holds the records of another topic, and must not be set aside.
+fn refuse_other_case(path: &Path) -> Result<(), Error> {
+    let failed = |source| Error::Io { action: "create", path: path.to_owned(), offset: None, source };
+    let (Some(parent), Some(wanted)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    let mut other = None;
+    for entry in std::fs::read_dir(parent).map_err(failed)? {
+        match entry.map_err(failed)?.file_name() {
+            name if name == wanted => return Ok(()),
+            name if name.eq_ignore_ascii_case(wanted) => other = Some(name),
+            _ => {}
+        }
+    }
+    let Some(other) = other else { return Ok(()) };
+    let why = format!(
+        "the file system ignores case, and {} belongs to another topic: delete one of the two topics",
+        other.display()
+    );
+    Err(failed(io::Error::new(io::ErrorKind::AlreadyExists, why)))
 }
 
 /// Restores the newest batches of idempotent producers that are missing in the producer snapshot, so that each producer

@@ -83,3 +83,17 @@ fn log_of_which_only_unflushed_records_are_missing_ends_before_them() {
     assert!(open(damaged(1).path(), OnDamage::Refuse).is_err());
     assert!(open(damaged(2).path(), OnDamage::CutUnflushed).is_err());
 }
+
+#[test]
+fn directory_whose_name_differs_only_in_case_is_not_taken_over() {
+    let root = tempfile::tempdir().unwrap();
+    std::fs::create_dir(root.path().join("orders-0")).unwrap();
+    let refusal = |name: &str| refuse_other_case(&root.path().join(name)).err().map(|it| it.to_string());
+    assert_eq!(refusal("orders-0"), None);
+    let want = format!(
+        "cannot create {}/Orders-0: the file system ignores case, and orders-0 belongs to another topic: delete one \
+         of the two topics",
+        root.path().display()
+    );
+    assert_eq!(refusal("Orders-0"), Some(want));
+}
