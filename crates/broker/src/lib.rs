@@ -21,6 +21,7 @@ mod meters;
 mod network;
 mod node;
 mod operations;
+mod platform;
 mod quotas;
 mod random;
 mod recent;

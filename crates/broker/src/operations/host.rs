@@ -1,33 +1,24 @@
 //! Collects facts about this process and its machine. `milena doctor` judges them.
 
-use std::fs;
-use std::path::Path;
-
 use rustix::process::{Resource, getrlimit};
 
 use crate::api::services::Services;
 use crate::reports::{DirReport, HostReport};
-use crate::{clock, memory};
+use crate::{clock, platform};
 
 pub(super) fn report(services: &Services) -> HostReport {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let bytes = |name: &str| {
-        let kib = status.lines().find_map(|line| line.strip_prefix(name)?.strip_suffix("kB"))?;
-        Some(kib.trim().parse::<u64>().ok()? << 10)
-    };
     let certificates = services.certificates.iter().map(|it| (it.listener.to_string(), it.seconds_left()));
     HostReport {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
         time_ms: clock::unix_ms(),
         up_ms: clock::monotonic_ms(),
-        binary_replaced: fs::read_link("/proc/self/exe")
-            .is_ok_and(|it| it.to_string_lossy().ends_with(" (deleted)")),
-        open_files: fs::read_dir("/proc/self/fd").ok().map(|open| open.count() as u64),
+        binary_replaced: platform::is_binary_replaced(),
+        open_files: platform::open_descriptors().map(|open| open as u64),
         open_files_limit: getrlimit(Resource::Nofile).current,
-        resident_bytes: bytes("VmRSS:"),
-        swapped_bytes: bytes("VmSwap:"),
-        memory_limit_bytes: memory::allowed(),
+        resident_bytes: platform::resident_bytes(),
+        swapped_bytes: platform::swapped_bytes(),
+        memory_limit_bytes: platform::memory_limit(),
         connections: services.meters.connections(),
         certificate_seconds: certificates.collect(),
         dirs: dirs(services),
@@ -35,13 +26,12 @@ pub(super) fn report(services: &Services) -> HostReport {
 }
 
 fn dirs(services: &Services) -> Vec<DirReport> {
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let open = services.data_dirs.all().iter().map(|dir| {
         let (total_bytes, free_bytes) =
             dir.volume_bytes().map(|(total, free)| (total as u64, free as u64)).unzip();
         DirReport {
             path: dir.root().display().to_string(),
-            file_system: dir.root().canonicalize().ok().and_then(|path| file_system(&mounts, &path)),
+            file_system: platform::file_system_of(dir.root()),
             total_bytes,
             free_bytes,
             level: dir.health().level() as u8,
@@ -56,27 +46,4 @@ fn dirs(services: &Services) -> Vec<DirReport> {
         ..DirReport::default()
     }))
     .collect()
-}
-
-/// The type of the innermost and latest mount that holds `path`.
-fn file_system(mounts: &str, path: &Path) -> Option<String> {
-    let holding = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        let (point, kind) = (fields.next()?.replace("\\040", " "), fields.next()?);
-        path.starts_with(&point).then_some((point.len(), kind))
-    });
-    holding.max_by_key(|(length, _)| *length).map(|(_, kind)| kind.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn innermost_mount_counts() {
-        let mounts = "a / ext4 rw\nb /data xfs rw\nc /data tmpfs rw\nd /my\\040disk nfs4 rw\n";
-        for (path, want) in [("/database", "ext4"), ("/data/1", "tmpfs"), ("/my disk/1", "nfs4")] {
-            assert_eq!(file_system(mounts, Path::new(path)).as_deref(), Some(want), "{path}");
-        }
-    }
 }

@@ -21,9 +21,9 @@ use super::quotas;
 use super::requests;
 use super::shares;
 use crate::api::services::Services;
-use crate::clock;
 use crate::controller::raft_leadership::is_followed;
 use crate::meters::Traffic;
+use crate::{clock, platform};
 
 use partitions::{all, by_topic, is_at_min_isr, is_under_min_isr, is_under_replicated, led};
 
@@ -266,36 +266,18 @@ fn cleaner(page: &mut Page, services: &Services) {
 
 /// Process metrics, under the names of Prometheus' client libraries. Only values that are cheap to read.
 pub(super) fn process(page: &mut Page) {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let page_size = rustix::param::page_size() as u64;
-    if let Some(pages) = read("/proc/self/statm").split(' ').nth(1).and_then(|it| it.parse::<u64>().ok()) {
-        page.gauge("process_resident_memory_bytes", "Resident memory.", pages * page_size);
+    if let Some(bytes) = platform::resident_bytes() {
+        page.gauge("process_resident_memory_bytes", "Resident memory.", bytes);
     }
-    // Fields are counted after the process name, which may contain any character.
-    let stat = read("/proc/self/stat");
-    let fields: Vec<u64> = stat
-        .rsplit(')')
-        .next()
-        .unwrap_or_default()
-        .split_whitespace()
-        .map(|field| field.parse().unwrap_or(0))
-        .collect();
-    if let (Some(user), Some(system)) = (fields.get(11), fields.get(12)) {
-        let ticks = rustix::param::clock_ticks_per_second().max(1) as f64;
-        page.counter("process_cpu_seconds_total", "CPU time used.", (user + system) as f64 / ticks);
+    if let Some(seconds) = platform::cpu_seconds() {
+        page.counter("process_cpu_seconds_total", "CPU time used.", seconds);
     }
-    if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-        page.gauge("process_open_fds", "Open descriptors.", open.count().saturating_sub(1));
+    if let Some(open) = platform::open_descriptors() {
+        page.gauge("process_open_fds", "Open descriptors.", open.saturating_sub(1));
     }
-    let io = read("/proc/self/io");
-    let field = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
-    for (name, field_name, help) in [
-        ("kafka_server_kafkaserver_linux_disk_read_bytes", "read_bytes:", "Bytes read from disk."),
-        ("kafka_server_kafkaserver_linux_disk_write_bytes", "write_bytes:", "Bytes written to disk."),
-    ] {
-        if let Some(bytes) = field(field_name) {
-            page.counter(name, help, bytes);
-        }
+    if let Some((read, written)) = platform::disk_bytes() {
+        page.counter("kafka_server_kafkaserver_linux_disk_read_bytes", "Bytes read from disk.", read);
+        page.counter("kafka_server_kafkaserver_linux_disk_write_bytes", "Bytes written to disk.", written);
     }
     page.family("milena_build_info", Kind::Gauge, "Always 1; the version is in the label.")
         .sample(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
