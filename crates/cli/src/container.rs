@@ -2,12 +2,11 @@
 //! Testcontainers calls. In our image they are links to this binary.
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::ExitCode;
 
 use crate::output::complain;
-use crate::{outside, serve};
+use crate::{outside, platform, serve};
 
 /// Whether the program was called as that script: `run` in a directory `docker`.
 pub fn is_start_script(called: &OsStr) -> bool {
@@ -16,8 +15,7 @@ pub fn is_start_script(called: &OsStr) -> bool {
 
 /// Whether this process is in a container whose broker was started by that script.
 pub fn is_here() -> bool {
-    let first = std::fs::read("/proc/1/cmdline").unwrap_or_default();
-    first.split(|byte| *byte == 0).any(|word| is_start_script(OsStr::from_bytes(word)))
+    platform::command_line(1).iter().any(|word| is_start_script(word))
 }
 
 /// Runs the broker. Arguments are variables, `NAME=value`, that win over those of the environment.

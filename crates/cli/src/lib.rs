@@ -17,6 +17,7 @@ mod kafka;
 mod offset_file;
 mod output;
 mod outside;
+mod platform;
 mod progress;
 mod record;
 mod security;

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
-use crate::{console, exposure};
+use crate::{console, exposure, platform};
 
 /// Runs a broker in the foreground.
 ///
@@ -76,7 +76,7 @@ fn start(loaded: Result<Loaded, String>) -> ExitCode {
 /// connections and segments.
 fn take_all_descriptors() {
     let limit = getrlimit(Resource::Nofile);
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let raised = setrlimit(Resource::Nofile, Rlimit { current: platform::most_open_files(limit), ..limit });
     if let Err(error) = raised {
         warn!(%error, current = limit.current, "the limit of open files stays as it is");
     }

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::system;
+use crate::platform;
 
 /// What is done to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -119,6 +120,9 @@ impl Ground {
             Self::Images => &["mkfs.ext4", "mount", "umount", "fsfreeze", "unshare"],
             Self::SmallDisks => &["mount", "umount"],
         };
+        if !platform::IS_LINUX {
+            return Some("it needs Linux, for mounts or network namespaces".into());
+        }
         if !system::is_root() {
             return Some("it needs root, for mounts or network namespaces".into());
         }

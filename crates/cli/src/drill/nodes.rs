@@ -12,6 +12,7 @@ use super::access::Access;
 use super::ground::Land;
 use super::system::{self, wait_until};
 use crate::failure::{Failure, Outcome};
+use crate::platform;
 
 /// Longest that a process may take to end after a signal that asks it to.
 const STOP_PATIENCE: Duration = Duration::from_secs(60);
@@ -42,7 +43,7 @@ pub struct Nodes {
 impl Nodes {
     /// Starts `count` brokers of this binary. They are not waited for.
     pub fn start(count: i32, settings: &[String], land: &Land) -> Outcome<Self> {
-        let program = std::env::current_exe()?.display().to_string();
+        let program = platform::own_program()?.display().to_string();
         let ports = free_ports(2 * count as usize)?;
         let port = |id: i32, which: usize| ports[2 * (id as usize - 1) + which];
         let voters: Vec<String> =
@@ -144,7 +145,7 @@ impl Node {
     /// Sends a signal to the process and, before, to those that it has started.
     pub fn signal_all(&self, signal: Signal) -> Outcome {
         let pid = self.pid()?;
-        system::children(pid)?.into_iter().chain([pid]).try_for_each(|pid| system::signal(pid, signal))
+        platform::children(pid)?.into_iter().chain([pid]).try_for_each(|pid| system::signal(pid, signal))
     }
 
     /// Waits until the process has ended.

@@ -1,12 +1,12 @@
 //! What drills ask of the operating system: signals, and a few of its tools.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, geteuid, kill_process, test_kill_process};
 
 use crate::failure::{Failure, Outcome};
+use crate::platform;
 
 /// Whether mounts and network namespaces can be made.
 pub fn is_root() -> bool {
@@ -38,26 +38,10 @@ pub fn signal(pid: u32, signal: Signal) -> Outcome {
         .map_err(|error| Failure::new(format!("cannot signal process {pid}: {error}")))
 }
 
-/// The processes that a process has started.
-pub fn children(pid: u32) -> Outcome<Vec<u32>> {
-    let mut children = Vec::new();
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        let list = std::fs::read_to_string(thread?.path().join("children"))?;
-        children.extend(list.split_whitespace().filter_map(|child| child.parse::<u32>().ok()));
-    }
-    Ok(children)
-}
-
 /// Whether a process runs. A zombie process does not count.
 pub fn is_alive(pid: u32) -> bool {
     let Ok(process) = process(pid) else { return false };
-    if test_kill_process(process).is_err() {
-        return false;
-    }
-    match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => stat.rsplit_once(')').is_none_or(|(_, rest)| !rest.trim_start().starts_with('Z')),
-        Err(_) => !Path::new("/proc/self/stat").exists(),
-    }
+    test_kill_process(process).is_ok() && !platform::has_ended(pid)
 }
 
 fn process(pid: u32) -> Outcome<Pid> {

@@ -66,7 +66,7 @@ impl Call {
         let folder = log_folder();
         create_dir_all(&folder)?;
         let out = File::options().create(true).append(true).open(folder.join("kafkaServer.out"))?;
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = Command::new(crate::platform::own_program()?);
         command.arg(NAME).arg(&self.file);
         for pair in &self.overrides {
             command.args(["--override", pair]);

@@ -1,16 +1,15 @@
 //! `kafka-server-stop`: SIGTERM to the brokers of this machine that run this program.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::server_start::{self, Call};
 use super::{Tool, java, run_class};
-use crate::container;
 use crate::output::complain;
+use crate::{container, platform};
 
 const USAGE: &str = "Usage: kafka-server-stop [--process-role=value] [--node-id=value]";
 
@@ -20,6 +19,12 @@ pub fn main(arguments: &[String]) -> ExitCode {
         complain!("{USAGE}");
         return ExitCode::FAILURE;
     };
+    if !platform::IS_LINUX {
+        complain!(
+            "error: brokers can be found on Linux only: press Ctrl-C in the broker's terminal, or send it SIGTERM"
+        );
+        return ExitCode::FAILURE;
+    }
     let running: Vec<_> = processes().filter(|(_, broker)| wanted.includes(broker)).collect();
     if running.is_empty() {
         complain!("No kafka server to stop");
@@ -117,37 +122,13 @@ impl BrokerProcess {
 /// Processes of this machine that run a broker of this program, but for this one. Relative paths are told from
 /// the process's own directory.
 fn processes() -> impl Iterator<Item = (Pid, BrokerProcess)> {
-    let program = std::env::current_exe().map(installed).unwrap_or_default();
-    let folders = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    folders.filter_map(move |folder| {
-        let process: i32 = folder.file_name().to_str()?.parse().ok()?;
-        let path = folder.path();
-        let running = std::fs::read_link(path.join("exe")).ok()?;
-        if process == std::process::id() as i32 || installed(running) != program {
-            return None;
-        }
-        let mut broker = BrokerProcess::of(&command_line(&path)?)?;
-        if let (Some(file), Ok(cwd)) = (&mut broker.file, std::fs::read_link(path.join("cwd"))) {
+    platform::processes_of_this_program().filter_map(|process| {
+        let mut broker = BrokerProcess::of(&platform::command_line(process))?;
+        if let (Some(file), Some(cwd)) = (&mut broker.file, platform::working_directory(process)) {
             *file = cwd.join(&*file);
         }
-        Some((Pid::from_raw(process)?, broker))
+        Some((Pid::from_raw(process.try_into().ok()?)?, broker))
     })
-}
-
-/// Where the program of a process was installed: the system marks the path once the file has been replaced or deleted.
-fn installed(program: PathBuf) -> PathBuf {
-    match program.as_os_str().as_bytes().strip_suffix(b" (deleted)") {
-        Some(path) => OsStr::from_bytes(path).into(),
-        None => program,
-    }
-}
-
-fn command_line(process: &Path) -> Option<Vec<OsString>> {
-    let bytes = std::fs::read(process.join("cmdline")).ok()?;
-    // A zero byte ends each word.
-    let words =
-        bytes.strip_suffix(&[0])?.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
-    Some(words.collect())
 }
 
 #[cfg(test)]
@@ -174,17 +155,6 @@ mod tests {
         assert_eq!(of("/etc/kafka/docker/run"), Some(BrokerProcess { file: None }));
         assert_eq!(of("milena topic list"), None);
         assert_eq!(of("milena"), None);
-    }
-
-    #[test]
-    fn a_replaced_program_is_known_by_its_old_path() {
-        for (running, want) in [
-            ("/usr/bin/milena", "/usr/bin/milena"),
-            ("/usr/bin/milena (deleted)", "/usr/bin/milena"),
-            ("/usr/bin/other (deleted)", "/usr/bin/other"),
-        ] {
-            assert_eq!(installed(running.into()), PathBuf::from(want));
-        }
     }
 
     #[test]

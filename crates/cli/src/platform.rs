@@ -1,0 +1,110 @@
+//! What differs between operating systems: facts about other processes, which Linux has in `/proc`, and a few limits
+//! and system calls.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::process::Rlimit;
+
+/// Whether there are `/proc`, namespaces and loop mounts. Commands that need them refuse elsewhere.
+pub const IS_LINUX: bool = cfg!(target_os = "linux");
+
+/// `OPEN_MAX` of macOS. The hard limit is infinite there, but a soft limit above this may be refused or not honoured.
+const OPEN_MAX: u64 = 10_240;
+
+/// The value to raise the limit of open files to; `None` is infinite.
+pub fn most_open_files(limit: Rlimit) -> Option<u64> {
+    match IS_LINUX {
+        true => limit.maximum,
+        false => limit.current.map(|current| limit.maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX).max(current)),
+    }
+}
+
+/// The file of this program. macOS names the link that was called, and a link's name would choose one of Kafka's tools.
+pub fn own_program() -> io::Result<PathBuf> {
+    let program = std::env::current_exe()?;
+    if IS_LINUX { Ok(program) } else { program.canonicalize() }
+}
+
+/// Whether standard output is a pipe that nobody reads any more. A tool that only waits would not notice.
+pub fn reader_is_gone() -> bool {
+    // macOS reports nothing unless an event is asked for.
+    let (asked, gone) =
+        if IS_LINUX { (PollFlags::empty(), PollFlags::ERR) } else { (PollFlags::OUT, PollFlags::HUP) };
+    let stdout = io::stdout();
+    let mut polled = [PollFd::new(&stdout, asked)];
+    let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
+    rustix::event::poll(&mut polled, Some(&no_wait)).is_ok() && polled[0].revents().contains(gone)
+}
+
+/// The other processes that run this program. Finds none but on Linux.
+pub fn processes_of_this_program() -> impl Iterator<Item = u32> {
+    let program = own_program().map(installed).unwrap_or_default();
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |folder| {
+        let pid: u32 = folder.file_name().to_str()?.parse().ok()?;
+        let running = fs::read_link(folder.path().join("exe")).ok()?;
+        (pid != std::process::id() && installed(running) == program).then_some(pid)
+    })
+}
+
+/// The words that a process was started with; empty if they are unknown.
+pub fn command_line(pid: u32) -> Vec<OsString> {
+    let bytes = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    // A zero byte ends each word.
+    let words = bytes.split_inclusive(|byte| *byte == 0).map(|word| word.strip_suffix(&[0]).unwrap_or(word));
+    words.map(|word| OsString::from_vec(word.to_vec())).collect()
+}
+
+/// The directory that a process runs in, if it is known.
+pub fn working_directory(pid: u32) -> Option<PathBuf> {
+    fs::read_link(format!("/proc/{pid}/cwd")).ok()
+}
+
+/// The processes that a process has started.
+pub fn children(pid: u32) -> io::Result<Vec<u32>> {
+    let mut lists = Vec::new();
+    if IS_LINUX {
+        for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+            lists.push(fs::read_to_string(thread?.path().join("children"))?);
+        }
+    } else {
+        let found = std::process::Command::new("pgrep").args(["-P", &pid.to_string()]).output()?;
+        lists.push(String::from_utf8_lossy(&found.stdout).into_owned());
+    }
+    Ok(lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|child| child.parse().ok()).collect())
+}
+
+/// Whether a process is known to be a zombie or gone.
+pub fn has_ended(pid: u32) -> bool {
+    match fs::read_to_string(format!("/proc/{pid}/stat")) {
+        Ok(stat) => stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with('Z')),
+        Err(_) => Path::new("/proc/self/stat").exists(),
+    }
+}
+
+/// Where the program of a process was installed: the system marks the path once the file has been replaced or deleted.
+fn installed(program: PathBuf) -> PathBuf {
+    match program.as_os_str().as_bytes().strip_suffix(b" (deleted)") {
+        Some(path) => OsStr::from_bytes(path).into(),
+        None => program,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_program_is_known_by_its_old_path() {
+        for (running, want) in [
+            ("/usr/bin/milena", "/usr/bin/milena"),
+            ("/usr/bin/milena (deleted)", "/usr/bin/milena"),
+            ("/usr/bin/other (deleted)", "/usr/bin/other"),
+        ] {
+            assert_eq!(installed(running.into()), PathBuf::from(want));
+        }
+    }
+}
