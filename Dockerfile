@@ -3,7 +3,8 @@
 #   docker build -t milena .
 #   docker run -p 9092:9092 milena
 #
-# A binary at prebuilt/milena, for this machine's C library or an older one, saves the compilation.
+# A binary at prebuilt/milena, for the image's processor and its C library or an older one, saves the compilation.
+# Every stage runs on the image's platform, so `--platform linux/arm64` needs nothing else from this file.
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /milena

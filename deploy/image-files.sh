@@ -4,6 +4,9 @@ set -eu
 image=$1
 user=1000
 
+# A prebuilt binary for another processor or C library must fail here. Below, it would only leave the image without tools.
+"$image"/opt/kafka/bin/milena --version
+
 mkdir -p "$image"/bin "$image"/etc "$image"/home "$image"/usr/bin "$image"/tmp
 chmod 1777 "$image"/tmp
 
