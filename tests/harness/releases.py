@@ -1,6 +1,21 @@
-"""The last release, built from the repository's history (tests/lib/prepare.sh)."""
+"""Released builds, made from the repository's history (tests/lib/prepare.sh)."""
 
-from harness.broker import CACHE, REPO
+import pathlib
 
-LAST = (REPO / "tests/upgrades/last-release").read_text().strip()
-BINARY = CACHE / f"release-{LAST[:7]}/milena"
+import pytest
+
+from harness.broker import CACHE, KIND, REPO
+
+# Its level is below this build's, so the tests of levels need it.
+FIRST = (REPO / "tests/upgrades/first-release").read_text()[:7]
+LAST = (REPO / "tests/upgrades/last-release").read_text()[:7]
+
+
+def released(commit: str) -> pathlib.Path:
+    """The binary of a release. Skips the test where there is none."""
+    if KIND == "apache":
+        pytest.skip("the release is Milena's")
+    binary = CACHE / f"release-{commit}/milena"
+    if not binary.exists():
+        pytest.skip(f"commit {commit} is not built: `tests/run --full` does that where the history is complete")
+    return binary

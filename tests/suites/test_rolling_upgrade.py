@@ -1,5 +1,5 @@
-# suite: upgrades, needs release, beside others, 130 s
-"""Three brokers of the last release are replaced one by one by this build, go back, and are replaced again.
+# suite: upgrades, needs release, beside others, 260 s
+"""Three brokers of a release are replaced one by one by this build, go back, and are replaced again.
 
 Clients write, read and commit all the time. In each mix of builds the controller is killed, and topics and settings are
 changed. Nothing acknowledged may be lost, repeated or out of order, and in the end all brokers know the same.
@@ -8,6 +8,7 @@ changed. Nothing acknowledged may be lost, repeated or out of order, and in the 
 import hashlib
 import time
 
+import pytest
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from harness.cluster import MILENA, Cluster, Load, judged
@@ -23,6 +24,7 @@ from harness.histories import (
     stable,
 )
 from harness.inventory import inventory
+from harness.releases import FIRST, LAST, released
 
 DRIVER = "confluent-kafka"
 LOADS = [name for name in (DRIVER, "java") if BY_NAME[name].available()]
@@ -173,13 +175,16 @@ def all_equal(values):
     return all(value == values[0] for value in values)
 
 
-def test_rolls_up_down_and_up_again_under_load(tmp_path, last_release):
-    with Cluster(tmp_path, binary=last_release) as cluster:
+@pytest.mark.full
+@pytest.mark.parametrize("commit", [FIRST, LAST])
+def test_rolls_up_down_and_up_again_under_load(tmp_path, commit):
+    release = released(commit)
+    with Cluster(tmp_path, binary=release) as cluster:
         work = Work(cluster)
         try:
             operator = Operator(cluster)
             work.goes_on()
-            for binary in (MILENA, last_release, MILENA):
+            for binary in (MILENA, release, MILENA):
                 for number, broker in cluster.brokers.items():
                     began = time.monotonic()
                     broker.stop()

@@ -1,0 +1,45 @@
+"""The archives in tests/upgrades/golden, as clusters that can be started."""
+
+import json
+import pathlib
+import tarfile
+from typing import Any
+
+from harness.broker import REPO
+from harness.cluster import Cluster
+from harness.golden import brokers, tool
+
+ARCHIVES = sorted((REPO / "tests/upgrades/golden").glob("*.tar.gz"))
+
+
+def cluster_archive(commit: str) -> pathlib.Path:
+    """The archive of three brokers that this commit has written."""
+    (archive,) = (path for path in ARCHIVES if path.name.endswith(f"-{commit}-cluster-killed.tar.gz"))
+    return archive
+
+
+def unpacked(archive: pathlib.Path, folder: pathlib.Path) -> tuple[Cluster, dict[str, Any]]:
+    """The brokers of an archive, not started, and what must be read there."""
+    with tarfile.open(archive) as packed:
+        packed.extractall(folder, filter="data")
+    expected = json.loads((folder / "expected.json").read_text())
+    cluster = brokers(folder, expected.pop("nodes"))
+    for node, broker in cluster.brokers.items():
+        (folder / f"node{node}").rename(broker.data)
+    del expected["killed"], expected["build"]
+    return cluster, expected
+
+
+def access(cluster: Cluster) -> dict[str, list[Any]]:
+    """Users, permissions, groups and the start offsets of the share group `jobs`, as `access` in expected.json."""
+
+    def lines(command: str) -> list[str]:
+        return sorted(" ".join(line.split()) for line in tool(cluster, command) if line.strip())
+
+    offsets = lines("kafka-share-groups --describe --group jobs")
+    return {
+        "users": lines("kafka-configs --describe --entity-type users"),
+        "acls": lines("kafka-acls --list"),
+        "groups": lines("kafka-groups --list"),
+        "share": [line.split()[:4] for line in offsets if line.startswith("jobs ")],
+    }

@@ -1,0 +1,77 @@
+# suite: upgrades, needs release, needs java, beside others, 260 s
+"""Released builds on directories that this build has had: they take them back until the level has risen."""
+
+import subprocess
+
+import pytest
+from harness.broker import MILENA
+from harness.drivers import until
+from harness.golden import Writer, add_consumer_group, share_group, static_consumer
+from harness.golden_archives import cluster_archive, unpacked
+from harness.inventory import differences, inventory
+from harness.releases import FIRST, LAST, released
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.parametrize("commit", [FIRST, LAST])
+def test_a_release_takes_its_directory_back(tmp_path, commit):
+    """This build has changed a little of everything meanwhile."""
+    release = released(commit)
+    cluster, _ = unpacked(cluster_archive(commit), tmp_path)
+    with cluster:
+        Writer(cluster.bootstrap, len(cluster.brokers), "later-").fill()
+        expected = inventory(cluster.bootstrap)
+        for broker in cluster.brokers.values():
+            broker.stop()
+            broker.binary = release
+        cluster.start()
+        assert differences(expected, inventory(cluster.bootstrap)) == []
+
+
+def test_level_rises_once_no_node_is_of_the_first_release(tmp_path):
+    first_release = released(FIRST)
+    cluster, expected = unpacked(cluster_archive(FIRST), tmp_path)
+    late = cluster.brokers[3]
+    late.binary = first_release
+
+    def milena(*words):
+        command = [MILENA, *words, "-b", cluster.brokers[1].address]
+        return subprocess.run(command, input="password\n", capture_output=True, text=True, timeout=60, check=False)
+
+    with cluster:
+        refused = milena("cluster", "upgrade", "finalize")
+        assert refused.returncode == 1 and "node 3 runs release" in refused.stderr
+        assert milena("security", "user", "add", "early").returncode == 1
+
+        late.stop()
+        late.binary = None
+        late.start()
+        cluster.wait_all_alive()
+        refused = milena("security", "user", "add", "early")
+        assert refused.returncode == 1 and "upgrade finalize" in refused.stderr
+        early = static_consumer(cluster, "early")
+        assert "version not supported" in early.poll(60).error().str()
+        early.close()
+        features = cluster.ask("ApiVersions", 4, client_software_name="a", client_software_version="1")
+        assert [
+            it["max_version"]
+            for it in features["supported_features"]
+            if it["name"] in ("group.version", "share.version")
+        ] == [0, 0]
+        assert milena("cluster", "upgrade", "finalize").returncode == 0
+        assert milena("security", "user", "add", "shop").returncode == 0
+        meta = late.data / "meta.properties"
+        until(lambda: "milena.level" in meta.read_text(), 30, meta.read_text)
+
+        late.stop()
+        late.binary = first_release
+        with pytest.raises(RuntimeError, match="exit code 1(?s:.*)start release"):
+            late.start()
+        late.binary = None
+        late.start()
+        cluster.wait_all_alive()
+        assert differences(expected, inventory(cluster.bootstrap)) == []
+        add_consumer_group(cluster)
+        unfinished = share_group(cluster).leave_unfinished()
+        assert share_group(cluster).take_unfinished() == unfinished
