@@ -2,6 +2,7 @@
 """Milena beside Apache Kafka 4.3.1: everything that a client sees, compared; each difference is explained in docs/compatibility.md.
 
 differences.py has the patterns: a difference that none covers fails, and so does a pattern that covers nothing.
+Apache's answers come from a recording, but for the full run (tests/recorded/README.md).
 MILENA_DIFFERENCES=FILE also writes all differences there.
 """
 
@@ -14,7 +15,9 @@ import pytest
 
 from differences import PATTERNS
 from harness.broker import KIND, Broker
+from harness.portable import portable
 from harness.probe import observe
+from harness.recorded import LIVE, RECORD, Recording
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
@@ -24,6 +27,19 @@ SETTINGS = {
 # What Kafka's own server.properties sets and Milena is given too; where to listen and to store is each broker's own.
 OWN = ("listeners", "advertised.listeners", "log.dirs", "process.roles", "controller.quorum.voters", "controller.listener.names")
 ABSENT = "(absent)"
+RECORDING = Recording(
+    "differential",
+    [
+        "suites/test_differential.py",
+        "harness/probe*.py",
+        "harness/portable.py",
+        "harness/wire.py",
+        "harness/jar_messages.py",
+        "harness/share_sessions.py",
+        "clients/python/confluent.py",
+        "lib/apache_kafka.sh",
+    ],
+)
 
 
 def matches(path, pattern):
@@ -31,16 +47,30 @@ def matches(path, pattern):
     return fnmatch.fnmatchcase(path, re.sub(r"([\[\]?])", r"[\1]", pattern))
 
 
+def ask_apache(folder):
+    """Its settings that Milena gets too, and its answers."""
+    with Broker(folder, SETTINGS, kind="apache") as apache:
+        theirs = observe(apache.address)
+    lines = (apache.directory / "server.properties").read_text().splitlines()
+    shared = {key: value for key, value in (line.split("=", 1) for line in lines) if key not in OWN}
+    if RECORD:
+        RECORDING.write({"settings": shared, **portable(theirs, apache)})
+    return shared, theirs
+
+
 @pytest.fixture(scope="module")
 def differences(tmp_path_factory):
     if KIND == "apache":
         pytest.skip("needs Milena")
-    with Broker(tmp_path_factory.mktemp("apache"), SETTINGS, kind="apache") as apache:
-        theirs = observe(apache.address)
-    lines = (apache.directory / "server.properties").read_text().splitlines()
-    shared = {key: value for key, value in (line.split("=", 1) for line in lines) if key not in OWN}
+    if LIVE:
+        shared, theirs = ask_apache(tmp_path_factory.mktemp("apache"))
+    else:
+        theirs = RECORDING.read()
+        shared = theirs.pop("settings")
     with Broker(tmp_path_factory.mktemp("milena"), shared, kind="milena") as milena:
         ours = observe(milena.address)
+    if not LIVE:
+        ours = portable(ours, milena)
     found = {}
     for path in sorted(set(theirs) | set(ours)):
         pair = (theirs.get(path, ABSENT), ours.get(path, ABSENT))

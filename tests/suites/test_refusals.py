@@ -2,7 +2,7 @@
 """What a client with few permissions is told, beside Apache Kafka 4.3.1: every API, with each permission alone.
 
 Both brokers take the same bytes from two addresses of this machine: from 127.0.0.1 everything is allowed, from 127.0.0.2 what the
-entries below say.
+entries below say. Apache's answers come from a recording, but for the full run (tests/recorded/README.md).
 """
 
 import time
@@ -11,6 +11,7 @@ import uuid
 import pytest
 
 from harness.broker import KIND, Broker
+from harness.recorded import LIVE, RECORD, Recording
 from harness.share_sessions import ACCEPT, fetch_fields, partition_fields
 from harness.wire import Peer, Refused, batch, produce_fields
 
@@ -22,6 +23,10 @@ SETTINGS = {
     # The first entries are made by a client that nothing allows it yet.
     "allow.everyone.if.no.acl.found": "true",
 }
+RECORDING = Recording(
+    "refusals",
+    ["suites/test_refusals.py", "harness/wire.py", "harness/jar_messages.py", "harness/share_sessions.py", "lib/apache_kafka.sh"],
+)
 STRANGER = "127.0.0.2"
 OPERATIONS = {"all": 2, "read": 3, "write": 4, "create": 5, "delete": 6, "alter": 7, "describe": 8, "action": 9, "describe-configs": 10, "alter-configs": 11, "idempotent": 12}
 TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5
@@ -261,13 +266,17 @@ def observe(address):
     return seen
 
 
+def answers_of(kind, folder):
+    with Broker(folder / kind, SETTINGS, kind=kind) as broker:
+        return observe(broker.address)
+
+
 @pytest.mark.skipif(KIND == "apache", reason="needs Milena")
 def test_refusals_are_those_of_apache_kafka(tmp_path):
-    answers = {}
-    for kind in ("apache", "milena"):
-        with Broker(tmp_path / kind, SETTINGS, kind=kind) as broker:
-            answers[kind] = observe(broker.address)
-    theirs, ours = answers["apache"], answers["milena"]
+    theirs = answers_of("apache", tmp_path) if LIVE else RECORDING.read()
+    if RECORD:
+        RECORDING.write(theirs)
+    ours = answers_of("milena", tmp_path)
     assert len(theirs) > 300
     # Kafka fails on its own refusal of DescribeUserScramCredentials.
     asked = {label: answer for label, answer in theirs.items() if answer != NO_ANSWER}
