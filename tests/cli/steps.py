@@ -8,6 +8,7 @@ class Step:
     """One call. `setup` steps run even if others are chosen; `unordered` output comes in Java's order of a hash table.
 
     From the first step that `needs_members` on, the groups `{}-live` and the share groups `{}-busy` have a member each.
+    A `live_only` step changes nothing, and prints what differs from run to run: no recording can answer it.
     """
 
     tool: str
@@ -17,6 +18,7 @@ class Step:
     setup: bool = False
     unordered: bool = False
     needs_members: bool = False
+    live_only: bool = False
 
 
 def step(tool, line, **more):
@@ -66,6 +68,8 @@ def tokens(line, **more):
 ALL_FIELDS = "".join(f"--formatter-property print.{field}=true " for field in ("timestamp", "partition", "offset", "headers", "key"))
 
 SEGMENT = "{folder}/data/apache-lines-0/00000000000000000000"
+# The same in every run: segment.txt.
+FIXED_SEGMENT = "{folder}/fixed-0/00000000000000000000"
 
 STEPS = [
     # kafka-topics: create
@@ -263,9 +267,12 @@ STEPS = [
     step("kafka-features", "--bootstrap-server {address} upgrade", connects=False),
     step("kafka-features", "--bootstrap-server {address} disable --feature a --feature a", connects=False),
     # kafka-dump-log: both tools read the same files
-    step("kafka-dump-log", f"--files {SEGMENT}.log --print-data-log", connects=False),
-    step("kafka-dump-log", f"--files {SEGMENT}.log,{SEGMENT}.index,{SEGMENT}.timeindex --deep-iteration", connects=False),
-    step("kafka-dump-log", f"--files {SEGMENT}.log --print-data-log --skip-record-metadata", connects=False),
+    step("kafka-dump-log", f"--files {SEGMENT}.log --print-data-log", connects=False, live_only=True),
+    step("kafka-dump-log", f"--files {SEGMENT}.log,{SEGMENT}.index,{SEGMENT}.timeindex --deep-iteration", connects=False, live_only=True),
+    step("kafka-dump-log", f"--files {SEGMENT}.log --print-data-log --skip-record-metadata", connects=False, live_only=True),
+    step("kafka-dump-log", f"--files {FIXED_SEGMENT}.log --print-data-log", connects=False),
+    step("kafka-dump-log", f"--files {FIXED_SEGMENT}.log,{FIXED_SEGMENT}.index,{FIXED_SEGMENT}.timeindex --deep-iteration", connects=False),
+    step("kafka-dump-log", f"--files {FIXED_SEGMENT}.log --print-data-log --skip-record-metadata", connects=False),
     step("kafka-dump-log", f"--files {SEGMENT}.other", connects=False),
     step("kafka-dump-log", "", connects=False),
     # kafka-share-groups, kafka-console-share-consumer
