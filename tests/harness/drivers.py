@@ -10,7 +10,7 @@ import threading
 import time
 
 from harness import jvm
-from harness.broker import CACHE, REPO
+from harness.broker import CACHE, REPO, SHORT
 
 PYTHON = REPO / "tests/clients/python"
 
@@ -31,6 +31,8 @@ class Driver:
         return self.name
 
     def available(self):
+        if SHORT and self.name not in os.environ["MILENA_CLIENTS"].split(","):
+            return False
         return shutil.which(self.command[0]) is not None
 
     def run(self, *arguments, patience=90):

@@ -6,7 +6,7 @@
 #
 # `needs X` calls prepare_X (prepare.sh) first, and leaves the suite out where that is not possible. `alone` keeps the machine
 # for itself, as it loads it or measures time; `beside others` mostly waits. The seconds are about what it takes in CI: long ones
-# begin first.
+# begin first. `full only` leaves a file out of the gate; `needs X in full` is for tests that the gate leaves out.
 
 declare -A suite_files=() suite_needs=() suite_alone=() suite_seconds=()
 
@@ -15,9 +15,11 @@ find_suites() {
     local file said part name
     while IFS=: read -r file _ said; do
         name=${said%%,*} name=${name# }
+        if [ -n "${MILENA_TEST_SHORT:-}" ] && [[ $said == *", full only"* ]]; then continue; fi
         suite_files[$name]+="$PWD/$file "
         while read -r -d , part; do
             case $part in
+            "needs "*" in full") part=${part% in full}; [ -n "${MILENA_TEST_SHORT:-}" ] || suite_needs[$name]+="${part#needs } " ;;
             "needs "*) suite_needs[$name]+="${part#needs } " ;;
             alone) suite_alone[$name]=1 ;;
             *" s") suite_seconds[$name]=${part% s} ;;
@@ -64,21 +66,20 @@ run_counted() {
     sed -nE '$s/^([0-9]+) passed, ([0-9]+) failed$/\1 \2/p' "$reports/$1.log" >"$reports/$1.counts"
 }
 
-# tally NAME SECONDS: adds a suite that has run to the sum; one that left no counts has failed.
+# tally NAME: adds a suite that has run to the sum; one that left no counts has failed.
 tally() {
     local counts
     counts=$(cat "$reports/$1.counts" 2>/dev/null)
     # shellcheck disable=SC2086
-    count ${counts:-0 1} "$1" "$2"
+    count ${counts:-0 1} "$1"
 }
 
 # run_alone NAME...: one after the other, with their output as it comes.
 run_alone() {
-    local name began
+    local name
     for name in "$@"; do
-        began=$SECONDS
-        run_suite "$name"
-        tally "$name" $((SECONDS - began))
+        timed "$name" run_suite "$name"
+        tally "$name"
     done
 }
 
@@ -103,7 +104,7 @@ take_finished() {
         else
             unset "lanes[$name]"
             cat "$reports/$name.out"
-            tally "$name" "$(cat "$reports/$name.seconds")"
+            tally "$name"
         fi
     done
     running=("${still[@]}")

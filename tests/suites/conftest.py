@@ -9,14 +9,31 @@ import pytest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from harness.broker import KIND, Broker  # noqa: E402
+from harness.broker import SHORT, UNOPTIMISED, Broker  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
-from harness.releases import BINARY, LAST  # noqa: E402
+from harness.drivers import BY_NAME  # noqa: E402
 
 # Groups of the tests have all members at once: waiting for more only costs time.
 SETTINGS = {"group.initial.rebalance.delay.ms": "200"}
 
 numbers = itertools.count(1)
+
+
+def pytest_collection_modifyitems(config, items):
+    left_out = [item for item in items if SHORT and is_for_the_full_run(item)]
+    config.hook.pytest_deselected(items=left_out)
+    items[:] = [item for item in items if item not in left_out]
+    for item in items:
+        if UNOPTIMISED and item.get_closest_marker("optimised"):
+            item.add_marker(pytest.mark.skip(reason="needs the optimised binary: tests/run --full"))
+
+
+def is_for_the_full_run(item):
+    """Whether a test is marked `full`, or needs a browser or a client that the gate does not prepare."""
+    if item.get_closest_marker("full") or "browser" in item.fixturenames:
+        return True
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    return any(not BY_NAME[str(it)].available() for it in parameters if str(it) in BY_NAME)
 
 
 @pytest.fixture(scope="module")
@@ -39,16 +56,6 @@ def whole_again(cluster):
     """Starts what a test has killed: `pytestmark = pytest.mark.usefixtures("whole_again")`."""
     yield
     cluster.make_whole()
-
-
-@pytest.fixture(scope="session")
-def last_release():
-    """The binary of the last release."""
-    if KIND == "apache":
-        pytest.skip("the release is Milena's")
-    if not BINARY.exists():
-        pytest.skip(f"commit {LAST[:7]} is not built: `tests/run clients upgrades` does that where the history is complete")
-    return BINARY
 
 
 @pytest.fixture

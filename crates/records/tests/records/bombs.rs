@@ -71,7 +71,7 @@ fn status(name: &str) -> usize {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "the peak is read from /proc")]
 fn a_bomb_costs_no_more_than_the_limit() {
     // Tests beside this one would raise the peak, so it runs again in a process of its own.
     const ALONE: &str = "MILENA_TEST_ALONE";

@@ -36,7 +36,7 @@ pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
 pub struct Broker {
     server: Option<Server>,
     runtime: Runtime,
-    control: Runtime,
+    _control: Runtime,
     pub address: SocketAddr,
 }
 
@@ -64,7 +64,7 @@ impl Broker {
         let server = runtime.block_on(Server::start(loaded, control.handle()))?;
         let endpoint = &server.endpoints()[0];
         let address = format!("{}:{}", endpoint.host, endpoint.port).parse().unwrap();
-        Ok(Self { server: Some(server), runtime, control, address })
+        Ok(Self { server: Some(server), runtime, _control: control, address })
     }
 
     /// Starts a broker on a new directory that is deleted at the end of the test.
