@@ -4,8 +4,10 @@
 
 use std::sync::LazyLock;
 
-use regex::{Captures, Regex};
+use regex::Regex;
 use thiserror::Error;
+
+use crate::pattern::{Pattern, Search, TooComplex};
 
 /// Kafka's regular expression for one rule.
 const RULE: &str = r"(DEFAULT)|RULE:((\\.|[^\\/])*)/((\\.|[^\\/])*)/([LU]?).*?|(.*?)";
@@ -27,6 +29,8 @@ pub enum InvalidRule {
     Form { rule: String },
     #[error("invalid pattern `{pattern}` in a rule: {cause}")]
     Pattern { pattern: String, cause: String },
+    #[error("invalid replacement `{replacement}` in a rule: {cause}")]
+    Replacement { replacement: String, cause: String },
 }
 
 #[derive(Debug, Clone)]
@@ -34,13 +38,18 @@ enum Rule {
     /// The subject as it is.
     Default,
     Replace {
-        /// The pattern, which has to match the whole subject.
-        whole: Regex,
-        /// The same, to find what is replaced.
-        part: Regex,
-        replacement: String,
+        /// Has to match the whole subject.
+        pattern: Pattern,
+        replacement: Vec<Piece>,
         case: Case,
     },
+}
+
+/// A part of a replacement.
+#[derive(Debug, Clone, Copy)]
+enum Piece {
+    Sign(char),
+    Group(usize),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -60,9 +69,12 @@ impl MappingRules {
 
     /// The name of the client with this subject, written as RFC 2253 has it: `CN=app,OU=dev,O=Acme`.
     ///
-    /// Nothing if no rule fits: the client must not get in.
+    /// Nothing if no rule fits: the client must not get in. An empty name counts as none, because all subjects that a rule
+    /// makes nothing of would share it.
     pub fn name(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(subject))
+        // A rule that is too complex for the subject ends the search: a later one could give another name.
+        let name = self.0.iter().find_map(|rule| rule.apply(subject).transpose())?;
+        name.ok().filter(|name| !name.is_empty())
     }
 }
 
@@ -82,16 +94,13 @@ impl Rule {
             return Ok(Some(Self::Default));
         }
         let Some(pattern) = found.get(2).map(|pattern| pattern.as_str()) else { return Ok(None) };
-        let compile = |text: &str| {
-            Regex::new(text).map_err(|error| InvalidRule::Pattern {
-                pattern: pattern.to_owned(),
-                cause: error.to_string().lines().last().unwrap_or_default().to_owned(),
-            })
-        };
+        let pattern = Pattern::parse(pattern)
+            .map_err(|cause| InvalidRule::Pattern { pattern: pattern.to_owned(), cause })?;
+        let replacement = pieces(&found[4], &pattern)
+            .map_err(|cause| InvalidRule::Replacement { replacement: found[4].to_owned(), cause })?;
         Ok(Some(Self::Replace {
-            part: compile(pattern)?,
-            whole: compile(&format!("^(?:{pattern})$"))?,
-            replacement: found[4].to_owned(),
+            pattern,
+            replacement,
             case: match &found[6] {
                 "L" => Case::Lower,
                 "U" => Case::Upper,
@@ -100,64 +109,83 @@ impl Rule {
         }))
     }
 
-    fn apply(&self, subject: &str) -> Option<String> {
-        let Self::Replace { whole, part, replacement, case } = self else { return Some(subject.to_owned()) };
-        if !whole.is_match(subject) {
-            return None;
+    fn apply(&self, subject: &str) -> Result<Option<String>, TooComplex> {
+        let Self::Replace { pattern, replacement, case } = self else { return Ok(Some(subject.to_owned())) };
+        let subject: Vec<char> = subject.chars().collect();
+        if !Search::new(pattern, &subject).matches_all()? {
+            return Ok(None);
         }
-        let name = replace_all(part, subject, replacement);
-        Some(match case {
+        let name = replace_all(pattern, &subject, replacement)?;
+        Ok(Some(match case {
             Case::Kept => name,
             Case::Lower => name.to_lowercase(),
             Case::Upper => name.to_uppercase(),
-        })
+        }))
     }
 }
 
 /// Replaces as Java does, which finds an empty match after the last one, too.
-fn replace_all(pattern: &Regex, subject: &str, replacement: &str) -> String {
-    let mut name = String::new();
+fn replace_all(pattern: &Pattern, subject: &[char], replacement: &[Piece]) -> Result<String, TooComplex> {
+    let (mut search, mut name) = (Search::new(pattern, subject), String::new());
     let (mut copied, mut from) = (0, 0);
-    while let Some(found) = (from <= subject.len()).then(|| pattern.captures_at(subject, from)).flatten() {
-        let all = found.get_match();
-        name.push_str(&subject[copied..all.start()]);
-        expand(replacement, &found, &mut name);
-        copied = all.end();
-        let next = subject[copied..].chars().next().map_or(1, char::len_utf8);
-        from = if all.is_empty() { copied + next } else { copied };
+    while let Some(groups) = search.find(from)? {
+        let all = groups[0].clone().expect("group 0 is the match");
+        name.extend(&subject[copied..all.start]);
+        for piece in replacement {
+            match *piece {
+                Piece::Sign(sign) => name.push(sign),
+                Piece::Group(group) => name.extend(&subject[groups[group].clone().unwrap_or_default()]),
+            }
+        }
+        (copied, from) = (all.end, all.end + usize::from(all.is_empty()));
     }
-    name.push_str(&subject[copied..]);
-    name
+    name.extend(&subject[copied..]);
+    Ok(name)
 }
 
-/// Puts the groups in the places of `$1`; a reference to a group that the pattern does not have stays as it is.
-fn expand(replacement: &str, found: &Captures<'_>, name: &mut String) {
-    let mut signs = replacement.chars();
+/// Reads a replacement, in which `$1` and `${name}` stand for groups.
+///
+/// A number that is no group stays as it is, as in Kafka. That is refused if nothing else refers to a group: all clients
+/// would get the same name.
+fn pieces(replacement: &str, pattern: &Pattern) -> Result<Vec<Piece>, String> {
+    let (mut pieces, mut signs, mut misses_group) = (Vec::new(), replacement.chars(), false);
     while let Some(sign) = signs.next() {
-        match sign {
-            '\\' => name.extend(signs.next()),
-            '$' => {
-                let Some((group, length)) = group(signs.as_str(), found.len()) else {
-                    name.push('$');
-                    continue;
-                };
-                name.push_str(found.get(group).map_or("", |group| group.as_str()));
-                signs = signs.as_str()[length..].chars();
-            }
-            sign => name.push(sign),
+        let rest = signs.as_str();
+        if sign == '\\' {
+            // Other tools write a group as `\1`.
+            misses_group |= rest.starts_with(|it: char| it.is_ascii_digit());
+            pieces.extend(signs.next().map(Piece::Sign));
+        } else if sign != '$' {
+            pieces.push(Piece::Sign(sign));
+        } else if let Some((group, rest)) = group(rest, pattern)? {
+            pieces.push(Piece::Group(group));
+            signs = rest.chars();
+        } else {
+            misses_group = true;
+            pieces.push(Piece::Sign('$'));
         }
     }
+    if misses_group && !pieces.iter().any(|piece| matches!(piece, Piece::Group(_))) {
+        return Err(
+            "it refers to no group of the pattern, so all clients would get the same name; write $1 for the \
+                    first group"
+                .to_owned(),
+        );
+    }
+    Ok(pieces)
 }
 
-/// The longest number at the beginning of a text that is one of the groups, and its length: `$12` is group 1 and a 2
-/// if there are fewer than 12.
-fn group(text: &str, groups: usize) -> Option<(usize, usize)> {
+/// The group that the text after a `$` refers to, and the rest of the text. The longest number that is a group counts:
+/// `$12` is group 1 and a 2 if there are fewer than 12.
+fn group<'a>(text: &'a str, pattern: &Pattern) -> Result<Option<(usize, &'a str)>, String> {
+    if let Some(named) = text.strip_prefix('{') {
+        let (name, rest) = named.split_once('}').ok_or("a `}` is missing")?;
+        let group = pattern.group(name).ok_or_else(|| format!("the pattern has no group (?<{name}>...)"))?;
+        return Ok(Some((group, rest)));
+    }
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let first = text[..digits].chars().next()?;
-    // A leading 0 ends the number.
-    let longest = if first == '0' { 1 } else { digits.min(4) };
-    let numbers = (1..=longest).rev().filter_map(|length| Some((text[..length].parse().ok()?, length)));
-    numbers.into_iter().find(|(group, _)| *group < groups)
+    let mut numbers = (1..=digits).rev().filter_map(|end| Some((text[..end].parse().ok()?, &text[end..])));
+    Ok(numbers.find(|(group, _)| *group <= pattern.groups()))
 }
 
 #[cfg(test)]
@@ -194,6 +222,16 @@ mod tests {
             // Java replaces each place that the pattern finds, here the rest of the subject remains.
             ("RULE:CN=(.*?),OU=(.*?)/$1/", "CN=app,OU=dev", Some("appdev")),
             ("RULE:.*/x/", "CN=app", Some("xx")),
+            // Java's syntax.
+            ("RULE:^CN=(?<n>[^,]+).*$/${n}/", "CN=svc,O=x", Some("svc")),
+            (r"RULE:^CN=([\w-.]+).*$/$1/", "CN=a-b.c,O=x", Some("a-b.c")),
+            (r"RULE:^CN=(\p{Alnum}+).*$/$01/", "CN=svc,O=x", Some("svc")),
+            ("RULE:^CN=(?!admin)([^,]+).*$/$1/", "CN=svc,O=x", Some("svc")),
+            ("RULE:^CN=(?!admin)([^,]+).*$/$1/", "CN=admin,O=x", None),
+            // One name for several clients is possible on purpose.
+            ("RULE:^CN=(a|b)$/brokers/", "CN=b", Some("brokers")),
+            ("RULE:^CN=([a-z]*).*$/$1/,DEFAULT", "CN=Über", None),
+            (r"RULE:(a+)+\1b/x/,DEFAULT", &"a".repeat(200), None),
         ] {
             let rules = MappingRules::parse(rules).unwrap();
             assert_eq!(rules.name(subject).as_deref(), want, "{rules:?} {subject}");
@@ -215,8 +253,25 @@ mod tests {
         ] {
             assert!(MappingRules::parse(rules).is_err(), "{rules}");
         }
-        let error = MappingRules::parse("RULE:CN=(?=a)/x/").unwrap_err().to_string();
-        assert!(error.starts_with("invalid pattern `CN=(?=a)` in a rule: error: look-around"), "{error}");
+        let error = MappingRules::parse(r"RULE:CN=\X/x/").unwrap_err().to_string();
+        assert_eq!(error, r"invalid pattern `CN=\X` in a rule: `\X` is not supported");
+    }
+
+    #[test]
+    fn replacement_that_would_give_all_clients_one_name_by_mistake_is_refused() {
+        let same = "it refers to no group of the pattern, so all clients would get the same name; write $1 for the \
+                    first group";
+        for (replacement, cause) in [
+            ("$2", same),
+            ("$n", same),
+            (r"\1", same),
+            ("${m}", "the pattern has no group (?<m>...)"),
+            ("${n", "a `}` is missing"),
+        ] {
+            let error = MappingRules::parse(&format!("RULE:^CN=(?<n>.*)$/{replacement}/")).unwrap_err();
+            let want = InvalidRule::Replacement { replacement: replacement.into(), cause: cause.into() };
+            assert_eq!(error, want);
+        }
     }
 
     #[test]
@@ -239,8 +294,8 @@ mod tests {
     proptest! {
         #[test]
         fn no_subject_panics(subject: String, replacement in r"([a$0-9é]|\\[$1/]){0,8}") {
-            for pattern in ["(.*?)", ".*", "(a)|(.*)", "[^=]*=(.*)"] {
-                let rules = MappingRules::parse(&format!("RULE:{pattern}/{replacement}/L")).unwrap();
+            for pattern in ["(.*?)", "(.*)", "(a)|(.*)", "[^=]*=(.*)"] {
+                let rules = MappingRules::parse(&format!("RULE:{pattern}/$1{replacement}/L")).unwrap();
                 let _ = rules.name(&subject);
             }
         }

@@ -17,6 +17,7 @@ pub mod jaas;
 mod login;
 mod node_secrets;
 mod oauth;
+mod pattern;
 mod plain;
 mod principal;
 mod scram;
