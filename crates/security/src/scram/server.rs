@@ -80,7 +80,9 @@ impl Exchange {
         let repeated = last.nonce.strip_prefix(&*self.client_nonce);
         // The whole nonce: a part of it would let a recorded login be repeated.
         let is_whole = last.nonce == self.nonce || repeated == Some(&*self.nonce);
-        if !is_whole || last.header != self.header {
+        // franz-go repeats the header without the authorization id, which the first round has compared with the user.
+        let has_header = last.header == self.header || last.header == b"n,,";
+        if !is_whole || !has_header {
             return Err(Reason::OtherExchange);
         }
         let covered = format!("{},{}", self.transcript, last.without_proof);

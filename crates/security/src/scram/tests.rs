@@ -131,6 +131,14 @@ fn both_sides_speak_as_rfc_7677_does() {
         let (server, _) = begin().map_err(|reason| reason.to_string()).unwrap();
         assert_eq!(server.finish(token.as_bytes()), Err(want), "{token}");
     }
+
+    // franz-go names an authorization id in its first message only.
+    for (id, want) in [("user", Ok("user".to_owned())), ("admin", Err(Reason::OtherAuthorizationId))] {
+        let first = CLIENT_FIRST.replace("n,,", &format!("n,a={id},"));
+        let begun = server::Exchange::begin(hash, first.as_bytes(), nonce, &Example);
+        let finished = begun.and_then(|(server, _)| server.finish(CLIENT_FINAL.as_bytes()));
+        assert_eq!(finished.map(|(user, _)| user), want);
+    }
 }
 
 #[test]
