@@ -42,6 +42,11 @@ impl DelegationToken {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
+    /// Whether `principal` is its owner, a renewer or its requester. These see it without a further permission.
+    pub fn concerns(&self, principal: &Principal) -> bool {
+        self.is_of(principal) || self.requester == *principal
+    }
+
     /// The SCRAM credential derived from its HMAC.
     pub fn credential(&self, hash: ScramHash) -> &ScramCredential {
         let at = ScramHash::ALL.iter().position(|it| *it == hash);
@@ -73,6 +78,30 @@ pub fn credentials(hmac: &Secret, salts: [Vec<u8>; 2]) -> [ScramCredential; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requester_sees_a_token_but_does_not_renew_it() {
+        let user = |name: &str| format!("User:{name}").parse::<Principal>().unwrap();
+        let token = DelegationToken {
+            id: "id".to_owned(),
+            owner: user("owner"),
+            requester: user("requester"),
+            renewers: vec![user("renewer")],
+            issued_ms: 0,
+            expires_ms: 0,
+            ends_ms: 0,
+            digest: [0; 32],
+            credentials: credentials(&"hmac".into(), [vec![1], vec![2]]),
+        };
+        for (name, sees, renews) in [
+            ("owner", true, true),
+            ("renewer", true, true),
+            ("requester", true, false),
+            ("other", false, false),
+        ] {
+            assert_eq!((token.concerns(&user(name)), token.is_of(&user(name))), (sees, renews), "{name}");
+        }
+    }
 
     /// The values come from Python's `hmac` and `hashlib`.
     #[test]

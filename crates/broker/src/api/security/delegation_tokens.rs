@@ -164,7 +164,7 @@ pub(crate) fn describe(
         principals.filter_map(|it| it.parse().ok()).collect()
     });
     let is_asked = |token: &DelegationToken| {
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| token.is_of(owner)))
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| token.concerns(owner)))
     };
     let image = context.parts.view.image();
     let tokens = image.delegation_tokens().filter(|token| is_asked(token) && may_describe(&context, token));
@@ -175,7 +175,7 @@ pub(crate) fn describe(
 }
 
 fn may_describe(caller: &Caller, token: &DelegationToken) -> bool {
-    token.is_of(&caller.session.client.principal)
+    token.concerns(&caller.session.client.principal)
         || caller.may(Operation::Describe, ResourceType::DelegationToken, &token.id)
         || caller.may(Operation::DescribeTokens, ResourceType::User, token.owner.as_str())
 }
