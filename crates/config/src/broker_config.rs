@@ -7,7 +7,7 @@ use crate::listeners::Listeners;
 use crate::quorum::Quorum;
 use crate::roles::Roles;
 use crate::tables;
-use crate::{Invalid, Overrides, Scope, StartError, Value};
+use crate::{Invalid, JavaProperties, Overrides, Scope, StartError, Value};
 
 /// Settings in force for one broker. Cheap to clone.
 ///
@@ -18,6 +18,7 @@ pub struct BrokerConfig {
     layers: Arc<[Overrides; 3]>,
     listeners: Arc<Listeners>,
     quorum: Arc<Quorum>,
+    java: Arc<JavaProperties>,
 }
 
 /// Leaves the values out: some are passwords and keys.
@@ -54,8 +55,13 @@ impl BrokerConfig {
         name_node_twice(&mut start);
         let layers = [Overrides::new(), Overrides::new(), start];
         let values = values(&layers);
-        let mut config =
-            Self { values, layers: Arc::new(layers), listeners: Arc::default(), quorum: Arc::default() };
+        let mut config = Self {
+            values,
+            layers: Arc::new(layers),
+            listeners: Arc::default(),
+            quorum: Arc::default(),
+            java: Arc::default(),
+        };
         config.check_relations()?;
         config.listeners = Arc::new(Listeners::resolve(&config)?);
         config.quorum = Arc::new(Quorum::resolve(&config, &config.listeners)?);
@@ -120,6 +126,15 @@ impl BrokerConfig {
     /// The other nodes, as configured.
     pub fn quorum(&self) -> &Quorum {
         &self.quorum
+    }
+
+    /// The values for the placeholders of the JAAS file. They are no settings: clients cannot read them.
+    pub fn java_properties(&self) -> &JavaProperties {
+        &self.java
+    }
+
+    pub(crate) fn with_java_properties(self, java: JavaProperties) -> Self {
+        Self { java: Arc::new(java), ..self }
     }
 
     /// What this node does.

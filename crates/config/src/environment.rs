@@ -5,7 +5,7 @@
 
 use crate::first_user::{self, FirstUser};
 use crate::topic_list::{self, TopicToCreate};
-use crate::{Overrides, StartError};
+use crate::{JavaProperties, Overrides, StartError};
 
 /// What the environment says.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct Environment {
     pub first_user: Option<FirstUser>,
     /// A file that contains the same.
     pub first_user_file: Option<String>,
+    /// The system properties among the options of the Java machine.
+    pub java: JavaProperties,
 }
 
 /// `name:password` of the administrator of a new cluster. The name must not begin with `KAFKA_`: it would be a setting.
@@ -27,12 +29,10 @@ const FIRST_USER: &str = "MILENA_BOOTSTRAP_USER";
 /// The file that contains it.
 pub(crate) const FIRST_USER_FILE: &str = "MILENA_BOOTSTRAP_USER_FILE";
 
-/// The option of the Java machine that names the JAAS file.
-const JAAS_OPTION: &str = "java.security.auth.login.config";
-
 /// Variables that begin with `KAFKA_` and are not settings: the Java machine's, and those of the images' scripts.
 const NOT_SETTINGS: &[&str] = &[
     "KAFKA_VERSION",
+    "KAFKA_OPTS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JMX_OPTS",
     "KAFKA_JMX_PORT",
@@ -54,13 +54,12 @@ pub fn read<I>(variables: I) -> Result<Environment, StartError>
 where
     I: IntoIterator<Item = (String, String)>,
 {
-    let (mut found, mut jaas_file) = (Environment::default(), None);
+    let variables: Vec<_> = variables.into_iter().collect();
+    let mut found = Environment { java: JavaProperties::read(&variables), ..Environment::default() };
     for (name, value) in variables {
         match name.as_str() {
             "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID" | "KAFKA_CLUSTER_ID" => found.cluster_id = Some(value),
             "KAFKA_CREATE_TOPICS" => found.create_topics = topic_list::parse(&value)?,
-            "KAFKA_OPTS" => jaas_file = java_option(&value, JAAS_OPTION).or(jaas_file),
-            "EXTRA_ARGS" => jaas_file = jaas_file.or_else(|| java_option(&value, JAAS_OPTION)),
             FIRST_USER => found.first_user = first_user::parse(FIRST_USER, &value)?,
             FIRST_USER_FILE => found.first_user_file = Some(value).filter(|file| !file.is_empty()),
             _ => {
@@ -72,20 +71,10 @@ where
             }
         }
     }
-    if let Some(file) = jaas_file {
+    if let Some(file) = found.java.jaas_file() {
         found.settings.entry("milena.jaas.file".to_owned()).or_insert(file);
     }
     Ok(found)
-}
-
-/// The value of a system property among the options of the Java machine; the last one counts, as in Java.
-fn java_option(options: &str, name: &str) -> Option<String> {
-    let option = |word: &str| {
-        let value =
-            word.trim_matches(['"', '\'']).strip_prefix("-D")?.strip_prefix(name)?.strip_prefix('=')?;
-        Some(value.trim_matches(['"', '\'']).to_owned())
-    };
-    options.split_whitespace().filter_map(option).rfind(|file| !file.is_empty())
 }
 
 /// The setting that a variable stands for.

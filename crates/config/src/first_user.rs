@@ -28,6 +28,10 @@ pub(crate) fn parse(variable: &'static str, text: &str) -> Result<Option<FirstUs
         return Ok(None);
     }
     match text.split_once(':') {
+        Some((_, password)) if password.starts_with("${") && password.ends_with('}') => {
+            let reason = "the password is a placeholder that nothing has replaced".to_owned();
+            Err(StartError::FirstUser { variable, reason })
+        }
         Some((name, password)) if !name.is_empty() && !password.is_empty() => {
             Ok(Some(FirstUser { name: name.to_owned(), password: password.to_owned() }))
         }

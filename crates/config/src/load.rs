@@ -63,7 +63,7 @@ impl Sources {
             None => Overrides::new(),
         };
         let bitnami = self.environment.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
-        let Environment { settings: variables, cluster_id, create_topics, first_user, first_user_file } =
+        let Environment { settings: variables, cluster_id, create_topics, first_user, first_user_file, java } =
             environment::read(self.environment)?;
         let first_user = match first_user_file {
             Some(file) if first_user.is_none() => read_first_user(&file, outside)?,
@@ -101,7 +101,7 @@ impl Sources {
             (None, Some(text)) => first_user::parse(FIRST_USER_SETTING, text)?,
             (first_user, _) => first_user,
         };
-        let broker = BrokerConfig::new(settings)?;
+        let broker = BrokerConfig::new(settings)?.with_java_properties(java);
         Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user, other_users })
     }
 }

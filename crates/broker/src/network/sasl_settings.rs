@@ -176,18 +176,27 @@ pub(crate) fn modules(
             let modules = module.map(|module| vec![module]).map_err(|error| error.into());
             (setting, modules)
         }
-        (None, Some(file), _) => (file.to_owned(), read(file, listener)),
+        (None, Some(file), _) => (file.to_owned(), read(config, file, listener)),
         (None, None, None) => return Ok(Default::default()),
     };
-    match modules {
+    let checked = modules.and_then(|modules| {
+        modules.iter().try_for_each(JaasModule::check_passwords)?;
+        Ok(modules)
+    });
+    match checked {
         Ok(modules) => Ok((from, modules)),
         Err(source) => Err(SaslError::Jaas { from, source }),
     }
 }
 
-/// The modules for a listener in a JAAS file.
-fn read(file: &str, listener: &str) -> Result<Vec<JaasModule>, Box<dyn std::error::Error + Send + Sync>> {
+/// The modules for a listener in a JAAS file, with the values of their placeholders.
+fn read(
+    config: &BrokerConfig,
+    file: &str,
+    listener: &str,
+) -> Result<Vec<JaasModule>, Box<dyn std::error::Error + Send + Sync>> {
     let content = JaasFile::parse(&text::decode(std::fs::read(file)?))?;
     let modules = content.for_listener(listener).ok_or("there is no section KafkaServer { ... };")?;
-    Ok(modules.to_vec())
+    let expand = |value: &str| config.java_properties().expand(value);
+    Ok(modules.iter().map(|module| module.expanded(expand)).collect::<Result<Vec<_>, _>>()?)
 }

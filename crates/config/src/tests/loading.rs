@@ -125,6 +125,15 @@ fn variables_become_settings_by_the_rules_of_the_images() {
 }
 
 #[test]
+fn properties_for_the_jaas_file_last_beyond_a_change_of_settings() {
+    let environment = variables(&[("KAFKA_OPTS", "-Dpw=secret")]);
+    let loaded = Sources { environment, ..Sources::default() }.load().unwrap();
+    let changed = loaded.broker.with_dynamic(&overrides(&[]), &overrides(&[]));
+    assert_eq!(changed.java_properties().expand("${pw}").as_deref(), Some("secret"));
+    assert_eq!(loaded.warnings, Vec::<String>::new());
+}
+
+#[test]
 fn the_first_user_comes_from_a_variable_a_file_or_a_setting() {
     struct Secrets;
     impl crate::providers::Outside for Secrets {
@@ -150,6 +159,11 @@ fn the_first_user_comes_from_a_variable_a_file_or_a_setting() {
         (&[(direct, ""), (file, "")], Ok(None)),
         (&[(direct, "swordfish")], Err("MILENA_BOOTSTRAP_USER: expected name:password")),
         (&[(direct, "admin:")], Err("MILENA_BOOTSTRAP_USER: expected name:password")),
+        (
+            &[(direct, "admin:${PW}")],
+            Err("MILENA_BOOTSTRAP_USER: the password is a placeholder that nothing has replaced"),
+        ),
+        (&[(direct, "admin:$P{W}")], Ok(Some(("admin", "$P{W}")))),
         (&[(file, "/other")], Err("MILENA_BOOTSTRAP_USER_FILE: not there")),
     ] {
         let loaded = Sources { environment: variables(given), ..Sources::default() }.load_with(&Secrets);

@@ -4,6 +4,7 @@
 //! error repeats a value: it may be a part of a password.
 
 mod logins;
+mod placeholders;
 mod text;
 
 #[cfg(test)]
@@ -14,8 +15,9 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 pub use logins::{BrokerLogins, ModuleKind, UnknownModule};
+pub use placeholders::Placeholder;
 
-use crate::Secret;
+use crate::{Mechanism, Secret};
 use text::Text;
 
 /// Why a JAAS text cannot be read.
@@ -113,7 +115,7 @@ impl JaasModule {
 pub struct JaasFile(BTreeMap<String, Vec<JaasModule>>);
 
 impl JaasFile {
-    /// Reads a file.
+    /// Reads a file. Values are as they are written: see [`JaasModule::expanded`].
     pub fn parse(text: &str) -> Result<Self, JaasError> {
         let mut text = Text::new(text);
         let mut sections = BTreeMap::new();
@@ -146,5 +148,17 @@ impl JaasFile {
     pub fn for_listener(&self, listener: &str) -> Option<&[JaasModule]> {
         let own = format!("{}.KafkaServer", listener.to_lowercase());
         self.section(&own).or_else(|| self.section("KafkaServer"))
+    }
+
+    /// The module with a client's login: the first of the section `KafkaClient` that can serve the mechanism, else its
+    /// first.
+    pub fn for_client(&self, mechanism: Mechanism) -> Option<&JaasModule> {
+        let modules = self.section("KafkaClient")?;
+        let fits = |module: &&JaasModule| match module.kind() {
+            Some(ModuleKind::Plain | ModuleKind::Scram) => mechanism != Mechanism::OAuthBearer,
+            Some(ModuleKind::OAuthBearer) => mechanism == Mechanism::OAuthBearer,
+            Some(ModuleKind::Kerberos) | None => false,
+        };
+        modules.iter().find(fits).or(modules.first())
     }
 }

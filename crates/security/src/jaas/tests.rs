@@ -155,6 +155,52 @@ fn classes_are_known_by_their_names() {
     }
 }
 
+#[test]
+fn placeholder_of_a_file_is_replaced_or_refused() {
+    let expand = |text: &str| {
+        let known = text.replace("${pw}", "secret").replace("${empty}", "");
+        Some(known).filter(|it| !it.contains("${"))
+    };
+    let not_set = || Err(Placeholder::NotSet("user_a".to_owned()));
+    for (value, want) in [
+        ("${pw}", Ok("secret")),
+        ("pa$s{}", Ok("pa$s{}")),
+        ("", Ok("")),
+        ("a${b}", not_set()),
+        ("${empty}", not_set()),
+    ] {
+        let module = JaasModule::from_setting(&format!("{PLAIN} required user_a=\"{value}\";")).unwrap();
+        assert_eq!(module.expanded(expand).map(|it| options(&it)[0].1.to_owned()), want.map(str::to_owned));
+    }
+}
+
+#[test]
+fn placeholder_is_no_password() {
+    for (options, refused) in [
+        (r#"user_a="secret" user_b="${env:B}""#, Some("user_b")),
+        (r#"username="a" password="${{ secrets.A }}""#, Some("password")),
+        (r#"user_a="$ecret{}" user_b="${x" user_c="a${b}c" other="${x}""#, None),
+    ] {
+        let module = JaasModule::from_setting(&format!("{PLAIN} required {options};")).unwrap();
+        assert_eq!(module.check_passwords().err(), refused.map(|it| Placeholder::Password(it.to_owned())));
+    }
+}
+
+#[test]
+fn client_takes_the_module_of_its_section_that_serves_its_mechanism() {
+    const TOKENS: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+    let server = format!("KafkaServer {{ {PLAIN} required; }};");
+    let both = format!("{server} KafkaClient {{ {TOKENS} required; {SCRAM} required; }};");
+    for (text, mechanism, want) in [
+        (&both, Mechanism::Plain, Some(SCRAM)),
+        (&both, Mechanism::OAuthBearer, Some(TOKENS)),
+        (&server, Mechanism::Plain, None),
+    ] {
+        let file = JaasFile::parse(text).unwrap();
+        assert_eq!(file.for_client(mechanism).map(|it| it.class.as_str()), want, "{text}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_text_panics(text in r#"([a-z.]|["'\\;={}/*#\n ]|required|é){0,40}"#) {

@@ -1,0 +1,143 @@
+//! The system properties that Kafka's Java machine would get: they name the JAAS file, and fill its placeholders.
+
+use std::fmt;
+
+use crate::Overrides;
+
+/// Variables with options of the Java machine; a later one wins.
+const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"];
+/// The property that names the JAAS file.
+const JAAS_FILE: &str = "java.security.auth.login.config";
+
+/// The options `-Dname=value` of the environment.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct JavaProperties(Overrides);
+
+/// Leaves the values out: some are passwords.
+impl fmt::Debug for JavaProperties {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+impl JavaProperties {
+    /// Reads the process's variables. The last value of a property counts, as in Java.
+    pub fn read(variables: &[(String, String)]) -> Self {
+        let variable =
+            |name: &str| variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.as_str());
+        let words =
+            VARIABLES.into_iter().filter_map(variable).map(unquoted_list).flat_map(str::split_whitespace);
+        let given = words.filter_map(|word| unquoted(word).strip_prefix("-D")?.split_once('='));
+        let built_in = [("/", "/"), ("file.separator", "/")]
+            .into_iter()
+            .chain(variable("HOME").map(|it| ("user.home", it)));
+        let all = built_in.chain(given).map(|(name, value)| (name.to_owned(), unquoted(value).to_owned()));
+        Self(all.collect())
+    }
+
+    /// Puts the properties in the places of `${name}`; nothing if one is not set. `${{...}}` stays, as in Java.
+    pub fn expand(&self, text: &str) -> Option<String> {
+        let (mut expanded, mut rest) = (String::new(), text);
+        while let Some((before, opened)) = rest.split_once("${") {
+            let is_kept = opened.starts_with('{');
+            let Some((name, after)) = opened.split_once(if is_kept { "}}" } else { "}" }) else { break };
+            if is_kept {
+                expanded.push_str(&rest[..rest.len() - after.len()]);
+            } else {
+                expanded.push_str(before);
+                expanded.push_str(self.0.get(name)?);
+            }
+            rest = after;
+        }
+        Some(expanded + rest)
+    }
+
+    /// The path of the JAAS file, which may be given as a `file:` address.
+    pub fn jaas_file(&self) -> Option<String> {
+        let given = self.0.get(JAAS_FILE)?;
+        // A second equals sign tells Java to read no other file.
+        let given = unquoted(given.strip_prefix('=').unwrap_or(given));
+        // Not every start needs the file. One that does names the placeholder in its error.
+        let given = self.expand(given).unwrap_or_else(|| given.to_owned());
+        let path = match given.strip_prefix("file:") {
+            Some(address) => {
+                let path = address.strip_prefix("//localhost").or_else(|| address.strip_prefix("//"));
+                percent_decoded(path.filter(|it| it.starts_with('/')).unwrap_or(address))
+            }
+            None => given,
+        };
+        Some(path).filter(|it| !it.is_empty())
+    }
+}
+
+/// Compose files often have quotation marks that no shell has removed.
+fn unquoted(text: &str) -> &str {
+    let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    within('"').or_else(|| within('\'')).unwrap_or(text)
+}
+
+/// The options without the quotation marks around all of them.
+fn unquoted_list(options: &str) -> &str {
+    let options = options.trim();
+    let inner = unquoted(options);
+    if inner.contains(['"', '\'']) { options } else { inner }
+}
+
+fn percent_decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let code = part
+            .split_at_checked(2)
+            .and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)));
+        let (byte, rest) = code.unwrap_or((b'%', part));
+        bytes.push(byte);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(options: &str) -> JavaProperties {
+        let variables =
+            [("KAFKA_OPTS", options), ("EXTRA_ARGS", "-Dpw=weaker -Dextra=x"), ("HOME", "/home/a")];
+        JavaProperties::read(&variables.map(|(name, value)| (name.to_owned(), value.to_owned())))
+    }
+
+    #[test]
+    fn placeholders_are_filled_as_in_java() {
+        let properties = read("-Dpw=first -Xmx1g -Dpw=s3=cret' -Dnested=${pw}");
+        for (text, want) in [
+            ("${pw}", Some("s3=cret'")),
+            ("a${extra}${/}${user.home}b", Some("ax//home/ab")),
+            ("${nested}", Some("${pw}")),
+            ("${{pw}} ${extra} $pw ${pw", Some("${{pw}} x $pw ${pw")),
+            ("a${unknown}", None),
+            ("${HOME}", None),
+        ] {
+            assert_eq!(properties.expand(text).as_deref(), want, "{text}");
+        }
+        assert!(!format!("{properties:?}").contains("cret"));
+    }
+
+    #[test]
+    fn jaas_file_is_found_by_every_spelling() {
+        for (given, want) in [
+            ("/a/100%25", Some("/a/100%25")),
+            ("'/a/j'", Some("/a/j")),
+            ("=jaas.conf", Some("jaas.conf")),
+            ("file:jaas.conf", Some("jaas.conf")),
+            ("file:/a%20b/j%", Some("/a b/j%")),
+            ("=file:///a/j", Some("/a/j")),
+            ("file://localhost/a/j", Some("/a/j")),
+            ("${user.home}/j", Some("/home/a/j")),
+            ("", None),
+        ] {
+            assert_eq!(read(&format!("-D{JAAS_FILE}={given}")).jaas_file().as_deref(), want, "{given}");
+        }
+        assert_eq!(read(&format!("\"-Xmx1g -D{JAAS_FILE}=/j\"")).jaas_file().as_deref(), Some("/j"));
+    }
+}
