@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use milena_client::{Login, Security};
-use milena_config::{properties, providers};
+use milena_config::{JavaProperties, properties, providers};
+use milena_security::Mechanism;
+use milena_security::jaas::{JaasFile, JaasModule};
 
 use crate::failure::{Failure, Outcome};
 use crate::output::complain;
-use crate::outside::{Outside, read_text};
+use crate::outside::{Outside, read_text, variables};
 
 /// How connections are encrypted, and as whom the command logs in. A password never stands on the command line, where
 /// other users of the machine could read it.
@@ -62,13 +64,33 @@ impl SecurityArgs {
             // The login of the file does not count, and need not be complete.
             *protocol = protocol.trim().to_ascii_uppercase().replace("SASL_", "");
         }
-        let mut security =
-            Security::from_properties(&properties).map_err(|error| Failure::new(error.to_string()))?;
+        let mut security = from_properties(&properties).map_err(Failure::new)?;
         if let Some((user, password)) = login {
             security.login = Some(Login::by_any_mechanism(user, password.into(), security.tls.is_some()));
         }
         Ok(security)
     }
+}
+
+/// Encryption and login by a client's properties. As in Java, the JAAS file of `KAFKA_OPTS` stands in for
+/// `sasl.jaas.config`. The error is for people.
+pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Security, String> {
+    let security = Security::from_properties_or(properties, |mechanism| {
+        let java = JavaProperties::read(&variables().collect::<Vec<_>>());
+        let Some(file) = java.jaas_file() else { return Ok(None) };
+        login_module(&file, &java, mechanism).map_err(|error| format!("{file}: {error}"))
+    });
+    security.map_err(|error| error.to_string())
+}
+
+fn login_module(
+    file: &str,
+    java: &JavaProperties,
+    mechanism: Mechanism,
+) -> Result<Option<JaasModule>, Box<dyn std::error::Error>> {
+    let content = JaasFile::parse(&read_text(file)?)?;
+    let Some(module) = content.for_client(mechanism) else { return Ok(None) };
+    Ok(Some(module.expanded(|value| java.expand(value))?))
 }
 
 fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {

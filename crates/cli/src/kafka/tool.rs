@@ -188,5 +188,5 @@ fn connection_lost(client_id: &str, bootstrap: &str, error: &Error) -> String {
 
 /// Encryption and login, as the properties of Kafka's clients describe them.
 pub fn security(properties: &std::collections::BTreeMap<String, String>) -> Result<Security, Exception> {
-    Security::from_properties(properties).map_err(|error| Exception::config(error.to_string()))
+    crate::security::from_properties(properties).map_err(Exception::config)
 }

@@ -35,6 +35,9 @@ pub enum InvalidSecurity {
     /// The text with user and password cannot be read.
     #[error("sasl.jaas.config: {0}")]
     Jaas(#[from] JaasError),
+    /// The JAAS file cannot be used. Holds the whole sentence.
+    #[error("{0}")]
+    JaasFile(String),
     /// A login module without user and password.
     #[error("sasl.jaas.config: {0} has no user and password; use PlainLoginModule or ScramLoginModule")]
     Module(String),
@@ -59,6 +62,15 @@ impl Security {
     /// Reads `security.protocol`, `sasl.*` and `ssl.*` as Kafka's Java clients do. Names that mean nothing here are passed
     /// over.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, InvalidSecurity> {
+        Self::from_properties_or(properties, |_| Ok(None))
+    }
+
+    /// The same for a program that may have a JAAS file. `from_file` is asked for the login module of a mechanism if
+    /// `sasl.jaas.config` is not set; its error is a sentence.
+    pub fn from_properties_or(
+        properties: &BTreeMap<String, String>,
+        from_file: impl FnOnce(Mechanism) -> Result<Option<JaasModule>, String>,
+    ) -> Result<Self, InvalidSecurity> {
         let value = |name: &str| properties.get(name).map(|it| it.trim()).filter(|it| !it.is_empty());
         let protocol = value("security.protocol").unwrap_or("PLAINTEXT");
         let (encrypted, has_login) = match protocol.to_ascii_uppercase().as_str() {
@@ -76,27 +88,36 @@ impl Security {
             false => None,
         };
         let login = match has_login {
-            true => Some(login(&value)?),
+            true => Some(login(&value, from_file)?),
             false => None,
         };
         Ok(Self { tls, login })
     }
 }
 
-fn login<'a>(value: &impl Fn(&str) -> Option<&'a str>) -> Result<Login, InvalidSecurity> {
+fn login<'a>(
+    value: &impl Fn(&str) -> Option<&'a str>,
+    from_file: impl FnOnce(Mechanism) -> Result<Option<JaasModule>, String>,
+) -> Result<Login, InvalidSecurity> {
     let mechanism = value("sasl.mechanism").ok_or(InvalidSecurity::NoMechanism)?;
     let mechanism = mechanism.parse().map_err(|_| InvalidSecurity::Mechanism(mechanism.to_owned()))?;
+    let given = match value("sasl.jaas.config") {
+        Some(text) => Ok(Some(JaasModule::from_setting(text)?)),
+        None => from_file(mechanism).map_err(InvalidSecurity::JaasFile),
+    };
     let module = match mechanism {
         Mechanism::Plain => "plain.PlainLoginModule",
         Mechanism::Scram(_) => "scram.ScramLoginModule",
         Mechanism::OAuthBearer => {
-            let module = value("sasl.jaas.config").map(JaasModule::from_setting).transpose()?;
-            let source = TokenSource::new(value, module.as_ref())?;
+            // Tokens need no login module, and containers often name a JAAS file that does not exist.
+            let source = match given {
+                Ok(module) => TokenSource::new(value, module.as_ref())?,
+                Err(error) => TokenSource::new(value, None).map_err(|_| error)?,
+            };
             return Ok(Login::by(Proof::Token(source), vec![mechanism]));
         }
     };
-    let module =
-        JaasModule::from_setting(value("sasl.jaas.config").ok_or(InvalidSecurity::NoJaas { module })?)?;
+    let module = given?.ok_or(InvalidSecurity::NoJaas { module })?;
     // As in Java, either login module can supply the user for any password mechanism.
     if !matches!(module.kind(), Some(ModuleKind::Plain | ModuleKind::Scram)) {
         return Err(InvalidSecurity::Module(module.class));

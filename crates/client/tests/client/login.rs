@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::fake::{Fake, Reply};
 use milena_client::{Client, ClientOptions, Error, Login, LoginFault, Security};
+use milena_security::jaas::JaasModule;
 use milena_security::{Accounts, Login as ServerLogin, Mechanism, ScramCredential, ScramHash, Secret, Step};
 use milena_wire::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use milena_wire::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -165,6 +166,29 @@ fn mistakes_in_properties_are_named() {
             ("sasl.jaas.config", format!("{PLAIN} {options}")),
         ];
         check(&settings.map(|(key, value)| (key.to_owned(), value)).into(), want);
+    }
+}
+
+#[test]
+fn jaas_file_stands_in_for_a_missing_setting() {
+    let text =
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=sam password=secret;";
+    let (found, missing) = (Ok(JaasModule::from_setting(text).ok()), Err("no file".to_owned()));
+    let token = ("sasl.oauthbearer.token.endpoint.url", "file:///token");
+    for (mechanism, setting, file, want) in [
+        ("PLAIN", None, &found, None),
+        ("PLAIN", None, &missing, Some("no file")),
+        ("PLAIN", Some(("sasl.jaas.config", text)), &missing, None),
+        ("OAUTHBEARER", Some(token), &missing, None),
+        ("OAUTHBEARER", None, &missing, Some("no file")),
+    ] {
+        let given = [("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", mechanism)]
+            .into_iter()
+            .chain(setting);
+        let properties = given.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let error =
+            Security::from_properties_or(&properties, |_| file.clone()).err().map(|it| it.to_string());
+        assert_eq!(error.as_deref(), want, "{mechanism} {setting:?}");
     }
 }
 
