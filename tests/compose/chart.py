@@ -110,14 +110,14 @@ def the_chart_passes_the_linter_and_the_schemas(_):
 def the_chart_passes_its_values_on_as_they_are(engine):
     settings = {
         "log.retention.ms": 604_800_000,
-        "listener.name.a_b-c.x": 'a: "$(b)"',
+        "listener.name.a_b-c.x": r'a: "$(b)" \w',
         "delete.topic.enable": False,
     }
     objects = render(settings=settings, external=BALANCERS, podMonitor=True)
     container = container_of(objects)
     variables = {it["name"]: it.get("value") for it in container["env"]}
     assert variables["KAFKA_LOG_RETENTION_MS"] == "604800000"
-    assert variables["KAFKA_LISTENER_NAME_A__B___C_X"] == 'a: "$$(b)"'
+    assert variables["KAFKA_LISTENER_NAME_A__B___C_X"] == r'a: "$$(b)" \\w'
     assert variables["KAFKA_DELETE_TOPIC_ENABLE"] == "false"
     assert "OUTSIDE://kafka-${ordinal}.example.org:9094" in container["command"][2]
     assert objects["Service", "shop-kafka-2-outside"]["metadata"]["annotations"] == {

@@ -64,6 +64,9 @@ warning and change nothing.
 
 The broker warns of unknown names and ignores them.
 
+Backslashes in a variable are read as in a properties file, as Kafka's images do: `\\\\` is one backslash, and `\\n` a line
+end. The values of `--set` and the variables for `milena.*` are taken as they are.
+
 A properties file may be UTF-8, Latin-1 or UTF-16, with or without a byte-order mark, and its lines may end as on any
 system. A comment needs a line of its own: ` #` after a value is part of the value, and the broker warns of it.
 

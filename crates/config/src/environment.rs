@@ -2,10 +2,11 @@
 //!
 //! `KAFKA_X_Y` (apache/kafka, confluentinc/cp-kafka) and `KAFKA_CFG_X_Y` (bitnami/kafka) mean `x.y`; two underscores
 //! mean an underscore, three a hyphen. Variables for the Java machine and for the images' own scripts are no settings.
+//! The images write values into a properties file unchanged, so backslashes mean what they mean there.
 
 use crate::first_user::{self, FirstUser};
 use crate::topic_list::{self, TopicToCreate};
-use crate::{JavaProperties, Overrides, StartError};
+use crate::{Invalid, JavaProperties, Overrides, StartError, of_listener, properties, providers, tables};
 
 /// What the environment says.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct Environment {
     pub first_user_file: Option<String>,
     /// The system properties among the options of the Java machine.
     pub java: JavaProperties,
+    /// Lines to log as warnings.
+    pub warnings: Vec<String>,
 }
 
 /// `name:password` of the administrator of a new cluster. The name must not begin with `KAFKA_`: it would be a setting.
@@ -66,6 +69,10 @@ where
                 // For a service named kafka, Kubernetes sets KAFKA_PORT=tcp://..
                 let is_address = name == "KAFKA_PORT" && value.contains("://");
                 if let Some(setting) = setting_name(&name).filter(|_| !is_address) {
+                    let value = match is_kafkas(&setting) {
+                        true => unescaped(&name, &value, &mut found.warnings)?,
+                        false => value,
+                    };
                     found.settings.insert(setting, value);
                 }
             }
@@ -75,6 +82,23 @@ where
         found.settings.entry("milena.jaas.file".to_owned()).or_insert(file);
     }
     Ok(found)
+}
+
+/// Whether Kafka has this setting. Milena's own and the variables of an image's script pass no properties file anywhere.
+fn is_kafkas(setting: &str) -> bool {
+    (tables::broker(setting).is_some() && !setting.starts_with("milena."))
+        || setting.starts_with(of_listener::PREFIX)
+        || providers::configures_provider(setting)
+}
+
+/// No message repeats the value, which may be a secret.
+fn unescaped(variable: &str, value: &str, warnings: &mut Vec<String>) -> Result<String, Invalid> {
+    let rule = "the value is read as in a properties file, where a backslash is written twice";
+    if properties::loses_backslash(value) {
+        warnings.push(format!("{variable} loses a backslash: {rule}"));
+    }
+    let value = properties::unescape_variable(value);
+    value.ok_or_else(|| Invalid::Conflict(format!("{variable} has a bad \\u escape: {rule}")))
 }
 
 /// The setting that a variable stands for.

@@ -63,8 +63,15 @@ impl Sources {
             None => Overrides::new(),
         };
         let bitnami = self.environment.iter().any(|(name, _)| name.starts_with("KAFKA_CFG_"));
-        let Environment { settings: variables, cluster_id, create_topics, first_user, first_user_file, java } =
-            environment::read(self.environment)?;
+        let Environment {
+            settings: variables,
+            cluster_id,
+            create_topics,
+            first_user,
+            first_user_file,
+            java,
+            mut warnings,
+        } = environment::read(self.environment)?;
         let first_user = match first_user_file {
             Some(file) if first_user.is_none() => read_first_user(&file, outside)?,
             _ => first_user,
@@ -91,7 +98,7 @@ impl Sources {
             container::add_defaults(&mut settings, bitnami, self.apache_volume);
         }
         refuse_what_protects_in_vain(&settings)?;
-        let mut warnings: Vec<String> = settings.keys().filter_map(|name| warning(name)).collect();
+        warnings.extend(settings.keys().filter_map(|name| warning(name)));
         warnings.extend(replaced);
         warnings.extend(renamed);
         warnings.extend(comments);

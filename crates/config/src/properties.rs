@@ -39,6 +39,26 @@ pub fn escape(value: &str) -> String {
     out
 }
 
+/// Reads the value of a variable as Kafka does after its image has written it into a properties file; nothing if a `\u`
+/// lacks its four digits. A line end without a backslash stays, where it would tear the value in a file.
+pub(crate) fn unescape_variable(value: &str) -> Option<String> {
+    let (mut joined, mut continues) = (String::new(), false);
+    for line in value.split_inclusive('\n') {
+        let line = if continues { line.trim_start_matches([' ', '\t', '\x0c']) } else { line };
+        let content = line.trim_end_matches(['\r', '\n']);
+        continues = ends_escaped(content);
+        joined.push_str(if continues { &content[..content.len() - 1] } else { line });
+    }
+    unescape(&joined)
+}
+
+/// Whether a backslash is dropped that was probably meant to stay, as that of `\w` in a pattern.
+pub(crate) fn loses_backslash(value: &str) -> bool {
+    let is_escape = |sign: char| sign.is_whitespace() || "tnrfu\"'=:#!$".contains(sign);
+    let mut escaped = value.split(r"\\").flat_map(|part| part.split('\\').skip(1));
+    escaped.any(|rest| rest.starts_with(|sign| !is_escape(sign)))
+}
+
 /// The value without the blanks that follow it, but for an escaped one.
 fn trim_end(value: &str) -> &str {
     let trimmed = value.trim_end();

@@ -125,6 +125,28 @@ fn variables_become_settings_by_the_rules_of_the_images() {
 }
 
 #[test]
+fn backslashes_in_variables_are_read_as_in_a_properties_file() {
+    let (rules, jaas) =
+        ("KAFKA_SSL_PRINCIPAL_MAPPING_RULES", "KAFKA_CFG_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG");
+    for (variable, value, want, warns) in [
+        (rules, r"RULE:^CN=[\\s]?(.*)$/\$1/", r"RULE:^CN=[\s]?(.*)$/$1/", false),
+        (rules, r"RULE:^CN=(\w+)$/$1/", "RULE:^CN=(w+)$/$1/", true),
+        (jaas, r#"required \ a=\"1\" \ ;"#, r#"required  a="1"  ;"#, false),
+        (jaas, "required \\\r\n  a=1\n b=2;\n", "required a=1\n b=2;\n", false),
+        ("KAFKA_SSL_KEYSTORE_KEY", r"a\nb\u00fc\", "a\nbü", false),
+        ("KAFKA_SSL_KEY_PASSWORD", "#a=b: c", "#a=b: c", false),
+        ("KAFKA_MILENA_PEER_SECRET", r"a\b\\c", r"a\b\\c", false),
+        ("KAFKA_CLIENT_PASSWORDS", r"a\b", r"a\b", false),
+    ] {
+        let found = crate::environment::read(variables(&[(variable, value)])).unwrap();
+        assert_eq!(found.settings.values().collect::<Vec<_>>(), [want]);
+        assert_eq!(found.warnings.len(), usize::from(warns), "{value}");
+    }
+    let refusal = crate::environment::read(variables(&[("KAFKA_LOG_DIRS", r"C:\users")])).unwrap_err();
+    assert!(refusal.to_string().starts_with(r"KAFKA_LOG_DIRS has a bad \u escape"), "{refusal}");
+}
+
+#[test]
 fn properties_for_the_jaas_file_last_beyond_a_change_of_settings() {
     let environment = variables(&[("KAFKA_OPTS", "-Dpw=secret")]);
     let loaded = Sources { environment, ..Sources::default() }.load().unwrap();

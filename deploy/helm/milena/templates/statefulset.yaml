@@ -88,8 +88,10 @@ spec:
             {{- end }}
             {{- range $key, $value := .Values.settings }}
             - name: {{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper | print "KAFKA_" | quote }}
+              {{- /* The broker reads backslashes in Kafka's settings as in a properties file. */}}
+              {{- $backslash := hasPrefix "milena." $key | ternary `\` `\\` }}
               {{- /* Helm prints large numbers as 6.048e+08, and Kubernetes expands $(NAME). */}}
-              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | quote }}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace `\` $backslash | replace "$" "$$" | quote }}
             {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
