@@ -62,7 +62,8 @@ warning and change nothing.
 | environment | `KAFKA_NUM_PARTITIONS=3` or `KAFKA_CFG_NUM_PARTITIONS=3`; two underscores mean one, three mean a hyphen |
 | `--config FILE` | a properties file, as Kafka's `server.properties` |
 
-The broker warns of unknown names and ignores them.
+The broker warns of unknown names and ignores them, also of `listener.name.<listener>.*` for a listener that it does not
+have. It reads such a name with capitals as if it were in lower case, with a warning; Kafka ignores it.
 
 Backslashes in a variable are read as in a properties file, as Kafka's images do: `\\\\` is one backslash, and `\\n` a line
 end. The values of `--set` and the variables for `milena.*` are taken as they are.

@@ -93,6 +93,7 @@ impl Sources {
         adopt_relatives(&mut settings, &variables);
         let replaced = older_names::replace(&mut settings)?;
         let renamed = listener_variables::rename(&mut settings, &variables);
+        warnings.extend(of_listener::rename_capitals(&mut settings));
         let other_users = if bitnami { bitnami::adopt(&mut settings, outside)? } else { Vec::new() };
         if self.container {
             container::add_defaults(&mut settings, bitnami, self.apache_volume);
@@ -109,6 +110,7 @@ impl Sources {
             (first_user, _) => first_user,
         };
         let broker = BrokerConfig::new(settings)?.with_java_properties(java);
+        warnings.extend(of_listener::never_read(&broker));
         Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user, other_users })
     }
 }
@@ -154,7 +156,7 @@ fn warning(name: &str) -> Option<String> {
         return Some(format!("{name} is ignored: it went with Kafka 4.0"));
     }
     if tables::broker(name).is_some()
-        || of_listener::effect(name).is_some()
+        || name.starts_with(of_listener::PREFIX)
         || providers::configures_provider(name)
     {
         return None;

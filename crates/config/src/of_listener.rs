@@ -1,8 +1,13 @@
 //! Settings that one listener has for itself: `listener.name.<name in lower case>.<key>`.
 
-use crate::{BrokerConfig, Effect, Layer, tables};
+use crate::{BrokerConfig, Effect, Layer, Overrides, tables};
 
 pub(crate) const PREFIX: &str = "listener.name.";
+
+/// The name of the port for metrics and probes in such settings.
+const HTTP: &str = "http";
+/// What can stand between a listener's name and a key of SASL.
+const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
 impl BrokerConfig {
     /// The value of `key` for a listener, from its own setting or else from the general one, with the name under which it
@@ -23,16 +28,63 @@ impl BrokerConfig {
     }
 }
 
+/// Renames the settings of listeners that have capitals, which Kafka ignores. Returns a warning for each.
+pub(crate) fn rename_capitals(settings: &mut Overrides) -> Vec<String> {
+    let given: Vec<String> = settings.keys().cloned().collect();
+    let mut warnings = Vec::new();
+    for name in given {
+        let meant = name.to_lowercase();
+        if meant == name || !meant.starts_with(PREFIX) {
+            continue;
+        }
+        let value = settings.remove(&name).unwrap_or_default();
+        warnings.push(match settings.contains_key(&meant) {
+            true => format!("{name} is ignored, because {meant} is set too"),
+            false => format!("{name} is read as {meant}; Apache Kafka reads it only in lower case"),
+        });
+        settings.entry(meant).or_insert(value);
+    }
+    warnings
+}
+
+/// A warning for each setting that names a listener or a mechanism under which it is never looked up.
+pub(crate) fn never_read(config: &BrokerConfig) -> Vec<String> {
+    let for_clients = config.listeners().bind.iter().map(|it| &it.name);
+    let listeners: Vec<_> =
+        for_clients.chain(config.controller_listener_names()).map(|it| it.to_lowercase()).collect();
+    let warning = |name: &String| {
+        let rest = name.strip_prefix(PREFIX)?;
+        let known = listeners.iter().map(String::as_str).chain([HTTP]);
+        let keys = known.filter_map(|listener| rest.strip_prefix(listener)?.strip_prefix('.'));
+        let Some(key) = keys.min_by_key(|key| key.len()) else {
+            return Some(format!(
+                "{name} is ignored: this node has no such listener, only {}",
+                listeners.join(", ")
+            ));
+        };
+        (!is_key(key)).then(|| format!("{name} is ignored: {key} is not a setting of a listener"))
+    };
+    config.layer(Layer::Static).keys().filter_map(warning).collect()
+}
+
+/// Whether this can follow the name of a listener.
+fn is_key(key: &str) -> bool {
+    let of_mechanism = |(mechanism, key): (&str, &str)| {
+        MECHANISMS.contains(&mechanism)
+            && (key.starts_with("sasl.") || key == "connections.max.reauth.ms")
+            && tables::broker(key).is_some()
+    };
+    tables::broker(key).is_some() || key.split_once('.').is_some_and(of_mechanism)
+}
+
 /// What this broker does with a setting of one listener; `None` if the name is not that of one. Settings of a mechanism
 /// have a further prefix.
 pub(crate) fn effect(name: &str) -> Option<Effect> {
     let (_, key) = name.strip_prefix(PREFIX)?.split_once('.')?;
     let of_mechanism = || tables::broker(key.split_once('.')?.1);
     let found = tables::broker(key).or_else(of_mechanism);
-    Some(match found {
-        Some((_, _, setting)) if setting.effect != Effect::Now || is_read(setting.name) => setting.effect,
-        _ => Effect::Later,
-    })
+    let (_, _, setting) = found?;
+    Some(if setting.effect != Effect::Now || is_read(setting.name) { setting.effect } else { Effect::Later })
 }
 
 /// Whether a listener can have a value of its own for this setting.

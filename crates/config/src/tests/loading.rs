@@ -251,17 +251,63 @@ fn what_has_no_effect_warns_and_does_not_stop_a_start() {
 }
 
 #[test]
+fn setting_of_a_listener_is_obeyed_or_named_in_a_warning() {
+    let no_listener = "is ignored: this node has no such listener, only out_1, controller";
+    for (rest, want) in [
+        ("out_1.ssl.client.auth", None),
+        ("out_1.scram-sha-512.sasl.jaas.config", None),
+        ("controller.ssl.client.auth", None),
+        ("http.ssl.keystore.location", None),
+        ("out.ssl.client.auth", Some(no_listener)),
+        ("ssl.client.auth", Some(no_listener)),
+        ("out_1.ssl.client.auht", Some("is ignored: ssl.client.auht is not a setting of a listener")),
+        (
+            "out_1.plain.ssl.client.auth",
+            Some("is ignored: plain.ssl.client.auth is not a setting of a listener"),
+        ),
+        (
+            "out_1.scram.sasl.jaas.config",
+            Some("is ignored: scram.sasl.jaas.config is not a setting of a listener"),
+        ),
+    ] {
+        let name = format!("listener.name.{rest}");
+        let loaded = load_set(&[
+            "listeners=OUT_1://:9092,CONTROLLER://:9093",
+            "controller.listener.names=CONTROLLER",
+            "listener.security.protocol.map=OUT_1:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            &format!("{name}=required"),
+        ]);
+        assert_eq!(loaded.unwrap().warnings, Vec::from_iter(want.map(|it| format!("{name} {it}"))));
+    }
+}
+
+#[test]
+fn setting_of_a_listener_in_capitals_counts_unless_it_is_also_there_in_lower_case() {
+    let (capitals, lower) =
+        ("listener.name.PLAINTEXT.ssl.client.auth", "listener.name.plaintext.ssl.client.auth");
+    let given = [&*format!("{capitals}=required"), &format!("{lower}=requested")];
+    for (count, want, warning) in [
+        (1, "required", format!("{capitals} is read as {lower}; Apache Kafka reads it only in lower case")),
+        (2, "requested", format!("{capitals} is ignored, because {lower} is set too")),
+    ] {
+        let loaded = load_set(&given[..count]).unwrap();
+        assert_eq!(loaded.broker.of_listener("PLAINTEXT", "ssl.client.auth"), Some((lower.to_owned(), want)));
+        assert_eq!(loaded.warnings, [warning]);
+    }
+}
+
+#[test]
 fn settings_of_later_releases_share_one_line() {
     let set = [
         "socket.send.buffer.bytes=1",
         "replication.quota.window.num=5",
-        "listener.name.x.max.connection.creation.rate=1",
+        "listener.name.plaintext.max.connection.creation.rate=1",
     ];
     let loaded = load_set(&set).unwrap();
     assert_eq!(
         loaded.warnings,
         [
-            "accepted, without effect yet (see docs/configuration.md): listener.name.x.max.connection.creation.rate, \
+            "accepted, without effect yet (see docs/configuration.md): listener.name.plaintext.max.connection.creation.rate, \
              replication.quota.window.num, socket.send.buffer.bytes"
         ]
     );
