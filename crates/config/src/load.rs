@@ -73,7 +73,7 @@ impl Sources {
             mut warnings,
         } = environment::read(self.environment)?;
         let first_user = match first_user_file {
-            Some(file) if first_user.is_none() => read_first_user(&file, outside)?,
+            Some(file) if first_user.is_none() => Some(read_first_user(&file, outside)?),
             _ => first_user,
         };
         settings.extend(variables.clone());
@@ -115,10 +115,11 @@ impl Sources {
     }
 }
 
-fn read_first_user(file: &str, outside: &dyn Outside) -> Result<Option<FirstUser>, StartError> {
+fn read_first_user(file: &str, outside: &dyn Outside) -> Result<FirstUser, StartError> {
     let failed = |reason| StartError::FirstUser { variable: FIRST_USER_FILE, reason };
     let content = outside.read(Path::new(file)).map_err(failed)?;
-    first_user::parse(FIRST_USER_FILE, &text::decode(content))
+    let user = first_user::parse(FIRST_USER_FILE, &text::decode(content))?;
+    user.ok_or_else(|| failed(format!("{file} is empty, but must contain name:password")))
 }
 
 /// Settings that follow from others when they are not given.

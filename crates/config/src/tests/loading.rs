@@ -163,6 +163,9 @@ fn the_first_user_comes_from_a_variable_a_file_or_a_setting() {
             None
         }
         fn read(&self, file: &std::path::Path) -> Result<Vec<u8>, String> {
+            if file.ends_with("empty") {
+                return Ok(b"\n".to_vec());
+            }
             if file.ends_with("admin") { Ok(b"filed:a:b \n".to_vec()) } else { Err("not there".into()) }
         }
         fn real_path(&self, _: &std::path::Path) -> Option<std::path::PathBuf> {
@@ -186,6 +189,10 @@ fn the_first_user_comes_from_a_variable_a_file_or_a_setting() {
             Err("MILENA_BOOTSTRAP_USER: the password is a placeholder that nothing has replaced"),
         ),
         (&[(direct, "admin:$P{W}")], Ok(Some(("admin", "$P{W}")))),
+        (
+            &[(file, "/empty")],
+            Err("MILENA_BOOTSTRAP_USER_FILE: /empty is empty, but must contain name:password"),
+        ),
         (&[(file, "/other")], Err("MILENA_BOOTSTRAP_USER_FILE: not there")),
     ] {
         let loaded = Sources { environment: variables(given), ..Sources::default() }.load_with(&Secrets);
