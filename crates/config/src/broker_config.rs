@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::listeners::Listeners;
+use crate::listeners::{Listeners, Purpose};
 use crate::quorum::Quorum;
 use crate::roles::Roles;
 use crate::tables;
@@ -46,7 +46,11 @@ impl Layer {
 
 impl BrokerConfig {
     /// The settings a broker starts with. Unknown names are kept (clients can read them) and otherwise ignored.
-    pub fn new(mut start: Overrides) -> Result<Self, StartError> {
+    pub fn new(start: Overrides) -> Result<Self, StartError> {
+        Self::for_purpose(start, Purpose::Serve)
+    }
+
+    pub(crate) fn for_purpose(mut start: Overrides, purpose: Purpose) -> Result<Self, StartError> {
         for (name, text) in &start {
             if let Some((_, _, setting)) = tables::broker(name) {
                 setting.parse(text)?;
@@ -63,7 +67,7 @@ impl BrokerConfig {
             java: Arc::default(),
         };
         config.check_relations()?;
-        config.listeners = Arc::new(Listeners::resolve(&config)?);
+        config.listeners = Arc::new(Listeners::resolve(&config, purpose)?);
         config.quorum = Arc::new(Quorum::resolve(&config, &config.listeners)?);
         config.roles().check(&config, &config.listeners, &config.quorum)?;
         Ok(config)

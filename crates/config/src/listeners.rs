@@ -63,6 +63,15 @@ impl SecurityProtocol {
     }
 }
 
+/// What settings are read for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A node starts and opens its listeners.
+    Serve,
+    /// A tool works on the data directory. Scripts often add the keys of TLS after that.
+    Storage,
+}
+
 /// One address under a listener's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
@@ -100,7 +109,7 @@ impl Listeners {
     }
 
     /// Works out the listeners from a broker's settings, or says in Kafka's words why they contradict each other.
-    pub(crate) fn resolve(config: &BrokerConfig) -> Result<Self, StartError> {
+    pub(crate) fn resolve(config: &BrokerConfig, purpose: Purpose) -> Result<Self, StartError> {
         let controllers: Vec<String> =
             config.controller_listener_names().iter().map(|name| name.to_ascii_uppercase()).collect();
         let protocols = Protocols::new(config, &controllers)?;
@@ -126,7 +135,9 @@ impl Listeners {
                 "listeners: at least one listener must be for clients, that is, not in controller.listener.names",
             ));
         }
-        bind.iter().try_for_each(|listener| check_protocol(config, listener))?;
+        if purpose == Purpose::Serve {
+            bind.iter().try_for_each(|listener| check_protocol(config, listener))?;
+        }
         let (advertised, controller_advertised) = advertised(config, &bind, &controllers, &protocols)?;
         let inter_broker = inter_broker(config, &bind)?;
         Ok(Self { bind, advertised, controller, controller_protocol, controller_advertised, inter_broker })

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use crate::environment::{self, Environment, FIRST_USER_FILE};
 use crate::first_user::{self, FirstUser};
+use crate::listeners::Purpose;
 use crate::providers::{self, Nothing, Outside};
 use crate::topic_list::TopicToCreate;
 use crate::{
@@ -58,6 +59,15 @@ impl Sources {
 
     /// Puts the sources together. `outside` reads what settings refer to by `config.providers`.
     pub fn load_with(self, outside: &dyn Outside) -> Result<Loaded, StartError> {
+        self.load_for(Purpose::Serve, outside)
+    }
+
+    /// The same for a tool that works on the data directory and opens no listener: the keys of TLS may be missing.
+    pub fn load_for_storage(self, outside: &dyn Outside) -> Result<Loaded, StartError> {
+        self.load_for(Purpose::Storage, outside)
+    }
+
+    fn load_for(self, purpose: Purpose, outside: &dyn Outside) -> Result<Loaded, StartError> {
         let mut settings = match &self.file {
             Some((name, text)) => properties::parse(name, text)?,
             None => Overrides::new(),
@@ -109,7 +119,7 @@ impl Sources {
             (None, Some(text)) => first_user::parse(FIRST_USER_SETTING, text)?,
             (first_user, _) => first_user,
         };
-        let broker = BrokerConfig::new(settings)?.with_java_properties(java);
+        let broker = BrokerConfig::for_purpose(settings, purpose)?.with_java_properties(java);
         warnings.extend(of_listener::never_read(&broker));
         Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user, other_users })
     }

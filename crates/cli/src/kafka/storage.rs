@@ -90,7 +90,7 @@ fn print(lines: &[String]) -> Result<(), Refusal> {
 /// The settings of a properties file.
 fn load(file: &str) -> Result<BrokerConfig, Refusal> {
     let sources = Sources { file: Some((file.to_owned(), java::read_file(file)?)), ..Sources::default() };
-    let loaded = sources.load_with(&Outside).map_err(|error| match error {
+    let loaded = sources.load_for_storage(&Outside).map_err(|error| match error {
         StartError::Properties { .. } => Exception::illegal_argument(error.to_string()),
         _ => Exception::config(error.to_string()),
     })?;

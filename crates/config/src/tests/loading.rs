@@ -364,6 +364,15 @@ fn container_with_an_advertised_host_alone_is_open_and_tells_it() {
 }
 
 #[test]
+fn only_a_start_needs_the_key_of_an_encrypted_listener() {
+    let sources = Sources { set: vec!["listeners=SSL://:9093".into()], ..Sources::default() };
+    let loaded = sources.clone().load_for_storage(&crate::providers::Nothing).unwrap();
+    assert_eq!(loaded.broker.node_id(), 1);
+    let refusal = sources.load().unwrap_err().to_string();
+    assert!(refusal.starts_with("listener SSL needs a key for SSL"), "{refusal}");
+}
+
+#[test]
 fn a_set_argument_without_value_is_refused() {
     let refusal = load_set(&["num.partitions"]).map(|_| ());
     assert_eq!(refusal, Err(StartError::Set("num.partitions".into())));
