@@ -44,9 +44,11 @@ fn entries(content: &[u8]) -> Option<(Material, Vec<&[u8]>)> {
         match kind {
             PRIVATE_KEY => {
                 keys.push(reader.bytes()?);
+                let own = material.certificates.len();
                 for _ in 0..reader.number()? {
                     material.certificates.push(reader.certificate()?);
                 }
+                material.trusted.extend(material.certificates.get(own).cloned());
             }
             TRUSTED_CERTIFICATE => {
                 let certificate = reader.certificate()?;

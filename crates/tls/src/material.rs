@@ -18,7 +18,7 @@ pub(crate) struct Material {
     pub(crate) keys: Vec<PrivateKeyDer<'static>>,
     /// In the order of the file.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
-    /// Those of them that Java marked as trusted; other programs mark none.
+    /// Those of them that Java trusts in a PKCS12 or JKS file: the marked ones, and each key's own without its issuers.
     pub(crate) trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -71,6 +71,7 @@ impl Settings {
             }
             (None, None) => return Ok(None),
         };
+        // PEM has no marks, and openssl sets none in a PKCS12 file of certificates alone.
         let trusted = if material.trusted.is_empty() { material.certificates } else { material.trusted };
         if trusted.is_empty() {
             return Err(self.error(key, Problem::NoCertificate));

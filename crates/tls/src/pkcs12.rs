@@ -1,7 +1,7 @@
 //! PKCS12 files, which Java's `keytool` writes by default, also under names that end in `.jks`.
 
-use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error;
+use p12_keystore::{CertificateBag, Pkcs12Archive, PrivateKeyBag};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::Problem;
@@ -31,6 +31,8 @@ pub(crate) fn parse(
             error => Problem::Pkcs12(error.to_string()),
         })?;
     let der = |bytes: &[u8]| CertificateDer::from(bytes.to_vec());
+    let own = archive.keys.iter().filter_map(|key| own_certificate(key, &archive.certs));
+    let trusted = archive.certs.iter().filter(|it| it.trusted).chain(own);
     Ok(Material {
         keys: archive
             .keys
@@ -38,8 +40,19 @@ pub(crate) fn parse(
             .map(|it| PrivatePkcs8KeyDer::from(it.key.as_der().to_vec()).into())
             .collect(),
         certificates: archive.certs.iter().map(|it| der(it.cert.as_der())).collect(),
-        trusted: archive.certs.iter().filter(|it| it.trusted).map(|it| der(it.cert.as_der())).collect(),
+        trusted: trusted.map(|it| der(it.cert.as_der())).collect(),
     })
+}
+
+/// The certificate of a key: the one with its id, else the one with its name, else the first.
+fn own_certificate<'a>(key: &PrivateKeyBag, all: &'a [CertificateBag]) -> Option<&'a CertificateBag> {
+    let by_id = key
+        .local_key_id
+        .as_ref()
+        .and_then(|id| all.iter().find(|it| it.local_key_id.as_ref() == Some(&id.0)));
+    let by_name =
+        || all.iter().find(|it| it.friendly_name.is_some() && it.friendly_name == key.friendly_name);
+    by_id.or_else(by_name).or(all.first())
 }
 
 /// Decrypts a key that has a cipher of PKCS12, as from `openssl pkcs8 -v1 PBE-SHA1-3DES`, which guides to Kafka recommend.

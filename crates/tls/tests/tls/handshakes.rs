@@ -66,6 +66,38 @@ fn clients_check_the_authority_and_the_name_of_a_server() {
 }
 
 #[test]
+fn keystore_as_truststore_lets_in_its_holders_and_not_its_whole_authority() {
+    let identity = |key: &str, certificate: &str| text(key) + &text(certificate);
+    let (holder, other) =
+        (identity("ec.pkcs8.pem", "ec.certificate.pem"), identity("rsa.pkcs1.pem", "rsa.certificate.pem"));
+    let authority = text("ca.pem");
+    for (store, want) in [
+        ("openssl.p12", [true, false]),
+        ("java.jks", [true, false]),
+        ("java8.jks", [true, false]),
+        ("truststore.jks", [true, true]),
+        ("ca.pem", [true, true]),
+    ] {
+        let location = file(store);
+        let trust = [
+            ("ssl.client.auth", "required"),
+            ("ssl.truststore.location", &*location),
+            ("ssl.truststore.password", "secret"),
+        ];
+        let listener = server(&holder, &trust);
+        let gets_in = |identity: &String| {
+            let client = client(&[
+                ("ssl.keystore.key", identity),
+                ("ssl.keystore.certificate.chain", identity),
+                ("ssl.truststore.certificates", &authority),
+            ]);
+            connect(&listener, &client, "localhost").is_ok()
+        };
+        assert_eq!([&holder, &other].map(gets_in), want, "{store}");
+    }
+}
+
+#[test]
 fn listener_decides_which_clients_need_a_certificate() {
     let (authority, stranger) = (Authority::new("one"), Authority::new("other"));
     let (broker, own) = (authority.issue("broker", &["localhost"]), authority.pem());
