@@ -101,6 +101,13 @@ def the_chart_passes_the_linter_and_the_schemas(_):
             "env": [{"name": "MILENA_LOG", "value": "debug"}],
             "tolerations": [{"operator": "Exists"}],
         },
+        {
+            "settings": {"milena.http.security": "SSL"},
+            "console": {"host": "kafka.example.org", "tlsSecret": "certificate"},
+            "affinity": {"podAntiAffinity": {}},
+            "priorityClassName": "high",
+            "podLabels": {"team": "shop"},
+        },
     ):
         helm(values, "lint", "--strict")
         for rendered in render(**values).values():
@@ -136,6 +143,43 @@ def the_chart_passes_its_values_on_as_they_are(engine):
     )
 
 
+def the_chart_agrees_with_the_http_port_and_the_alerts(_):
+    variable = {"name": "KAFKA_MILENA_HTTP_SECURITY", "value": "SSL"}
+    for values, scheme in (
+        ({}, "HTTP"),
+        ({"settings": {"milena.http.security": "ssl"}}, "HTTPS"),
+        ({"env": [variable]}, "HTTPS"),
+    ):
+        objects = render(podMonitor=True, **values)
+        for probe in "readinessProbe", "livenessProbe":
+            assert container_of(objects)[probe]["httpGet"]["scheme"] == scheme
+        (endpoint,) = objects["PodMonitor", "shop-kafka"]["spec"]["podMetricsEndpoints"]
+        assert endpoint["scheme"] == scheme.lower()
+    assert "kafka_cluster" in (REPO / "deploy/monitoring/alerts.yml").read_text()
+    assert {"targetLabel": "kafka_cluster", "replacement": "prod/shop"} in endpoint["relabelings"]
+    assert objects["Service", "shop-kafka"]["spec"]["publishNotReadyAddresses"]
+    objects = render(console={"host": "b.example"}, settings={"milena.console.hosts": "a.example"})
+    assert {"name": "KAFKA_MILENA_CONSOLE_HOSTS", "value": "a.example,b.example"} in container_of(objects)["env"]
+
+
+def the_chart_stops_no_second_broker_while_one_is_down(engine):
+    objects = render(stopWaitSeconds=3)
+    (check,) = objects["Job", "shop-kafka-upgrade-check"]["spec"]["template"]["spec"]["containers"]
+    with engine.network() as network:
+        pods = start_pods(engine, network, objects)
+        # The service of the command leads to any broker.
+        health = [*check["command"][:-1], "localhost:9092"]
+        # Prints the seconds that the hook has waited.
+        *shell, hook = container_of(objects)["lifecycle"]["preStop"]["exec"]["command"]
+        waited = lambda: int(engine.docker("exec", pods[2], *shell, f"{hook}\necho $SECONDS"))
+        engine.docker("exec", pods[2], *health)
+        assert waited() < 3
+        engine.docker("kill", pods[0])
+        until("the hook waits", lambda: waited() >= 3)
+        impatient = " ".join(health).replace("2m", "2s")
+        assert "unhealthy" in engine.docker("exec", pods[2], "sh", "-c", f"! {impatient}")
+
+
 def the_chart_refuses_values_that_cannot_work(_):
     for values, named in (
         ({"replicas": 2}, "replicas"),
@@ -145,6 +189,8 @@ def the_chart_refuses_values_that_cannot_work(_):
             "must contain {ordinal}",
         ),
         ({"external": {"type": "NodePort", "host": "a; b"}}, "host"),
+        ({"console": {"host": "a"}, "securitySecret": "files"}, "console.tlsSecret"),
+        ({"console": {"host": "a", "broker": 3}}, "console.broker"),
     ):
         done = helm(values, "template", "shop", check=False)
         assert done.returncode == 1 and named in done.stderr, done.stderr
@@ -214,6 +260,8 @@ def the_chart_s_pods_with_a_secret_are_for_their_users_alone(engine):
 TESTS = [
     the_chart_passes_the_linter_and_the_schemas,
     the_chart_passes_its_values_on_as_they_are,
+    the_chart_agrees_with_the_http_port_and_the_alerts,
+    the_chart_stops_no_second_broker_while_one_is_down,
     the_chart_refuses_values_that_cannot_work,
     the_chart_s_pods_serve_clients_from_outside,
     the_chart_s_pods_with_a_secret_are_for_their_users_alone,

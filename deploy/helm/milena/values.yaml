@@ -44,7 +44,28 @@ networkPolicy: true
 
 # Needs the Prometheus operator.
 podMonitor: false
+# Further fields of its endpoint, such as basicAuth and tlsConfig.
+podMonitorEndpoint: {}
+
+# An Ingress for the console. Without securitySecret, everyone who reaches it sees names and figures.
+console:
+  # The name that browsers use. Empty: no Ingress.
+  host: ""
+  # The broker that serves it: a session lasts only on one.
+  broker: 0
+  ingressClassName: ""
+  # A secret with the certificate for the host.
+  tlsSecret: ""
+  annotations: {}
+
+# `helm upgrade` begins only in a healthy cluster. `--no-hooks` skips the check once.
+upgradeCheck: true
+# Longest time for which a pod that is deleted keeps running while partitions or the quorum need it.
+stopWaitSeconds: 600
 
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
+affinity: {}
+priorityClassName: ""

@@ -6,6 +6,8 @@ metadata:
   name: {{ $name }}
   labels: {{- include "milena.labels" . | nindent 4 }}
 spec:
+  # Under overload every broker lags in some partition and is not ready, while the cluster serves.
+  publishNotReadyAddresses: true
   selector: {{- include "milena.selector" . | nindent 4 }}
   ports:
     - {name: inside, port: 9092}

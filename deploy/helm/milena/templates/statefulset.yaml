@@ -2,6 +2,12 @@
 {{- $domain := include "milena.domain" . }}
 {{- $external := .Values.external }}
 {{- $protocol := empty .Values.securitySecret | ternary "PLAINTEXT" "SASL_SSL" }}
+{{- /* `--reuse-values` gives no value that an earlier chart lacked. */}}
+{{- $stopWait := hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 600 | int }}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- with (.Values.console | default dict).host }}
+{{- $_ := set $settings "milena.console.hosts" (list (get $settings "milena.console.hosts") . | compact | join ",") }}
+{{- end }}
 {{- if and (eq $external.type "LoadBalancer") (not (contains "{ordinal}" $external.host)) }}
 {{- fail "external.host must contain {ordinal}, as in kafka-{ordinal}.example.org: each broker needs a name of its own" }}
 {{- end }}
@@ -19,16 +25,17 @@ spec:
     matchLabels: {{- include "milena.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "milena.labels" . | nindent 8 }}
+      labels: {{- merge (include "milena.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
     spec:
-      # A service named kafka would set KAFKA_PORT, which the broker reads as a setting.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
-      imagePullSecrets: {{- toYaml .Values.image.pullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      {{- include "milena.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add $stopWait 60 }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - topologyKey: {{ . }}
@@ -37,16 +44,9 @@ spec:
           labelSelector:
             matchLabels: {{- include "milena.selector" $ | nindent 14 }}
         {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafka
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "milena.container" . | nindent 10 }}
           command:
             - /bin/bash
             - -euc
@@ -82,11 +82,9 @@ spec:
             - {name: KAFKA_CONTROLLER_LISTENER_NAMES, value: CONTROLLER}
             {{- if .Values.securitySecret }}
             - {name: KAFKA_SSL_KEYSTORE_LOCATION, value: /mnt/shared/config/broker.pem}
-            # For commands in the pod.
-            - {name: MILENA_COMMAND_CONFIG, value: /mnt/shared/config/client.properties}
-            - {name: MILENA_CA_FILE, value: /mnt/shared/config/ca.pem}
+            {{- include "milena.commandVariables" . | nindent 12 }}
             {{- end }}
-            {{- range $key, $value := .Values.settings }}
+            {{- range $key, $value := $settings }}
             - name: {{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper | print "KAFKA_" | quote }}
               {{- /* The broker reads backslashes in Kafka's settings as in a properties file. */}}
               {{- $backslash := hasPrefix "milena." $key | ternary `\` `\\` }}
@@ -103,29 +101,33 @@ spec:
             - {name: http, containerPort: 9644}
           # Ready means in sync, so that neither an update nor an eviction takes the next broker too early.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: {{ include "milena.httpScheme" . }}}
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: {{ include "milena.httpScheme" . }}}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
+          # Kubernetes replaces a pod even while one with a lower number is down. So the pod itself waits.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - /bin/bash
+                  - -c
+                  - |
+                    while ((SECONDS < {{ $stopWait }})) && exec 3<>/dev/tcp/127.0.0.1/9644; do
+                      printf 'GET /safe-to-stop?ignore=readiness HTTP/1.0\r\n\r\n' >&3
+                      read -r -t 10 _ code _ <&3 && [ "$code" = 200 ] && break
+                      sleep 1
+                    done
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             {{- if .Values.securitySecret }}
             - {name: security, mountPath: /mnt/shared/config, readOnly: true}
             {{- end }}
-      {{- with .Values.securitySecret }}
-      volumes:
-        - name: security
-          secret: {secretName: {{ quote . }}, defaultMode: 0440}
-      {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
