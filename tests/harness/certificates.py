@@ -21,11 +21,12 @@ class Authority:
         new = ("openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "60")
         run(*new, "-subj", f"/O=Acme/CN={name}", "-keyout", self.key, "-out", self.pem)
 
-    def issue(self, name, file=None, hosts="DNS:localhost,IP:127.0.0.1"):
+    def issue(self, name, file=None, hosts="DNS:localhost,IP:127.0.0.1", usage=None):
         """A PEM file with the key and the certificate of `CN=name,O=Acme`, valid for `hosts`."""
         made = self.directory / f"{name}.made"
         request = ("openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-days", "60")
         names = ("-addext", f"subjectAltName={hosts}", "-addext", "basicConstraints=critical,CA:FALSE")
+        names += ("-addext", f"extendedKeyUsage={usage}") if usage else ()
         signed = ("-CA", self.pem, "-CAkey", self.key, "-subj", f"/O=Acme/CN={name}")
         run(*request, *names, *signed, "-keyout", f"{made}.key", "-out", made)
         pem = pathlib.Path(file or self.directory / f"{name}.pem")

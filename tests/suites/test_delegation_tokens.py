@@ -165,6 +165,14 @@ def test_controller_removes_expired_tokens_and_their_connections_end(tmp_path):
         await_line(node, "delegation token removed: it has expired")
 
 
+def test_connection_ends_with_its_token_before_the_token_is_removed(node):
+    with node.client("alice") as alice:
+        token = alice.create()
+        with Client(node.logins, token=(token["id"], token["hmac"])) as holder:
+            assert alice.expire(token["hmac"], 500)[0] == 0
+            assert KIND == "apache" or holder.closed()
+
+
 def properties(path, module, options):
     mechanism = "PLAIN" if module.startswith("Plain") else "SCRAM-SHA-256"
     jaas = f"{SECURITY}.{mechanism.lower()[:5]}.{module} required {options};"

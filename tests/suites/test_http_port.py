@@ -2,6 +2,9 @@
 """Metrics and probes over HTTP: open codes, protected names, and encryption with a certificate of the general settings."""
 
 import base64
+import contextlib
+import http.client
+import socket
 import ssl
 import subprocess
 import urllib.error
@@ -77,3 +80,29 @@ def test_probes_need_neither_password_nor_certificate(guarded):
     command = (MILENA, "health", "--ready", "--http-listener", guarded.http)
     done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     assert (done.returncode, done.stdout) == (0, "ready\n"), done.stderr
+
+
+def test_idle_connections_make_room_for_a_probe(guarded):
+    host, port = guarded.http.split(":")
+    idle = [socket.create_connection((host, int(port)), timeout=10) for _ in range(100)]
+    try:
+        for number, connection in enumerate(idle[-50:]):
+            if number % 2:
+                connection.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                assert connection.recv(1000).startswith(b"HTTP/1.1 200")
+        assert get(guarded, "/livez")[0] == 200
+        assert idle[0].recv(1) == b""
+    finally:
+        for connection in idle:
+            connection.close()
+
+
+def test_a_proxy_on_this_machine_gets_no_metrics(tmp_path):
+    address = f"127.0.0.1:{free_port(1)}"
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    with Broker(tmp_path, {"milena.http.listener": address, "authorizer.class.name": authorizer}):
+        for path in ("/metrics", "/events"):
+            for headers, want in (({}, 200), ({"X-Forwarded-For": "192.0.2.7"}, 403), ({"Host": "kafka.example"}, 403)):
+                with contextlib.closing(http.client.HTTPConnection(address, timeout=10)) as connection:
+                    connection.request("GET", path, headers=headers)
+                    assert connection.getresponse().status == want, (path, headers)

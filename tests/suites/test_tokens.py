@@ -1,8 +1,10 @@
 # suite: permissions, needs java, beside others, 90 s
 """Logins with signed tokens (OAUTHBEARER): real clients, renewed keys, and tokens that anybody could make."""
 
+import contextlib
 import subprocess
 import time
+from http.client import HTTPConnection
 
 import confluent_kafka
 import kafka
@@ -179,3 +181,27 @@ def test_listener_without_keys_does_not_start(tmp_path):
     broker = Broker(tmp_path, settings)
     with pytest.raises(RuntimeError, match="sasl.oauthbearer.jwks.endpoint.url=https://HOST/PATH"):
         broker.start()
+
+
+def test_broker_is_not_ready_until_it_has_had_keys(tmp_path):
+    server = Server(Issuer(tmp_path), (authority := Authority(tmp_path)).issue("server"))
+    listeners, http = f"SASL_PLAINTEXT://127.0.0.1:{free_port(1)}", f"127.0.0.1:{free_port(1)}"
+    jaas = f'{MODULE} required ssl.truststore.location="{authority.pem}";'
+    settings = {"listeners": listeners, "advertised.listeners": listeners, "sasl.enabled.mechanisms": "OAUTHBEARER"}
+    settings |= {"milena.http.listener": http, "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config": jaas}
+
+    def readiness():
+        with contextlib.closing(HTTPConnection(http, timeout=10)) as connection:
+            connection.request("GET", "/readyz")
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+
+    settings["sasl.oauthbearer.jwks.endpoint.url"] = f"{server.address}/keys"
+    with Broker(tmp_path / "broker", settings):
+        until(lambda: readiness()[0] == 200, 10, readiness)
+        server.close()
+        assert readiness()[0] == 200
+    with Broker(tmp_path / "broker", settings) as broker:
+        await_line(broker, "keys for tokens cannot be read")
+        status, words = readiness()
+        assert status == 503 and "listener SASL_PLAINTEXT has no keys for tokens yet" in words

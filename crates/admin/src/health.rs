@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use milena_client::Client;
+use milena_reports::{HostReport, ReportQuery};
 use serde::Serialize;
 
 use crate::cluster::{self, Ailing, Members, Quorum};
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
-use crate::{counted, topics};
+use crate::{counted, reports, topics};
 
 /// Live brokers from which on a single replica is worth a word: new topics get three there.
 const REPLICATED: usize = 3;
@@ -52,13 +53,31 @@ impl Health {
         let min_isr = cluster::min_isr(client, &topics).await?;
         let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(client).await?);
         let judged = Self::judge(&members, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
+        let reached = members.brokers.iter().filter(|it| !it.fenced && !misadvertised.contains_key(&it.id));
+        let reached: Vec<_> = reached.map(|it| it.id).collect();
+        // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
+        let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
+        let judged = judged.with_open_node_ports(hosts.values().flatten());
         Ok(judged.with_misadvertised(misadvertised))
     }
 
     /// The same from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
         Self::judge(&found.members, found.quorum.as_ref(), found.unhealthy(), 1)
+            .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
+    }
+
+    fn with_open_node_ports<'a>(mut self, hosts: impl Iterator<Item = &'a HostReport>) -> Self {
+        let open = hosts.filter(|host| host.node_port_open).count();
+        if open > 0 {
+            self.healthy = false;
+            let brokers = counted(open, "broker");
+            self.reasons.push(format!(
+                "the port for other nodes is open to everyone on {brokers}: set milena.peer.secret"
+            ));
+        }
+        self
     }
 
     /// Clients are as unlucky as this command with brokers that it cannot reach.

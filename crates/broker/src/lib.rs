@@ -39,8 +39,11 @@ pub use events::log_lines::{is_event, note_log_line};
 pub use milena_peer::liveness::urgent as urgent_thread;
 pub use milena_reports as reports;
 pub use network::listeners::ListenError;
-pub use node::formation::{CredentialsError, FormingError, NodeProof, Refusal as FormingRefusal};
+pub use node::formation::{
+    CredentialsError, EarlierRun, FormingError, NodePort, NodeProof, Refusal as FormingRefusal,
+};
 pub use node::formatting;
 pub use node::server::Server;
+pub use node::settings_check::check_security;
 pub use node::start::StartError;
 pub use operations::http::pages::{HttpPages, HttpPeer};

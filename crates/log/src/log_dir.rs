@@ -19,6 +19,8 @@ const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const RUNNING: &str = "running";
 const FOUNDING: &str = "founding";
 const FIRST_USERS: &str = "first-users";
+/// Exists while the node requires protection of other nodes. Releases up to 0.5.0 ignore it.
+const PEERS_PROTECTED: &str = "peers-protected";
 const DELETE_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
@@ -197,6 +199,22 @@ impl LogDir {
         match users {
             Some(users) => self.replace(FIRST_USERS, users),
             None => self.remove_if_there(FIRST_USERS),
+        }
+    }
+
+    /// What [`LogDir::write_peers_protected`] has noted in the directory `root`, which need not be open.
+    pub fn peers_protected(fs: &dyn FileSystem, root: &Path) -> bool {
+        // A note that cannot be read must not open the port.
+        !fs.stat(&root.join(PEERS_PROTECTED)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// Records whether the node requires protection of other nodes, for the time before its next start has read the
+    /// metadata.
+    pub fn write_peers_protected(&self, is_required: bool) -> Result<(), Error> {
+        match (Self::peers_protected(&*self.fs, &self.root), is_required) {
+            (false, true) => self.replace(PEERS_PROTECTED, ""),
+            (true, false) => self.remove_if_there(PEERS_PROTECTED),
+            _ => Ok(()),
         }
     }
 

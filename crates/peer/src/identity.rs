@@ -81,10 +81,10 @@ impl Identity {
         let metadata = request.metadata();
         if metadata.get(CLUSTER) != Some(&self.cluster) {
             let ours = self.cluster.to_str().unwrap_or_default();
-            return Err(Status::failed_precondition(format!("this node belongs to cluster {ours}")));
+            return Err(Status::failed_precondition(format!("{OTHER_CLUSTER} {ours}")));
         }
         if node(metadata, TO)? != self.node {
-            return Err(Status::failed_precondition(format!("this is node {}", self.node)));
+            return Err(Status::failed_precondition(format!("{OTHER_NODE} {}", self.node)));
         }
         let caller = node(metadata, FROM)?;
         if let Some(Caller(Some(proven))) =
@@ -104,6 +104,17 @@ impl Identity {
         }
         Ok(caller)
     }
+}
+
+/// How the refusal of a call for another cluster begins, in every release.
+const OTHER_CLUSTER: &str = "this node belongs to cluster";
+/// The same of a call for another node.
+const OTHER_NODE: &str = "this is node";
+
+/// Whether a call was refused because it has reached another node than the one that it names.
+pub(crate) fn is_from_another_node(status: &Status) -> bool {
+    status.code() == tonic::Code::FailedPrecondition
+        && [OTHER_CLUSTER, OTHER_NODE].iter().any(|words| status.message().starts_with(words))
 }
 
 /// Adds this node's protocol version to a call or a response.

@@ -3,7 +3,7 @@
 use crate::MAX_MESSAGE;
 use crate::addresses::Addresses;
 use crate::generated::raft::raft_client::RaftClient;
-use crate::identity::Identity;
+use crate::identity::{Identity, is_from_another_node};
 use crate::line::{Line, reason};
 use crate::security::{Mode, PeerSecurity};
 use futures_util::Stream;
@@ -160,6 +160,11 @@ impl Call {
             Ok(response) => {
                 self.line.worked();
                 Ok(response.into_inner())
+            }
+            // The name had a stale address when the connection was opened. A new connection resolves it again.
+            Err(status) if is_from_another_node(&status) => {
+                self.line.renew();
+                Err(self.line.failed(&status, &self.shared.config))
             }
             // The node has answered, even though it refused: there is no reason to call it less often.
             Err(status) if answered(&status) => Err(self.line.unreachable(&reason(&status))),

@@ -191,6 +191,8 @@ pub struct HostReport {
     pub connections: u64,
     /// Seconds until the certificate of each encrypted listener expires.
     pub certificate_seconds: BTreeMap<String, i64>,
+    /// Whether the port for other nodes lets everyone in, although the listeners are configured to protect it.
+    pub node_port_open: bool,
     /// The data directories.
     pub dirs: Vec<DirReport>,
 }

@@ -20,6 +20,7 @@ mod oauth;
 mod pattern;
 mod plain;
 mod principal;
+pub mod proxy;
 mod scram;
 mod secret;
 

@@ -7,7 +7,7 @@ use rustls::client::ResolvesClientCert;
 use rustls::sign::SingleCertAndKey;
 
 use crate::chain::identity;
-use crate::settings::{ENDPOINT_IDENTIFICATION, TRUSTSTORE};
+use crate::settings::TRUSTSTORE;
 use crate::trust::{ServerTrust, Trust};
 use crate::{Certificate, Error, Problem, Settings};
 
@@ -49,7 +49,7 @@ impl Settings {
         }
         let trust = Trust::new(trusted, &offer.provider).map_err(|problem| self.store_error(key, problem))?;
         // Set to nothing, it switches the check off.
-        let checks_name = self.even_empty(ENDPOINT_IDENTIFICATION) != Some("");
+        let checks_name = self.checks_names();
         let config = ClientConfig::builder_with_provider(Arc::clone(&offer.provider))
             .with_protocol_versions(&offer.versions)
             .map_err(|error| self.error(key, error))?

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 
 use crate::chain::identity;
 use crate::settings::{CLIENT_AUTH, DN_CHANGES, KEYSTORE, SAN_CHANGES, TRUSTSTORE};
-use crate::trust::{ClientTrust, Trust};
+use crate::trust::{ClientTrust, Trust, is_for_another_purpose};
 use crate::{Certificate, Error, Problem, Settings, names_host};
 
 /// Whether clients show a certificate: `ssl.client.auth`.
@@ -61,16 +63,7 @@ impl Settings {
             .map_err(|error| self.error(key, error))?;
         let config = match client_auth {
             ClientAuth::None => config.with_client_cert_verifier(Arc::new(NoClientAuth)),
-            _ => {
-                // Java would trust every public authority, and so nearly everyone.
-                let (key, trusted) =
-                    self.truststore()?.ok_or_else(|| self.error(CLIENT_AUTH, Problem::Needs(TRUSTSTORE)))?;
-                let required = client_auth == ClientAuth::Required;
-                let verifier = Trust::new(trusted, &offer.provider)
-                    .and_then(|trust| ClientTrust::new(trust, required, &offer.provider))
-                    .map_err(|problem| self.store_error(key, problem))?;
-                config.with_client_cert_verifier(Arc::new(verifier))
-            }
+            _ => config.with_client_cert_verifier(Arc::new(self.client_trust(client_auth, &offer.provider)?)),
         };
         let leaf = certified.cert[0].clone();
         let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
@@ -107,7 +100,33 @@ impl Settings {
         Ok(())
     }
 
+    /// Whether a server with these settings would refuse the certificate in them, because it is for servers only.
+    pub fn refuses_own_certificate(&self) -> Result<bool, Error> {
+        let (provider, Some((key, material))) = (self.offer()?.provider, self.keystore()?) else {
+            return Ok(false);
+        };
+        let (own, _) = identity(material, &provider).map_err(|problem| self.store_error(key, problem))?;
+        let verifier = self.client_trust(ClientAuth::Required, &provider)?;
+        let verified = verifier.verify_client_cert(&own.cert[0], &own.cert[1..], UnixTime::now());
+        Ok(verified.is_err_and(|error| is_for_another_purpose(&error)))
+    }
+
+    fn client_trust(&self, client_auth: ClientAuth, provider: &CryptoProvider) -> Result<ClientTrust, Error> {
+        // Java would trust every public authority, and so nearly everyone.
+        let (key, trusted) =
+            self.truststore()?.ok_or_else(|| self.error(CLIENT_AUTH, Problem::Needs(TRUSTSTORE)))?;
+        let required = client_auth == ClientAuth::Required;
+        let verifier =
+            Trust::new(trusted, provider).and_then(|trust| ClientTrust::new(trust, required, provider));
+        let mut verifier = verifier.map_err(|problem| self.store_error(key, problem))?;
+        verifier.admits_servers = self.is_between_nodes && !self.requires_certificates();
+        Ok(verifier)
+    }
+
     fn client_auth(&self) -> Result<ClientAuth, Error> {
+        if self.is_between_nodes {
+            return Ok(ClientAuth::Required);
+        }
         let value = self.get(CLIENT_AUTH).unwrap_or("none");
         match value.to_ascii_lowercase().as_str() {
             "none" => Ok(ClientAuth::None),

@@ -41,7 +41,11 @@ pub(crate) const SAN_CHANGES: &str = "ssl.allow.san.changes";
 
 /// The settings of one listener or client. `Debug` shows their names alone, as some of the values are secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<&'static str, Given>);
+pub struct Settings {
+    given: BTreeMap<&'static str, Given>,
+    /// See [`Settings::between_nodes`].
+    pub(crate) is_between_nodes: bool,
+}
 
 /// A setting under its full name.
 #[derive(Clone, PartialEq, Eq)]
@@ -56,7 +60,23 @@ impl Settings {
     pub fn collect(find: impl Fn(&str) -> Option<(String, String)>) -> Self {
         let given =
             |key| find(key).map(|(name, value)| (key, Given { name, value: value.trim().to_owned() }));
-        Self(KEYS.into_iter().filter_map(given).collect())
+        Self { given: KEYS.into_iter().filter_map(given).collect(), is_between_nodes: false }
+    }
+
+    /// The same settings for connections between nodes: the accepting end always asks for a certificate. One for servers
+    /// will do, unless `ssl.client.auth` is `required`.
+    pub fn between_nodes(self) -> Self {
+        Self { is_between_nodes: true, ..self }
+    }
+
+    /// Whether `ssl.client.auth` is `required`.
+    pub fn requires_certificates(&self) -> bool {
+        self.get(CLIENT_AUTH).is_some_and(|value| value.eq_ignore_ascii_case("required"))
+    }
+
+    /// Whether the certificate of a server must name its host: `ssl.endpoint.identification.algorithm`.
+    pub fn checks_names(&self) -> bool {
+        self.even_empty(ENDPOINT_IDENTIFICATION) != Some("")
     }
 
     /// Whether there is a key to identify with.
@@ -76,12 +96,12 @@ impl Settings {
 
     /// A value, if it is set and not empty.
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
+        self.given.get(key).map(|given| given.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// A value that may have been set to nothing on purpose.
     pub(crate) fn even_empty(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|given| given.value.as_str())
+        self.given.get(key).map(|given| given.value.as_str())
     }
 
     /// The members of a list.
@@ -97,7 +117,7 @@ impl Settings {
 
     /// The name under which a setting is set, or would be.
     pub(crate) fn name<'a>(&'a self, key: &'a str) -> &'a str {
-        self.0.get(key).map_or(key, |given| &given.name)
+        self.given.get(key).map_or(key, |given| &given.name)
     }
 
     /// An error of the value of `key`.
@@ -123,7 +143,7 @@ impl Settings {
 
 impl fmt::Debug for Settings {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hidden = self.0.values().map(|given| (&given.name, format_args!("[hidden]")));
+        let hidden = self.given.values().map(|given| (&given.name, format_args!("[hidden]")));
         formatter.debug_map().entries(hidden).finish()
     }
 }

@@ -68,6 +68,8 @@ impl Trust {
 pub(crate) struct ClientTrust {
     trust: Trust,
     required: bool,
+    /// Whether a certificate that is for servers only is accepted too.
+    pub(crate) admits_servers: bool,
     /// `None` if only single certificates are trusted.
     authorities: Option<Arc<dyn ClientCertVerifier>>,
 }
@@ -81,7 +83,7 @@ impl ClientTrust {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), Arc::new(provider));
         let authorities = (!trust.roots.is_empty()).then(|| builder.build()).transpose();
         let authorities = authorities.map_err(|error| Error::General(error.to_string()))?;
-        Ok(Self { trust, required, authorities })
+        Ok(Self { trust, required, admits_servers: false, authorities })
     }
 }
 
@@ -104,7 +106,22 @@ impl ClientCertVerifier for ClientTrust {
             return Ok(ClientCertVerified::assertion());
         }
         let authorities = self.authorities.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        authorities.verify_client_cert(&as_version_3(certificate), intermediates, now)
+        let readable = as_version_3(certificate);
+        match authorities.verify_client_cert(&readable, intermediates, now) {
+            Err(error) if self.admits_servers && is_for_another_purpose(&error) => {
+                let (parsed, Trust { roots, algorithms, .. }) =
+                    (ParsedCertificate::try_from(&readable)?, &self.trust);
+                verify_server_cert_signed_by_trust_anchor(
+                    &parsed,
+                    roots,
+                    intermediates,
+                    now,
+                    algorithms.all,
+                )?;
+                Ok(ClientCertVerified::assertion())
+            }
+            verified => verified,
+        }
     }
 
     fn verify_tls12_signature(
@@ -128,6 +145,12 @@ impl ClientCertVerifier for ClientTrust {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.trust.algorithms.supported_schemes()
     }
+}
+
+/// Whether a certificate was refused for its extended key usage.
+pub(crate) fn is_for_another_purpose(error: &Error) -> bool {
+    use CertificateError::{InvalidPurpose, InvalidPurposeContext};
+    matches!(error, Error::InvalidCertificate(InvalidPurpose | InvalidPurposeContext { .. }))
 }
 
 /// Checks the certificate of a server.

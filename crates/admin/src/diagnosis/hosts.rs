@@ -108,6 +108,14 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
             &format!("milena config alter broker {id} --set max.connections={}", most * 2),
         );
     }
+    if host.node_port_open {
+        let problem = format!(
+            "the port for other nodes of broker {id} is open to everyone, although it is configured as protected: the nodes \
+             do not recognise each other"
+        );
+        let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
+        out.add(Network, "node-port-open", problem, fix);
+    }
     for (listener, seconds) in &host.certificate_seconds {
         let when = match seconds.div_euclid(86_400) {
             ..0 => "has expired".to_owned(),

@@ -15,6 +15,7 @@ use crate::events::timeline::Timeline;
 use crate::latencies::Latencies;
 use crate::meters::Meters;
 use crate::network::listener_tls::ListenerTls;
+use crate::network::tokens::Tokens;
 use crate::operations::group_lag::GroupLags;
 use crate::quotas::ClientQuotas;
 use crate::replicas::cleaner::CleanerMeters;
@@ -45,6 +46,8 @@ pub(crate) struct Services {
     pub(crate) latencies: Arc<Latencies>,
     /// Certificates of the encrypted listeners.
     pub(crate) certificates: Vec<Arc<ListenerTls>>,
+    /// Checks of tokens, one for each listener with OAUTHBEARER.
+    pub(crate) tokens: Vec<Arc<Tokens>>,
     /// How far consumer groups are behind.
     pub(crate) group_lags: Arc<GroupLags>,
     pub(crate) timeline: Arc<Timeline>,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_config::BrokerConfig;
 use milena_metadata::decide::configs::{self, Alteration, Target};
 use milena_metadata::{BrokerId, Image, Refusal, Resource};
 use milena_peer::Peers;
@@ -17,8 +16,8 @@ use milena_wire::ErrorCode;
 use tracing::{debug, info, warn};
 
 use super::{Committed, Controller, Members, levels};
-use crate::NodeProof;
 use crate::error::Explained;
+use crate::replicas::data_dir::DataDir;
 use crate::settings::Settings;
 
 /// The setting.
@@ -32,24 +31,6 @@ const LOOKS_TO_WARNING: u32 = 6;
 /// Kafka's code of the resource type for settings of brokers.
 pub(crate) const BROKER: i8 = 4;
 
-/// The mode of a node that has not heard from its cluster yet. With a secret for it, a new node trusts no one else. One
-/// that returns may belong to a cluster in which not every node has the secret yet, and logins and certificates of Kafka's
-/// settings may differ between nodes.
-pub(crate) fn at_start(config: &BrokerConfig, returns: bool) -> Mode {
-    match config.peer_security().parse() {
-        Ok(mode) => mode,
-        Err(_) if !returns && (config.peer_secret().is_some() || has_common_login(config)) => Mode::Require,
-        Err(_) => Mode::Prefer,
-    }
-}
-
-/// Whether every node must have a login that this one accepts: the controllers ask for it, or there is no other node yet.
-fn has_common_login(config: &BrokerConfig) -> bool {
-    let is_asked = config.listeners().controller_protocol.as_ref().is_some_and(|(_, it)| it.is_sasl());
-    (is_asked || !config.quorum().names_others(config.node_id()))
-        && matches!(NodeProof::of(config), Ok(Some(NodeProof::Login)))
-}
-
 /// What the cluster's metadata says for `node`, if anything.
 pub(crate) fn of_cluster(image: &Image, node: NodeId) -> Option<Mode> {
     [Resource::Broker(node.to_string()), Resource::ALL_BROKERS]
@@ -57,17 +38,34 @@ pub(crate) fn of_cluster(image: &Image, node: NodeId) -> Option<Mode> {
         .find_map(|resource| image.overrides(resource).get(SETTING)?.parse().ok())
 }
 
-/// Follows the committed metadata while it is polled.
-pub(crate) async fn follow(committed: Committed, node: NodeId, peers: Peers, at_start: Mode) {
-    let mut changes = committed.changes();
+/// Follows the committed metadata while it is polled, and keeps a note of the mode for the next start. `configured` is the
+/// mode in the node's own settings.
+pub(crate) async fn follow(
+    committed: Committed,
+    node: NodeId,
+    peers: Peers,
+    configured: Option<Mode>,
+    data_dir: Arc<DataDir>,
+) {
+    let (mut changes, mut unless_set, mut noted) = (committed.changes(), peers.security().mode(), None);
     loop {
         changes.borrow_and_update();
-        let (before, mode) =
-            (peers.security().mode(), of_cluster(&committed.image(), node).unwrap_or(at_start));
-        peers.protect(mode);
+        let (before, set) = (peers.security().mode(), of_cluster(&committed.image(), node));
+        if set.is_some_and(|mode| mode != Mode::Require) {
+            // Nodes without a proof may have joined by the time that the setting is removed.
+            unless_set = configured.unwrap_or(Mode::Prefer);
+        }
+        peers.protect(set.unwrap_or(unless_set));
         let now = peers.security().mode();
         if before != now {
             info!(%before, %now, "protection of connections between nodes changed");
+        }
+        if noted.replace(now) != Some(now) {
+            let data_dir = Arc::clone(&data_dir);
+            let note = move || data_dir.write_peers_protected(now == Mode::Require);
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(note).await {
+                warn!(%error, "protection of connections between nodes not noted for the next start");
+            }
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
@@ -174,10 +172,9 @@ pub(crate) async fn require_when_possible(
             && image.overrides(&Resource::ALL_BROKERS).get(SETTING).is_none()
             && peers.security().mode() >= Mode::Prefer;
         if is_open && looks == LOOKS_TO_WARNING && peers.security().mode() == Mode::Prefer {
-            let reason = obstacle(&ask(&members, &image).await, Some(Mode::Require));
             warn!(
-                reason,
-                "the port for other nodes stays open to everyone until all nodes recognise each other"
+                "the port for other nodes stays open to everyone until all nodes recognise each other; set \
+                 milena.peer.secret to the same text on every node"
             );
         }
         if !is_open || image.cluster_id().is_none() || !members.groups[0].leader().borrow().is_self {

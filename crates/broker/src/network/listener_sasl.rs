@@ -114,14 +114,14 @@ impl ListenerSasl {
         limit.map(|(_, lifetime)| *lifetime).into_iter().chain(of_token).min()
     }
 
-    /// Whether the user still exists with the password that the client has shown, or the delegation token does.
+    /// Whether the user still exists with the password that the client has shown, or the delegation token has not ended.
     pub(crate) fn is_valid(&self, identity: &Identity) -> bool {
         let (user, image) = (identity.principal.name(), self.committed.image());
         let is_kept = |(hash, known): &(ScramHash, ScramCredential)| {
             image.credential(user, *hash).is_some_and(|now| **now == *known)
         };
         match &identity.delegation_token {
-            Some(id) => image.delegation_token(id).is_some(),
+            Some(id) => image.delegation_token(id).is_some_and(|token| !token.has_expired(clock::unix_ms())),
             None => identity.credential.as_ref().is_none_or(is_kept),
         }
     }

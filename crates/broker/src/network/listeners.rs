@@ -117,10 +117,7 @@ pub(crate) fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, ListenError> {
     // Without configuration the broker only serves this machine, as localhost.
     let is_private = !config.is_set("listeners") && !config.is_set("advertised.listeners");
     let bound = listeners.bind.iter().map(|listener| {
-        let tls = ListenerTls::load(config, listener)?;
-        let sasl = SaslSettings::load(config, listener)?;
-        let rules = config.of_listener(&listener.name, "ssl.principal.mapping.rules");
-        let names = MappingRules::parse(rules.as_ref().map_or("DEFAULT", |(_, rules)| rules))?;
+        let (tls, sasl, names) = protection(config, listener)?;
         let host = if is_private && listener.host.is_empty() { "localhost" } else { &listener.host };
         let sockets = bind_one(&listener.name, host, listener.port, wildcard(config, listener.port))?;
         let port = sockets[0].local_addr().map_or(listener.port, |address| address.port());
@@ -146,6 +143,25 @@ pub(crate) fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, ListenError> {
         })
     });
     bound.collect()
+}
+
+/// Reads the settings of every listener as [`bind`] does.
+pub(crate) fn check(config: &BrokerConfig) -> Result<(), ListenError> {
+    for listener in &config.listeners().bind {
+        protection(config, listener)?;
+        max_connections(config, &listener.name)?;
+    }
+    Ok(())
+}
+
+/// The certificates of a listener, its logins, and its rules for the names of clients with certificates.
+fn protection(
+    config: &BrokerConfig,
+    listener: &Listener,
+) -> Result<(Option<Arc<ListenerTls>>, Option<SaslSettings>, MappingRules), ListenError> {
+    let (tls, sasl) = (ListenerTls::load(config, listener)?, SaslSettings::load(config, listener)?);
+    let rules = config.of_listener(&listener.name, "ssl.principal.mapping.rules");
+    Ok((tls, sasl, MappingRules::parse(rules.as_ref().map_or("DEFAULT", |(_, rules)| rules))?))
 }
 
 /// `max.connections` of one listener. The general one counts the connections of all together.

@@ -188,6 +188,7 @@ impl Broker {
             client_traffic: Default::default(),
             latencies: Arc::default(),
             certificates: certificates.clone(),
+            tokens: bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()).collect(),
             group_lags: Arc::new(GroupLags::new(broker, groups.clone(), Arc::clone(&partitions))),
             timeline: Arc::clone(&member.timeline),
             cleaner: Arc::default(),
@@ -217,8 +218,8 @@ impl Broker {
         for certificate in certificates {
             tasks.spawn(task::until(&shutdown, certificate.watch()));
         }
-        for tokens in bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()) {
-            tasks.spawn(task::until(&shutdown, tokens.watch()));
+        for tokens in &services.tokens {
+            tasks.spawn(task::until(&shutdown, Arc::clone(tokens).watch()));
         }
         let cleaner = LogCleaner::new(
             Arc::clone(&partitions),
@@ -229,7 +230,10 @@ impl Broker {
         tasks.spawn(task::of(Housekeeping { partitions, data_dirs, settings }.run(stop())));
         member.view.applied(unfenced).await;
         match first_users::create(&controller, member.data_dirs.first(), &users).await? {
-            Some(created) => member.view.applied(created).await,
+            Some(created) => {
+                member.view.applied(created).await;
+                first_users::warn_of_dead_ends(&config, &bound, &member.view.image());
+            }
             None => {
                 let data_dirs = Arc::clone(&member.data_dirs);
                 let waiting = first_users::await_level(controller.clone(), data_dirs, users);

@@ -6,15 +6,20 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
 use milena_metadata::{Command, Image, Record, Refusal};
-use milena_security::{Acl, DEFAULT_ITERATIONS, Principal, ScramCredential, ScramHash, Secret, random_text};
+use milena_security::{
+    Acl, DEFAULT_ITERATIONS, Principal, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD,
+    random_text,
+};
 use tracing::{info, warn};
 
 use crate::controller::{ChangeError, Controller};
 use crate::error::Explained;
+use crate::network::listeners::Bound;
 use crate::node::start::StartError;
 use crate::random;
 use crate::replicas::data_dir::DataDir;
@@ -91,6 +96,29 @@ pub(crate) async fn create(
     }
     data_dir.forget_first_users().map_err(StartError::data_dir(data_dir.root()))?;
     Ok(Some(index))
+}
+
+/// Warns of settings that keep every client out, although they seem to let some in.
+pub(crate) fn warn_of_dead_ends(config: &BrokerConfig, listeners: &[Bound], image: &Image) {
+    for listener in listeners.iter().filter(|_| image.users().next().is_none()) {
+        if listener.sasl.as_ref().is_some_and(|sasl| sasl.users.is_empty() && sasl.tokens.is_none()) {
+            warn!(
+                listener = &*listener.name,
+                "the listener asks for logins, but the cluster has no user: start with MILENA_BOOTSTRAP_USER=NAME:PASSWORD, or \
+                 run `milena security user add` on a listener without logins"
+            );
+        }
+    }
+    let is_for_all = |acl: &&Acl| acl.resource.kind == ResourceType::Topic && &*acl.resource.name == WILDCARD;
+    if config.allow_everyone_if_no_acl_found()
+        && let Some(acl) = image.acls().iter().find(is_for_all)
+    {
+        warn!(
+            principal = acl.principal.as_str(),
+            "allow.everyone.if.no.acl.found=true has no effect on topics: this principal has an entry for '*', as the user of \
+             MILENA_BOOTSTRAP_USER does, so no topic is without one; put the principal into super.users and remove its entries"
+        );
+    }
 }
 
 /// The administrator's password for every mechanism.

@@ -7,6 +7,7 @@ use milena_config::BrokerConfig;
 use milena_log::MetaProperties;
 use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;
+use milena_peer::security::Mode;
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -61,14 +62,18 @@ impl Joined {
         let before = check_meta(data_dir, config, cluster_id)?;
         let directory = before.as_ref().and_then(|meta| meta.directory_id.parse().ok());
         let directory: Uuid = directory.unwrap_or_else(random::uuid);
-        let returns = data_dir.has_raft_log();
-        let peering = Peering::open(config, directory, random::uuid(), returns, control).await?;
+        let earlier = super::start::earlier_run(config);
+        let peering = Peering::open(config, directory, random::uuid(), earlier, control).await?;
         let membership = match &peering {
             Some(peering) => {
                 formation::with_peers(data_dirs, config, cluster_id, peering, &startup.progress).await?
             }
             None => formation::alone(data_dir, config.node_id(), cluster_id)?,
         };
+        // Noted before there is a metadata log, by which the next start knows that the node has run.
+        if peering.as_ref().is_some_and(|it| it.join_service.security.mode() == Mode::Require) {
+            data_dir.write_peers_protected(true).map_err(StartError::data_dir(data_dir.root()))?;
+        }
         startup.enter("joining the metadata quorum");
         let started = Quorum::start(data_dir, config, &membership, peering.as_ref(), control).await;
         let quorum = started?;
@@ -85,8 +90,9 @@ impl Joined {
             let following = peer_addresses::follow(committed, addresses, peers.clone());
             control.spawn(task::until(&peering.closing, following));
             let (committed, node) = (quorum.committed.clone(), peering.join_service.node);
-            let mode = peer_mode::at_start(config, returns);
-            let following = peer_mode::follow(committed, node, peers.clone(), mode);
+            peering.authorize_by(&committed);
+            let (configured, data_dir) = (config.peer_security().parse().ok(), Arc::clone(&data_dirs[0]));
+            let following = peer_mode::follow(committed, node, peers.clone(), configured, data_dir);
             control.spawn(task::until(&peering.closing, following));
         }
         if let Some(peering) = &peering

@@ -16,5 +16,6 @@ pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;
 pub(crate) mod server;
+pub(crate) mod settings_check;
 pub(crate) mod start;
 pub(crate) mod unfit_leader;

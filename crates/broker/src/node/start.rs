@@ -16,6 +16,7 @@ use crate::clock;
 use crate::controller::MembersError;
 use crate::error::Explained;
 use crate::network::listeners::ListenError;
+use crate::node::formation::EarlierRun;
 use crate::node::formation::FormingError;
 use crate::random;
 use crate::replicas::data_dir::DataDir;
@@ -210,6 +211,18 @@ fn last_written_ms(dir: &Path) -> Option<i64> {
 
 fn holds_log(dir: &Path) -> bool {
     dir.join("raft").exists()
+}
+
+/// What the directories say about the protection of other nodes in the last run. They need not be open.
+pub(super) fn earlier_run(config: &BrokerConfig) -> EarlierRun {
+    let dirs = [config.metadata_dir()].into_iter().map(PathBuf::from);
+    match dirs.chain(config.data_dirs().into_iter().map(PathBuf::from)).find(|dir| holds_log(dir)) {
+        None => EarlierRun::None,
+        Some(dir) if milena_log::LogDir::peers_protected(&milena_log::fs::RealFs, &dir) => {
+            EarlierRun::Protected
+        }
+        Some(_) => EarlierRun::Unprotected,
+    }
 }
 
 /// The directory with the metadata log, or the one for it on a new node.

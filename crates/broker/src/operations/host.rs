@@ -1,8 +1,11 @@
 //! Collects facts about this process and its machine. `milena doctor` judges them.
 
+use milena_peer::security::Mode;
 use rustix::process::{Resource, getrlimit};
 
 use crate::api::services::Services;
+use crate::controller::peer_mode;
+use crate::node::formation::listeners_ask_for_protection;
 use crate::reports::{DirReport, HostReport};
 use crate::{clock, platform};
 
@@ -21,8 +24,20 @@ pub(super) fn report(services: &Services) -> HostReport {
         memory_limit_bytes: platform::memory_limit(),
         connections: services.meters.connections(),
         certificate_seconds: certificates.collect(),
+        node_port_open: is_node_port_open(services),
         dirs: dirs(services),
     }
+}
+
+/// An operator who has set `milena.peer.security` has chosen what the port does.
+fn is_node_port_open(services: &Services) -> bool {
+    let cluster = &services.cluster;
+    let Some(peers) = &cluster.members.peers else { return false };
+    let (config, node) = (cluster.settings(), cluster.cluster_raft.node_id());
+    let chosen = peer_mode::of_cluster(&cluster.view.image(), node).or(config.peer_security().parse().ok());
+    peers.security().mode() != Mode::Require
+        && chosen.is_none_or(|mode| mode == Mode::Require)
+        && listeners_ask_for_protection(&config)
 }
 
 fn dirs(services: &Services) -> Vec<DirReport> {

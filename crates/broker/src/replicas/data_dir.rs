@@ -193,6 +193,11 @@ impl DataDir {
         self.root.write_founding(Some(voters))
     }
 
+    /// Records whether this node requires protection of other nodes.
+    pub(crate) fn write_peers_protected(&self, is_required: bool) -> Result<(), Error> {
+        self.root.write_peers_protected(is_required)
+    }
+
     /// The users that the formatting of the directory has left for the first start of the cluster.
     pub(crate) fn first_users(&self) -> Result<Option<String>, Error> {
         self.root.first_users()

@@ -92,11 +92,15 @@ impl Verification {
     /// What `request` has to ask about the transactional batches of `producer`; `None` if nothing. Partitions that
     /// accept no batches now are left out, because another broker leads them or too few replicas are in sync. If that
     /// changes before the coordinator answers, [`Guard::UNASKED`] refuses their batches.
+    ///
+    /// Asking may add a partition to the transaction, which later writes a marker there. So topics for which `may_write`
+    /// is false are left out too.
     pub(crate) fn of(
         partitions: &Partitions,
         request: &ProduceRequest,
         producer: &BatchHeader,
         version: i16,
+        may_write: impl Fn(&str) -> bool,
     ) -> Option<Self> {
         let support = Support::of_produce(version);
         let (mut asked, mut targets) = (Vec::new(), Vec::new());
@@ -106,6 +110,9 @@ impl Verification {
             for (place, data) in topic.partition_data.iter().enumerate() {
                 let Some(header) = transactional(data.records.as_ref()) else { continue };
                 let Ok(replica) = partitions.find(&reference, data.index) else { continue };
+                if !may_write(&replica.topic) {
+                    continue;
+                }
                 let Some(guard) = replica.verify(&header, !support.verifies_only()) else { continue };
                 targets.push(Target {
                     topic_id: replica.topic_id,

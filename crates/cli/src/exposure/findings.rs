@@ -1,6 +1,6 @@
 //! What is wrong with the protection of a node, and the settings that change it.
 
-use milena_broker::NodeProof;
+use milena_broker::{NodePort, NodeProof};
 use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, SecurityProtocol};
 use serde::Serialize;
@@ -54,7 +54,7 @@ impl Finding {
 
 /// All findings, the gravest first.
 pub fn findings(node: &Node<'_>) -> Vec<Finding> {
-    let ports = Port::all(node.config, node.proof);
+    let ports = Port::all(node.config, node.node_port);
     let mut found = Vec::new();
     found.extend(nodes(node, &ports));
     found.extend(strangers(node.config, &ports));
@@ -78,12 +78,13 @@ fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
         port.address
     );
     let finding = Finding::open(problem);
-    Some(match node.proof {
+    Some(match node.node_port? {
         // Nodes could recognise each other, but a setting lets others in too.
-        Some(NodeProof::Secret | NodeProof::Login | NodeProof::Certificate) => {
-            finding.add("milena.peer.security=require")
+        NodePort::Open(Some(_)) => finding.add("milena.peer.security=require"),
+        NodePort::Closing(NodeProof::Secret) => {
+            finding.hint("the port closes when every node runs with the same milena.peer.secret")
         }
-        None => finding
+        _ => finding
             .add(format!("milena.peer.secret={}", (node.new_secret)()))
             .hint("the same line on every node, one restarted after the other"),
     })

@@ -13,7 +13,7 @@ mod tests;
 
 use std::time::SystemTime;
 
-use milena_broker::NodeProof;
+use milena_broker::NodePort;
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 
@@ -25,8 +25,8 @@ pub use ports::{Port, open_to_everyone};
 pub struct Node<'a> {
     /// The settings.
     pub config: &'a BrokerConfig,
-    /// How it recognises other nodes.
-    pub proof: Option<NodeProof>,
+    /// Its port for other nodes, if it has one.
+    pub node_port: Option<NodePort>,
     /// The administrator of a new cluster.
     pub first_user: Option<&'a FirstUser>,
     /// Name and text of the file with logins, if there is one.

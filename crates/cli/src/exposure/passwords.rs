@@ -32,7 +32,8 @@ const EXAMPLES: [&str; 19] = [
 
 /// A finding for each user and keystore with such a password. None of them repeats it.
 pub(super) fn findings(node: &Node<'_>) -> Vec<Finding> {
-    let is_open = Port::all(node.config, node.proof).iter().any(|port| port.name != "http" && !port.local);
+    let is_open =
+        Port::all(node.config, node.node_port).iter().any(|port| port.name != "http" && !port.local);
     let user = |found: Found| {
         let Found { user, place, replacement, hint } = found;
         let problem = format!("user {user} of {place} has a password that stands in examples");
@@ -110,7 +111,9 @@ fn modules(node: &Node<'_>) -> Vec<(String, JaasModule)> {
                 sections.push(section);
             }
         }
-        modules.extend(sections.into_iter().flatten().map(|module| (name.to_owned(), module.clone())));
+        let expand = |value: &str| node.config.java_properties().expand(value);
+        let expanded = sections.into_iter().flatten().filter_map(|module| module.expanded(expand).ok());
+        modules.extend(expanded.map(|module| (name.to_owned(), module)));
     }
     modules
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use milena_broker::NodeProof;
+use milena_broker::{NodePort, NodeProof};
 use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, SecurityProtocol, is_any};
 use milena_config::quorum::{join_address, split_address};
@@ -63,9 +63,9 @@ pub struct Port {
 
 impl Port {
     /// The ports for clients, for other nodes, and for probes and metrics.
-    pub fn all(config: &BrokerConfig, proof: Option<NodeProof>) -> Vec<Self> {
+    pub fn all(config: &BrokerConfig, node_port: Option<NodePort>) -> Vec<Self> {
         let mut ports = Self::for_clients(config);
-        ports.extend(Self::for_nodes(config, proof));
+        ports.extend(Self::for_nodes(config, node_port));
         ports.extend(Self::for_http(config));
         ports
     }
@@ -83,19 +83,17 @@ impl Port {
         config.listeners().bind.iter().map(port).collect()
     }
 
-    fn for_nodes(config: &BrokerConfig, proof: Option<NodeProof>) -> Option<Self> {
-        let (host, port) = config.quorum().listen.as_ref()?;
-        let is_protected = matches!(config.peer_security(), "auto" | "require");
-        let (admits, stranger) = match proof {
-            Some(NodeProof::Secret) if is_protected => {
-                ("nodes that know milena.peer.secret", Stranger::Nothing)
-            }
-            Some(NodeProof::Login) if is_protected => {
-                ("nodes that know a login of brokers", Stranger::Nothing)
-            }
-            Some(NodeProof::Certificate) if is_protected => ("nodes with a certificate", Stranger::Nothing),
-            _ => ("everyone, as a node", Stranger::Everything),
+    fn for_nodes(config: &BrokerConfig, node_port: Option<NodePort>) -> Option<Self> {
+        let ((host, port), node_port) = config.quorum().listen.as_ref().zip(node_port)?;
+        let admits = match node_port {
+            NodePort::Closed(NodeProof::Secret) => "nodes that know milena.peer.secret",
+            NodePort::Closed(NodeProof::Login) => "nodes that know a login of brokers",
+            NodePort::Closed(NodeProof::Certificate) => "nodes with a certificate",
+            NodePort::Unused => "no other node",
+            NodePort::Closing(_) => "everyone, until all nodes recognise each other",
+            NodePort::Open(_) => "everyone, as a node",
         };
+        let stranger = if node_port.is_closed() { Stranger::Nothing } else { Stranger::Everything };
         Some(Self::new("nodes", host, *port, stranger == Stranger::Nothing, admits, stranger))
     }
 

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use milena_broker::NodeProof;
+use milena_broker::{EarlierRun, NodePort};
 use milena_config::load::{Loaded, Sources};
 use milena_tls::Certificate;
 
@@ -21,7 +21,7 @@ fn load(settings: &[&str]) -> Loaded {
 fn node(loaded: &Loaded) -> Node<'_> {
     Node {
         config: &loaded.broker,
-        proof: NodeProof::of(&loaded.broker).unwrap(),
+        node_port: Some(NodePort::of(&loaded.broker, EarlierRun::None).unwrap()),
         first_user: loaded.first_user.as_ref(),
         jaas_file: None,
         certificates: Vec::new(),
@@ -86,6 +86,16 @@ fn port_for_nodes_is_open_without_a_proof() {
         KEY,
         login,
     ];
+    let inside_login = login.replace("controller", "inside");
+    let beside_plain_controller = [
+        nodes,
+        "listeners=INSIDE://127.0.0.1:9092,CONTROLLER://:9093",
+        "inter.broker.listener.name=INSIDE",
+        "controller.listener.names=CONTROLLER",
+        "listener.security.protocol.map=INSIDE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        &inside_login,
+    ];
     for (settings, want) in [
         (&[][..], None),
         (&[nodes], Some(with_secret.as_str())),
@@ -95,7 +105,10 @@ fn port_for_nodes_is_open_without_a_proof() {
         (&[nodes, secret, "milena.peer.security=prefer"], Some(with_require.as_str())),
         (&[nodes, secret, "milena.peer.security=off"], Some(with_require.as_str())),
         (&by_login, None),
-        (&by_login[..5], Some(with_secret.as_str())),
+        // A single node that cannot recognise others lets none in.
+        (&by_login[..5], None),
+        // Dedicated controllers with PLAINTEXT cannot prove themselves.
+        (&beside_plain_controller, Some(with_secret.as_str())),
     ] {
         let loaded = load(settings);
         let found = found(&node(&loaded));

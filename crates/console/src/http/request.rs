@@ -6,6 +6,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Limited};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Method, StatusCode};
+use milena_security::proxy;
 
 use super::{HttpRequest, Params, ROOT};
 
@@ -13,9 +14,6 @@ use super::{HttpRequest, Params, ROOT};
 const FORM_BYTES: usize = 1 << 20;
 /// Longest wait for it.
 const FORM_PATIENCE: Duration = Duration::from_secs(10);
-/// Headers that proxies add.
-const FORWARDED: [&str; 6] =
-    ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"];
 
 pub(crate) struct PageRequest {
     /// The path below the root; `None` outside of it.
@@ -99,8 +97,8 @@ impl PageRequest {
     pub fn is_loopback(&self) -> bool {
         let (host, _) = self.host();
         self.address.is_loopback()
-            && (host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback()))
-            && !FORWARDED.iter().any(|name| self.headers.contains_key(*name))
+            && proxy::is_loopback_host(&host)
+            && !proxy::HEADERS.iter().any(|name| self.headers.contains_key(*name))
     }
 
     /// Whether a page of another origin has sent the request. It may only link here.

@@ -97,8 +97,11 @@ impl PeerSecurity {
                 Answer::BySecret(at, code)
             }
             Credentials::Certificates(certificates) => {
-                let certificate = stream.peer_certificate();
-                match certificate.is_some_and(|it| certificates.is_of_node(it, Some(node))) {
+                let from = stream.peer_addr()?.ip();
+                match stream.peer_certificate().is_some_and(|it| {
+                    certificates.is_of_node(it, Some(node))
+                        || certificates.may_act_as_node(it, Some(node), from)
+                }) {
                     true => Answer::ByCertificate,
                     false => return Err(Refused::Certificate(node)),
                 }

@@ -1,5 +1,6 @@
 //! Nodes that recognise each other by certificates.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_quorum::NodeId;
@@ -17,4 +18,14 @@ pub trait NodeCertificates: Send + Sync {
     /// Whether a certificate of a trusted authority is that of a node, and of `node` if given. Clients may have
     /// certificates of the same authority.
     fn is_of_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>) -> bool;
+
+    /// Whether the holder of another certificate of a trusted authority, at the address `from`, is permitted to be `node`.
+    fn may_act_as_node(
+        &self,
+        _certificate: &CertificateDer<'_>,
+        _node: Option<NodeId>,
+        _from: IpAddr,
+    ) -> bool {
+        false
+    }
 }

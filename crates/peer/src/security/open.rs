@@ -94,9 +94,12 @@ impl PeerSecurity {
             }
             (Credentials::Certificates(certificates), Answer::ByCertificate) => {
                 // The id of the node at an address may not be known yet.
-                stream
-                    .peer_certificate()
-                    .is_some_and(|it| names_host(it, host) || certificates.is_of_node(it, to))
+                let at = stream.peer_addr()?.ip();
+                stream.peer_certificate().is_some_and(|it| {
+                    names_host(it, host)
+                        || certificates.is_of_node(it, to)
+                        || certificates.may_act_as_node(it, to, at)
+                })
             }
             _ => false,
         };

@@ -66,7 +66,9 @@ pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> 
         Ok(Some(_)) if is_trusted(settings, context.version) => {
             return append(&context, request, &Guards::waived(), deadline);
         }
-        Ok(Some(producer)) => Verification::of(partitions, &request, &producer, context.version),
+        Ok(Some(producer)) => Verification::of(partitions, &request, &producer, context.version, |topic| {
+            may_enlist(&context, topic)
+        }),
         Err(code) => return answer_all(context.respond, request, code),
     };
     if verification.is_none() && partitions.may_lead() {
@@ -87,6 +89,17 @@ pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> 
 fn may_write_transaction(caller: &Caller, request: &ProduceRequest) -> bool {
     let id = request.transactional_id.as_deref().unwrap_or_default();
     caller.may(Operation::Write, ResourceType::TransactionalId, id)
+}
+
+/// Whether a partition of this topic may join the client's transaction. The append audits the decision.
+fn may_enlist(caller: &Caller, topic: &str) -> bool {
+    let (access, client) = (&caller.session.access, &caller.session.client);
+    access.shows(client, Operation::Write, ResourceType::Topic, topic) && !is_reserved(caller, topic)
+}
+
+/// Whether the topic is internal and the client may not write to it.
+fn is_reserved(caller: &Caller, topic: &str) -> bool {
+    milena_metadata::names::is_internal(topic) && *caller.client_id != *ADMIN_CLIENT
 }
 
 /// Whether transactional batches are appended without verification. That is impossible for clients that rely on it to
@@ -328,7 +341,7 @@ fn find(
     index: i32,
 ) -> Result<Arc<Replica>, ErrorCode> {
     let replica = partitions.find(topic, index)?;
-    if milena_metadata::names::is_internal(&replica.topic) && *caller.client_id != *ADMIN_CLIENT {
+    if is_reserved(caller, &replica.topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
     Ok(replica)

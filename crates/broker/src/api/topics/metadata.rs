@@ -31,17 +31,20 @@ pub(crate) fn start(context: Context<(Arc<Cluster>, Coordination)>, request: Met
     if !is_valid(&context, &request) {
         return respond.now(invalid(&request));
     }
-    let mut missing = missing(cluster, coordination, &context, &request);
+    let (mut missing, forbidden): (Vec<_>, Vec<_>) = missing(cluster, coordination, &context, &request)
+        .into_iter()
+        .partition(|name| may_create(&context, name));
+    let mut refused: Vec<_> =
+        forbidden.into_iter().map(|name| (name, ErrorCode::TopicAuthorizationFailed)).collect();
     let respond = respond.throttled(hold_back(cluster, &context, &mut missing));
     if missing.is_empty() && failover::is_independent(cluster, || named(cluster, &context, &request)) {
-        return respond.now(describe(cluster, &context, &request, &[]));
+        return respond.now(describe(cluster, &context, &request, &refused));
     }
     respond.later(async move {
         let cluster = &context.parts.0;
-        let refused = match missing.is_empty() {
-            true => Vec::new(),
-            false => cluster.auto_create(missing).await,
-        };
+        if !missing.is_empty() {
+            refused.extend(cluster.auto_create(missing).await);
+        }
         failover::wait(cluster, || named(cluster, &context, &request)).await;
         describe(cluster, &context, &request, &refused)
     })
@@ -81,7 +84,7 @@ fn invalid(request: &MetadataRequest) -> MetadataResponse {
     MetadataResponse { topics: refused.collect(), ..Default::default() }
 }
 
-/// Requested topics that do not exist and may be created. `__consumer_offsets` may always be created. A request for all
+/// Requested topics that do not exist and are created on request. `__consumer_offsets` always is. A request for all
 /// topics includes it once there are groups, because Apache Kafka then has it.
 fn missing(
     cluster: &Cluster,
@@ -98,7 +101,7 @@ fn missing(
     };
     let names = asked.iter().filter_map(name_of);
     let wanted = names.filter(|name| creates || *name == names::OFFSETS);
-    let missing = wanted.filter(|name| image.topic(name).is_none() && may_create(caller, name));
+    let missing = wanted.filter(|name| image.topic(name).is_none());
     missing.map(str::to_owned).collect()
 }
 

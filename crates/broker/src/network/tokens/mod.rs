@@ -58,6 +58,11 @@ impl Tokens {
         self.keys.load().check(token, &self.rules, clock::unix_ms().max(0) as u64)
     }
 
+    /// Why every token is refused, as long as no keys have been read.
+    pub(crate) fn missing_keys(&self) -> Option<String> {
+        self.keys.load().is_empty().then(|| format!("listener {} has no keys for tokens yet", self.listener))
+    }
+
     /// Waits for newer keys if the token in a client's first message needs one that is not known. Does not wait long: the
     /// client can log in again.
     pub(crate) async fn await_key_of(&self, message: &[u8]) {

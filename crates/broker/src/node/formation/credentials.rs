@@ -8,14 +8,14 @@ use milena_config::listeners::SecurityProtocol;
 use milena_peer::Addresses;
 use milena_peer::security::Credentials;
 use milena_security::jaas::BrokerLogins;
-use milena_security::{Mechanism, NodeSecrets, Principal, Secret, super_users};
+use milena_security::{Mechanism, NodeSecrets, Principal, Secret, random_text, super_users};
 use milena_tls::RawKeys;
-use tokio_util::sync::CancellationToken;
 
 use super::credentials_error::{CredentialsError, MOST, SHORTEST};
 use super::node_certificates::{self, Certificates};
+use super::node_port::{EarlierRun, NodePort};
 use crate::network::sasl_settings;
-use crate::task;
+use crate::random;
 
 /// How nodes recognise each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum NodeProof {
 }
 
 impl NodeProof {
-    /// What [`load`] would take from the settings; `None` if there is nothing.
+    /// The proof that the settings have; `None` if there is nothing.
     pub fn of(config: &BrokerConfig) -> Result<Option<Self>, CredentialsError> {
         Ok(find(config)?.map(|found| match found {
             Found::Secret(_) => Self::Secret,
@@ -47,23 +47,48 @@ enum Found<'a> {
     Certificate(&'a str, milena_tls::Settings),
 }
 
-/// The credentials in the settings; `None` if there are none. Renewed certificates are read until `closing`.
-pub(super) fn load(
-    config: &BrokerConfig,
-    addresses: &Addresses,
-    closing: &CancellationToken,
-) -> Result<Option<Credentials>, CredentialsError> {
-    Ok(match find(config)? {
-        Some(Found::Secret(secrets) | Found::Login(secrets)) => {
-            Some(Credentials::Secrets(secrets, RawKeys::generate()?))
-        }
-        Some(Found::Certificate(listener, settings)) => {
-            let certificates = Certificates::load(config, listener, settings, addresses)?;
-            tokio::spawn(task::until(closing, Arc::clone(&certificates).watch()));
-            Some(Credentials::Certificates(certificates))
-        }
-        None => None,
-    })
+/// How this node protects its connections to others at its start.
+pub(crate) struct Proving {
+    pub(crate) port: NodePort,
+    /// `None` if the settings have none.
+    pub(super) credentials: Option<Credentials>,
+    /// The same credentials, if they are certificates.
+    pub(super) certificates: Option<Arc<Certificates>>,
+}
+
+impl Proving {
+    /// Reads the credentials in the settings.
+    pub(crate) fn load(
+        config: &BrokerConfig,
+        earlier: EarlierRun,
+        addresses: &Addresses,
+    ) -> Result<Self, CredentialsError> {
+        let (port, mut certificates) = (NodePort::of(config, earlier)?, None);
+        let credentials = match find(config)? {
+            Some(Found::Secret(secrets) | Found::Login(secrets)) => {
+                Some(Credentials::Secrets(secrets, RawKeys::generate()?))
+            }
+            Some(Found::Certificate(listener, settings)) => {
+                let has_others = config.quorum().names_others(config.node_id());
+                if port.is_closed() && has_others && settings.refuses_own_certificate()? {
+                    return Err(CredentialsError::ServerCertificate(listener.to_owned()));
+                }
+                let loaded = Certificates::load(config, listener, settings, addresses)?;
+                certificates = Some(Arc::clone(&loaded));
+                Some(Credentials::Certificates(loaded))
+            }
+            // No other node knows this secret.
+            None if port == NodePort::Unused => {
+                let secret = Secret::from(random_text(random::bytes()).as_str());
+                Some(Credentials::Secrets(
+                    NodeSecrets::new([(String::new(), secret)], []),
+                    RawKeys::generate()?,
+                ))
+            }
+            None => None,
+        };
+        Ok(Self { port, credentials, certificates })
+    }
 }
 
 /// The listener of the controllers comes first: a dedicated controller knows no other.

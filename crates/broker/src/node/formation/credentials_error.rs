@@ -22,6 +22,22 @@ pub enum CredentialsError {
          `openssl rand -base64 24` makes one"
     )]
     Missing(String),
+    /// The controller listener is configured as protected, and the settings have nothing to prove a node with.
+    #[error(
+        "listener {0} is configured as protected, but the nodes cannot recognise each other: that takes a keystore and a \
+         truststore, or a username and password in the JAAS text. Add these, or set milena.peer.secret to the same text on \
+         every node; `openssl rand -base64 24` makes one"
+    )]
+    NoProof(String),
+    /// Other nodes would refuse the certificate of this one.
+    #[error(
+        "listener {0} requires certificates of other nodes, and this node's is for servers only: issue it with \
+         extendedKeyUsage=serverAuth,clientAuth, or set milena.peer.secret to the same text on every node"
+    )]
+    ServerCertificate(String),
+    /// It is not known which certificates are those of nodes.
+    #[error(transparent)]
+    Access(#[from] crate::access::AccessError),
     /// Key or certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] milena_tls::Error),

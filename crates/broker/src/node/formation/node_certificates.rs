@@ -1,21 +1,25 @@
-//! Recognises other nodes by their certificates. A trusted certificate is not enough, since clients may have one of the
-//! same authority.
+//! Recognises other nodes by their certificates: by subject or host name, and otherwise by Kafka's rule that a node is a
+//! trusted client with ClusterAction on the cluster.
 
-use std::sync::{Arc, Mutex};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, OnceLock};
 
 use milena_config::BrokerConfig;
 use milena_config::quorum::split_address;
 use milena_peer::Addresses;
 use milena_peer::security::NodeCertificates;
 use milena_quorum::NodeId;
-use milena_security::{MappingRules, Principal, super_users};
+use milena_security::{CLUSTER_NAME, Client, MappingRules, Operation, Principal, ResourceType, super_users};
 use milena_tls::rustls::pki_types::CertificateDer;
 use milena_tls::rustls::{ClientConfig, ServerConfig};
 use milena_tls::{Certificate, Settings, names_host};
 use tracing::warn;
 
 use super::credentials_error::CredentialsError;
+use crate::access::Access;
+use crate::controller::Committed;
 use crate::network::listener_tls::ListenerTls;
+use crate::view::View;
 
 /// The certificate of this node, and what is known about those of others.
 pub(super) struct Certificates {
@@ -27,15 +31,15 @@ pub(super) struct Certificates {
     addresses: Addresses,
     super_users: Vec<Principal>,
     names: MappingRules,
+    access: Access,
+    /// Has the access control lists, once the node has joined its cluster.
+    pub(super) committed: OnceLock<Committed>,
 }
 
 /// The key and the authorities of `listener`; `None` if it lacks either.
 pub(super) fn settings(config: &BrokerConfig, listener: &str) -> Option<Settings> {
-    let settings = Settings::collect(|key| match key {
-        // Every node has a certificate, whatever the clients of the listener have.
-        "ssl.client.auth" => Some((key.to_owned(), "required".to_owned())),
-        _ => config.of_listener(listener, key).map(|(name, value)| (name, value.to_owned())),
-    });
+    let find = |key: &str| config.of_listener(listener, key).map(|(name, value)| (name, value.to_owned()));
+    let settings = Settings::collect(find).between_nodes();
     (settings.has_keystore() && settings.has_truststore()).then_some(settings)
 }
 
@@ -55,12 +59,39 @@ impl Certificates {
         let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
         let addresses = addresses.clone();
         let node = NodeId(config.node_id() as u64);
-        Ok(Arc::new(Self { node, tls, settings, client, addresses, super_users, names }))
+        let (access, committed) =
+            (Access::new(config, Arc::new(View::new(Arc::default())))?, OnceLock::new());
+        Ok(Arc::new(Self { node, tls, settings, client, addresses, super_users, names, access, committed }))
     }
 
     /// Reads renewed certificates as long as it is polled.
     pub(super) async fn watch(self: Arc<Self>) {
         Arc::clone(&self.tls).watch().await;
+    }
+
+    /// The host at which another node is known.
+    fn host_of(&self, node: Option<NodeId>) -> Option<String> {
+        // A single node is often `localhost`, and so are the certificates of its clients.
+        let address = self.addresses.get(node.filter(|node| *node != self.node)?)?;
+        Some(split_address(&address)?.0)
+    }
+
+    /// As in Kafka, only super users count until the access control lists are read.
+    fn has_cluster_action(&self, principal: Principal, from: IpAddr) -> bool {
+        if !self.access.has_rules() || self.super_users.contains(&principal) {
+            return true;
+        }
+        let client = Client { principal, host: from.to_canonical() };
+        let image = self.committed.get().map(Committed::image).filter(|image| image.cluster_id().is_some());
+        image.is_some_and(|image| {
+            self.access.shows_by(
+                &image,
+                &client,
+                Operation::ClusterAction,
+                ResourceType::Cluster,
+                CLUSTER_NAME,
+            )
+        })
     }
 
     /// Whether this is the subject of this node's own certificate, as where all nodes have the same one, or of an
@@ -92,9 +123,18 @@ impl NodeCertificates for Certificates {
 
     fn is_of_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>) -> bool {
         let Ok(Certificate { subject, .. }) = Certificate::read(certificate) else { return false };
-        // A single node is often `localhost`, and so are the certificates of its clients.
-        let address = node.filter(|node| *node != self.node).and_then(|node| self.addresses.get(node));
-        let host = address.and_then(|address| Some(split_address(&address)?.0));
-        self.is_trusted_subject(&subject) || host.is_some_and(|host| names_host(certificate, &host))
+        self.is_trusted_subject(&subject)
+            || self.host_of(node).is_some_and(|host| names_host(certificate, &host))
+    }
+
+    fn may_act_as_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>, from: IpAddr) -> bool {
+        // Where names are checked, the certificate of a known node has its host, or no other node could connect to it.
+        if node == Some(self.node) || self.settings.checks_names() && self.host_of(node).is_some() {
+            return false;
+        }
+        let name = Certificate::read(certificate).ok().and_then(|it| self.names.name(&it.subject));
+        name.is_some_and(|name| self.has_cluster_action(Principal::user(&name), from))
+            // Kafka's nodes are anonymous on a listener that asks for no certificate.
+            || !self.settings.requires_certificates() && self.has_cluster_action(Principal::anonymous(), from)
     }
 }

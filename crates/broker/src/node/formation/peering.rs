@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_config::quorum::join_address;
-use milena_peer::security::Mode;
+use milena_peer::security::{Credentials, Mode};
 use milena_peer::{Addresses, Identity, PeerConfig, PeerSecurity, Peers, Routes, serve_on};
 use milena_quorum::{Inbound, NodeId};
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
-use super::{CredentialsError, JoinService, credentials, own_port};
-use crate::controller::peer_mode;
+use super::node_certificates::Certificates;
+use super::{EarlierRun, JoinService, NodePort, Proving, own_port};
+use crate::controller::Committed;
 use crate::network::listeners::{self, ListenError};
 use crate::task;
 
@@ -33,17 +34,18 @@ pub(crate) struct Peering {
     pub(crate) closing: CancellationToken,
     identity: Arc<OnceLock<Identity>>,
     serving: Vec<JoinHandle<()>>,
+    certificates: Option<Arc<Certificates>>,
 }
 
 impl Peering {
     /// Opens the listener for other nodes; `None` if none is configured. It runs on the control runtime, except for
     /// bulk data, which the current runtime serves. For now only requests about this node's identity are answered.
-    /// `returns` says whether the node has been in a cluster before.
+    /// `earlier` says how the node protected it before.
     pub(crate) async fn open(
         config: &BrokerConfig,
         directory: Uuid,
         incarnation: Uuid,
-        returns: bool,
+        earlier: EarlierRun,
         control: &Handle,
     ) -> Result<Option<Self>, ListenError> {
         let Some((host, port)) = &config.quorum().listen else { return Ok(None) };
@@ -59,8 +61,13 @@ impl Peering {
             addresses.set(NodeId(voter.id as u64), voter.address.as_str());
         }
         let closing = CancellationToken::new();
-        let security = protection(config, &addresses, returns, &closing)
-            .map_err(|error| ListenError::Credentials(Box::new(error)))?;
+        let proving = Proving::load(config, earlier, &addresses);
+        let Proving { port, credentials, certificates } =
+            proving.map_err(|error| ListenError::Credentials(Box::new(error)))?;
+        if let Some(certificates) = &certificates {
+            tokio::spawn(task::until(&closing, Arc::clone(certificates).watch()));
+        }
+        let security = protection(config, port, credentials);
         let join_service =
             JoinService::new(node, directory, incarnation, address, addresses, security.clone());
         let join_service = Arc::new(join_service);
@@ -78,7 +85,14 @@ impl Peering {
             }))
         });
         let serving = serving.collect();
-        Ok(Some(Self { join_service, routes, closing, identity, serving }))
+        Ok(Some(Self { join_service, routes, closing, identity, serving, certificates }))
+    }
+
+    /// Lets the access control lists in the metadata decide which certificates are those of nodes.
+    pub(crate) fn authorize_by(&self, committed: &Committed) {
+        if let Some(certificates) = &self.certificates {
+            certificates.committed.get_or_init(|| committed.clone());
+        }
     }
 
     /// Sets the cluster, after which nodes of the cluster can call each other.
@@ -112,23 +126,17 @@ impl Peering {
 }
 
 /// How connections to other nodes are protected, until the cluster says something else.
-fn protection(
-    config: &BrokerConfig,
-    addresses: &Addresses,
-    returns: bool,
-    closing: &CancellationToken,
-) -> Result<PeerSecurity, CredentialsError> {
-    let node = NodeId(config.node_id() as u64);
-    let mode = peer_mode::at_start(config, returns);
-    let credentials = credentials::load(config, addresses, closing)?;
+fn protection(config: &BrokerConfig, port: NodePort, credentials: Option<Credentials>) -> PeerSecurity {
+    let mode = port.mode(config);
     match &credentials {
+        _ if port == NodePort::Unused => warn!(
+            "the controller listener is configured as protected, but nodes cannot recognise each other, so no other node \
+             is let in; to add nodes, set milena.peer.secret to the same text on each"
+        ),
         Some(how) if mode > Mode::Off => info!(%mode, ?how, "connections between nodes can be protected"),
-        None if mode >= Mode::Prefer && config.peer_security() != "auto" => {
-            return Err(CredentialsError::Missing(mode.name().to_owned()));
-        }
         _ => {}
     }
-    Ok(PeerSecurity::new(node, mode, credentials))
+    PeerSecurity::new(NodeId(config.node_id() as u64), mode, credentials)
 }
 
 /// The default address for other nodes: the configured host, the host by which clients of other brokers know this one,

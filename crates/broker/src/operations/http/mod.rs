@@ -6,6 +6,7 @@
 //! machine are common, and none should need an extra setting.
 
 mod answers;
+mod connections;
 mod disks;
 pub(super) mod exposition;
 mod groups;
@@ -49,14 +50,17 @@ pub(crate) use probe::ControllerProbe;
 pub(crate) use startup::Startup;
 
 use answers::answer;
+use connections::{Activity, Connections};
 use pages::HttpPeer;
-use viewers::{Viewer, Viewers};
+use viewers::{Viewer, Viewers, is_from_proxy};
 
 /// Name of the listener in settings: `listener.name.http.ssl.keystore.location`.
 const NAME: &str = "http";
 
-/// Most connections of one socket; scrapers and probes are few, and each has its own connection.
-const CONNECTIONS: usize = 64;
+/// Most connections of one socket, with those that finish a response before they make room.
+const CONNECTIONS: usize = 2 * connections::KEPT;
+/// Longest time that they get for it.
+const FINISHING: Duration = Duration::from_secs(2);
 /// Longest wait for a request's header, and therefore between two requests on a connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 /// Pause after a connection could not be accepted.
@@ -84,6 +88,14 @@ pub(crate) fn open(
         tasks.spawn(task::of(Arc::clone(&server).listen(socket, shutdown.clone())));
     }
     Ok(Some(address))
+}
+
+/// Reads the settings of the listener as [`open`] does.
+pub(crate) fn check(config: &BrokerConfig) -> Result<(), ListenError> {
+    if !config.http_listener().trim().is_empty() {
+        encryption(config)?;
+    }
+    Ok(())
 }
 
 /// The sockets of the listener; none if it is disabled or the default port is taken.
@@ -137,7 +149,7 @@ impl HttpServer {
             Ok(socket) => socket,
             Err(error) => return warn!(%error, "milena.http.listener failed"),
         };
-        let mut connections = JoinSet::new();
+        let (mut connections, mut kept) = (JoinSet::new(), Connections::default());
         loop {
             let may_accept = connections.len() < CONNECTIONS;
             let accepted = tokio::select! {
@@ -146,7 +158,7 @@ impl HttpServer {
                 accepted = socket.accept(), if may_accept => accepted,
             };
             match accepted {
-                Ok(accepted) => drop(connections.spawn(Arc::clone(&self).serve(accepted))),
+                Ok(accepted) => drop(connections.spawn(Arc::clone(&self).serve(accepted, kept.admit()))),
                 Err(error) => {
                     debug!(%error, "connection not accepted");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -155,34 +167,51 @@ impl HttpServer {
         }
     }
 
-    async fn serve(self: Arc<Self>, accepted: Accepted) {
+    async fn serve(self: Arc<Self>, accepted: Accepted, activity: Arc<Activity>) {
         let (address, is_local) = (accepted.peer().ip(), accepted.is_local());
-        let tls = match &self.tls {
-            Some(_) if is_local && is_unencrypted(&accepted).await => None,
-            tls => tls.as_deref(),
+        let opening = async {
+            let tls = match &self.tls {
+                Some(_) if is_local && is_unencrypted(&accepted).await => None,
+                tls => tls.as_deref(),
+            };
+            (handshake::open(accepted, tls).await, tls.is_some())
         };
-        let stream = match handshake::open(accepted, tls).await {
-            Ok(stream) => stream,
-            Err(error) => return debug!(%error, "HTTP connection ended"),
+        let (stream, is_encrypted) = match activity.replaced.run_until_cancelled(opening).await {
+            Some((Ok(stream), is_encrypted)) => (stream, is_encrypted),
+            Some((Err(error), _)) => return debug!(%error, "HTTP connection ended"),
+            None => return,
         };
-        let peer = HttpPeer { address, is_encrypted: tls.is_some() };
+        let peer = HttpPeer { address, is_encrypted };
         let answering = service_fn(|request: Request<Incoming>| {
-            let server = Arc::clone(&self);
+            let (server, activity) = (Arc::clone(&self), Arc::clone(&activity));
             async move {
-                if let Some(pages) = server.node.pages.get().filter(|pages| pages.serves(&request)) {
-                    return Ok(pages.answer(request, peer).await);
-                }
-                let viewer = Viewer { address, is_local, headers: request.headers() };
-                let (method, uri) = (request.method(), request.uri());
-                Ok::<_, Infallible>(answer(&*server.node, &server.viewers, &viewer, method, uri).await)
+                activity.set_busy(true);
+                let response = match server.node.pages.get().filter(|pages| pages.serves(&request)) {
+                    Some(pages) => pages.answer(request, peer).await,
+                    None => {
+                        let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+                        let is_local = is_local && !is_from_proxy(address, headers);
+                        let viewer = Viewer { address, is_local, headers };
+                        answer(&*server.node, &server.viewers, &viewer, method, uri).await
+                    }
+                };
+                activity.set_busy(false);
+                Ok::<_, Infallible>(response)
             }
         });
         let serving = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
             .serve_connection(TokioIo::new(stream), answering);
-        if let Err(error) = serving.await {
-            debug!(%error, "HTTP connection ended");
+        let mut serving = std::pin::pin!(serving);
+        match activity.replaced.run_until_cancelled(serving.as_mut()).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) => debug!(%error, "HTTP connection ended"),
+            None => {
+                // Closes an idle connection at once, and another one after its response.
+                serving.as_mut().graceful_shutdown();
+                let _ = tokio::time::timeout(FINISHING, serving).await;
+            }
         }
     }
 }

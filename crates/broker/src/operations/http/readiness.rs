@@ -44,6 +44,7 @@ impl Readiness {
         if let Some(liveness) = &services.cluster.liveness {
             readiness.needed_by = votes_needed(rafts, liveness);
         }
+        readiness.reasons.extend(services.tokens.iter().filter_map(|tokens| tokens.missing_keys()));
         // Without a lease this broker acknowledges nothing, even if its metadata shows it as a leader.
         if !services.partitions.may_lead() {
             readiness.reasons.push("holds no lease of the controller".to_owned());

@@ -9,14 +9,18 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::HeaderMap;
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, HOST};
+use hyper::http::uri::Authority;
 use milena_config::BrokerConfig;
-use milena_security::{CLUSTER_NAME, Client, Login, Mechanism, Operation, Principal, ResourceType, Step};
+use milena_security::{
+    CLUSTER_NAME, Client, Login, Mechanism, Operation, Principal, ResourceType, Step, proxy,
+};
 use tracing::{info, warn};
 
 use super::probe::Probed;
 use crate::access::{Access, AccessError};
 use crate::network::listener_sasl::ListenerSasl;
+use crate::network::listeners::machine_name;
 use crate::network::sasl_settings::SaslSettings;
 use crate::random;
 use crate::view::View;
@@ -125,6 +129,21 @@ impl Users {
             Err(Denied::Permission(client.principal))
         }
     }
+}
+
+/// Whether a request from this machine was passed on by a proxy. One that adds no header, such as a sidecar, still shows:
+/// it connects over loopback and asks for another host.
+pub(super) fn is_from_proxy(address: IpAddr, headers: &HeaderMap) -> bool {
+    let authority = headers.get(HOST).and_then(|it| Authority::try_from(it.as_bytes()).ok());
+    let host = authority.map(|it| it.host().trim_matches(['[', ']']).to_ascii_lowercase());
+    // Connections to these also come over loopback.
+    let is_own = |host: &str| {
+        proxy::is_loopback_host(host)
+            || host.parse().is_ok_and(|it: IpAddr| it.is_unspecified())
+            || host.eq_ignore_ascii_case(&machine_name())
+    };
+    proxy::HEADERS.iter().any(|name| headers.contains_key(*name))
+        || address.to_canonical().is_loopback() && host.is_some_and(|host| !is_own(&host))
 }
 
 /// User and password of a request (RFC 7617), as a token of PLAIN.

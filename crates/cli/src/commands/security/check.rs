@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use clap::Args;
-use milena_broker::NodeProof;
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_tls::Settings;
@@ -56,7 +55,7 @@ impl Report {
     fn of(loaded: &Loaded) -> Outcome<Self> {
         let config = &loaded.broker;
         let refused = |error: &dyn std::error::Error| Failure::new(error.to_string());
-        let proof = NodeProof::of(config).map_err(|error| refused(&error))?;
+        let node_port = milena_broker::check_security(config).map_err(|error| refused(&error))?;
         let jaas_file = config.jaas_file().map(|file| match outside::read_text(file) {
             Ok(text) => Ok((file, text)),
             Err(error) => Err(Failure::new(format!("cannot read {file}: {error}"))),
@@ -70,14 +69,14 @@ impl Report {
         let certificates = names.into_iter().map(|listener| held(config, listener)).collect::<Result<_, _>>();
         let node = Node {
             config,
-            proof,
+            node_port,
             first_user: loaded.first_user.as_ref(),
             jaas_file: jaas_file.as_ref().map(|(name, text)| (*name, text.as_str())),
             certificates: certificates.map_err(|error| refused(&error))?,
             now: SystemTime::now(),
             new_secret: &|| random_text().unwrap_or_else(|_| "SECRET".to_owned()),
         };
-        Ok(Self { ports: Port::all(config, proof), findings: findings(&node) })
+        Ok(Self { ports: Port::all(config, node_port), findings: findings(&node) })
     }
 }
 

@@ -117,3 +117,22 @@ async fn while_a_node_starts_its_users_are_unknown() {
     let viewers = viewers(&[("milena.http.auth", "basic")]);
     assert_eq!(get(&Node(None), &viewers, "10.0.0.1", "jack:pa:il", "/metrics").await.0, 503);
 }
+
+#[test]
+fn requests_that_a_proxy_passes_on_are_not_local() {
+    for (address, given, want) in [
+        ("127.0.0.1", &[("host", "localhost:9644")][..], false),
+        ("::1", &[("host", "[::1]:9644")], false),
+        ("127.0.0.1", &[("host", "0.0.0.0:9644")], false),
+        ("127.0.1.1", &[("host", &machine_name())], false),
+        ("127.0.0.1", &[], false),
+        ("10.0.0.5", &[("host", "broker-1:9644")], false),
+        ("127.0.0.1", &[("host", "localhost:9644"), ("x-forwarded-for", "192.0.2.7")], true),
+        ("10.0.0.5", &[("host", "broker-1:9644"), ("via", "1.1 proxy")], true),
+        ("127.0.0.1", &[("host", "kafka.example")], true),
+        ("127.0.0.6", &[("host", "10.0.0.5:9644")], true),
+    ] {
+        let headers = given.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        assert_eq!(is_from_proxy(address.parse().unwrap(), &headers.collect()), want, "{address} {given:?}");
+    }
+}
