@@ -2,10 +2,11 @@
 """A controller listener with SSL is closed from the first byte, and nodes recognise each other as Kafka's do."""
 
 import json
+import shutil
 import subprocess
 
 import pytest
-from harness.broker import KIND, MILENA, Broker
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import Authority
 from harness.cluster import Cluster
 from harness.drivers import await_line, until
@@ -115,6 +116,40 @@ def test_start_and_check_refuse_the_same_settings(tmp_path, settings, reason):
         broker.start()
     code, words = milena("security", "check", *broker.milena_command()[2:])
     assert code == 1 and reason in words, words
+
+
+def test_check_asks_the_running_node(tmp_path):
+    cluster, _ = encrypted(tmp_path, UNCHECKED_NAMES)
+    flags = cluster.brokers[1].milena_command()[2:]
+
+    def stranger():
+        ports = json.loads(milena("security", "check", "--format", "json", *flags)[1])["ports"]
+        return next(port["stranger"] for port in ports if port["name"] == "nodes")
+
+    with cluster:
+        assert stranger() == "nothing"
+        lower = ("--entity-type", "brokers", "--entity-default", "--add-config", "milena.peer.security=prefer")
+        code, words = milena("kafka-configs", "--alter", *lower, "--bootstrap-server", cluster.bootstrap)
+        assert code == 0, words
+        until(lambda: stranger() == "everything", 30, lambda: "the port is still called closed")
+
+
+def test_check_takes_the_settings_that_a_start_script_gave(tmp_path):
+    # A program of its own, so that the brokers of other tests are not found.
+    program, script, port = tmp_path / "milena", tmp_path / "docker/run", free_port(2)
+    shutil.copy(MILENA, program)
+    script.parent.mkdir()
+    script.symlink_to(program)
+    variables = {"KAFKA_LOG_DIRS": str(tmp_path / "data"), "KAFKA_MILENA_HTTP_LISTENER": ""}
+    listeners = f"KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:{port}"
+    with subprocess.Popen([script, listeners], env=variables, stdout=subprocess.PIPE, text=True) as broker:
+        try:
+            assert any("Server started" in line for line in broker.stdout)
+            command = [program, "security", "check", "--format", "json"]
+            done = subprocess.run(command, env={"KAFKA_NODE_ID": "7"}, capture_output=True, timeout=60, check=False)
+        finally:
+            broker.kill()
+    assert [it["address"] for it in json.loads(done.stdout)["ports"]] == [f"127.0.0.1:{port}"]
 
 
 def test_cluster_that_runs_with_an_open_port_goes_on_and_is_unhealthy_until_it_is_mended(tmp_path):

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use milena_config::container;
 use milena_config::load::{Loaded, Sources};
 
-use crate::outside::{self, Outside};
+use crate::outside::{self, WithVariables};
 
 /// Where settings come from, beside the environment.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct SettingsArgs {
     /// Properties file with Kafka's settings.
     #[arg(long, short, value_name = "FILE")]
@@ -29,9 +29,14 @@ impl SettingsArgs {
 
     /// The settings of these sources and of the environment. The error is for people.
     pub fn load(self) -> Result<Loaded, String> {
+        self.load_with(outside::variables().collect())
+    }
+
+    /// The same with the variables of another process.
+    pub fn load_with(self, environment: Vec<(String, String)>) -> Result<Loaded, String> {
         load(Sources {
             file: self.config.as_deref().map(read).transpose()?,
-            environment: outside::variables().collect(),
+            environment,
             set: self.set,
             data_dir: self.data_dir,
             container: false,
@@ -49,7 +54,8 @@ pub fn of_container(environment: Vec<(String, String)>) -> Result<Loaded, String
 }
 
 fn load(sources: Sources) -> Result<Loaded, String> {
-    sources.load_with(&Outside).map_err(|error| error.to_string())
+    let outside = WithVariables(sources.environment.clone());
+    sources.load_with(&outside).map_err(|error| error.to_string())
 }
 
 /// Name and text of a properties file.

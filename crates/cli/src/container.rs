@@ -13,6 +13,11 @@ pub fn is_start_script(called: &OsStr) -> bool {
     Path::new(called).ends_with("docker/run")
 }
 
+/// Whether this is the program of the image.
+pub fn is_in_image() -> bool {
+    platform::own_program().is_ok_and(|program| program == Path::new("/opt/kafka/bin/milena"))
+}
+
 /// Whether this process is in a container whose broker was started by that script.
 pub fn is_here() -> bool {
     platform::command_line(1).iter().any(|word| is_start_script(word))

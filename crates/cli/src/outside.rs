@@ -18,6 +18,15 @@ pub fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().map(move |(name, value)| (decode(name), decode(value)))
 }
 
+/// The same of another process, as they were at its start.
+pub fn variables_of(pid: u32) -> io::Result<Vec<(String, String)>> {
+    let variable = |pair: &[u8]| {
+        let at = pair.iter().position(|byte| *byte == b'=')?;
+        Some((text::decode(pair[..at].to_vec()), text::decode(pair[at + 1..].to_vec())))
+    };
+    Ok(crate::platform::environment(pid)?.split(|byte| *byte == 0).filter_map(variable).collect())
+}
+
 /// Reads what settings refer to by `config.providers`.
 #[derive(Debug, Clone, Copy)]
 pub struct Outside;
@@ -33,5 +42,23 @@ impl providers::Outside for Outside {
 
     fn real_path(&self, path: &Path) -> Option<PathBuf> {
         path.canonicalize().ok()
+    }
+}
+
+/// The same with given variables, of which later ones win.
+#[derive(Debug)]
+pub struct WithVariables(pub Vec<(String, String)>);
+
+impl providers::Outside for WithVariables {
+    fn variable(&self, name: &str) -> Option<String> {
+        self.0.iter().rfind(|(it, _)| it == name).map(|(_, value)| value.clone())
+    }
+
+    fn read(&self, file: &Path) -> Result<Vec<u8>, String> {
+        Outside.read(file)
+    }
+
+    fn real_path(&self, path: &Path) -> Option<PathBuf> {
+        Outside.real_path(path)
     }
 }

@@ -58,6 +58,11 @@ pub fn command_line(pid: u32) -> Vec<OsString> {
     words.map(|word| OsString::from_vec(word.to_vec())).collect()
 }
 
+/// The variables that a process was started with, each as `NAME=value` and a zero byte.
+pub fn environment(pid: u32) -> io::Result<Vec<u8>> {
+    fs::read(format!("/proc/{pid}/environ"))
+}
+
 /// The directory that a process runs in, if it is known.
 pub fn working_directory(pid: u32) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/cwd")).ok()

@@ -8,6 +8,7 @@ mod certificates;
 mod findings;
 mod passwords;
 mod ports;
+mod running;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use milena_config::first_user::FirstUser;
 pub use certificates::Held;
 pub use findings::{Finding, Severity, findings};
 pub use ports::{Port, open_to_everyone};
+pub use running::in_force;
 
 /// A node by its settings and files.
 pub struct Node<'a> {

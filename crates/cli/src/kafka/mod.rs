@@ -8,6 +8,7 @@ mod acls;
 mod add_scram;
 mod await_topic;
 mod broker_api_versions;
+pub mod broker_process;
 mod cluster_tool;
 mod config_entity;
 mod configs;

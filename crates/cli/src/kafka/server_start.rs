@@ -38,7 +38,8 @@ pub struct Call {
     daemon: bool,
     /// The properties file.
     pub file: String,
-    overrides: Vec<String>,
+    /// Settings that win over it.
+    pub overrides: Vec<String>,
 }
 
 impl Call {

@@ -10,9 +10,10 @@ use serde::Serialize;
 
 use super::init::random_text;
 use crate::broker_settings::{self, SettingsArgs};
-use crate::exposure::{Finding, Held, Node, Port, Severity, findings};
+use crate::exposure::{Finding, Held, Node, Port, Severity, findings, in_force};
 use crate::failure::{Failure, Outcome};
-use crate::output::{self, Align, Format, Table};
+use crate::kafka::broker_process::BrokerProcess;
+use crate::output::{self, Align, Format, Table, complain};
 use crate::{container, outside};
 
 /// Exit code if strangers can read or change data.
@@ -37,11 +38,7 @@ struct Report {
 impl CheckArgs {
     /// Runs the command.
     pub fn run(self) -> Outcome {
-        let loaded = match self.settings.is_empty() && container::is_here() {
-            true => broker_settings::of_container(outside::variables().collect()),
-            false => self.settings.load(),
-        };
-        let report = Report::of(&loaded.map_err(Failure::new)?)?;
+        let report = Report::of(&load(self.settings).map_err(Failure::new)?)?;
         output::print(self.format, &report, tables)?;
         match report.findings.first().map(|finding| finding.level) {
             None => Ok(()),
@@ -51,11 +48,39 @@ impl CheckArgs {
     }
 }
 
+/// Without flags, the settings of the broker that runs here: a start script may have given it others than this command
+/// has. Outside of the image, variables of this command count as flags.
+fn load(flags: SettingsArgs) -> Result<Loaded, String> {
+    let is_in_container = container::is_in_image() || container::is_here();
+    let has_variables =
+        || outside::variables().any(|(name, _)| name.starts_with("KAFKA_") && name != "KAFKA_OPTS");
+    if !flags.is_empty() {
+        return flags.load();
+    }
+    let is_meant = |it: &BrokerProcess| is_in_container || it.script_arguments.is_some() || !has_variables();
+    let mut running: Vec<_> = BrokerProcess::all().filter(is_meant).collect();
+    match running.pop() {
+        Some(broker) if running.is_empty() => {
+            complain!("note: these are the settings of the running broker, process {}", broker.pid);
+            return broker.load();
+        }
+        Some(_) => {
+            complain!("warning: several brokers run here, and none of them is checked; give the flags of one")
+        }
+        None if is_in_container => {
+            complain!("warning: this user sees no running broker; what a start script sets is not checked");
+        }
+        None => {}
+    }
+    if is_in_container { broker_settings::of_container(outside::variables().collect()) } else { flags.load() }
+}
+
 impl Report {
     fn of(loaded: &Loaded) -> Outcome<Self> {
         let config = &loaded.broker;
         let refused = |error: &dyn std::error::Error| Failure::new(error.to_string());
         let node_port = milena_broker::check_security(config).map_err(|error| refused(&error))?;
+        let node_port = node_port.map(|expected| in_force(config, expected));
         let jaas_file = config.jaas_file().map(|file| match outside::read_text(file) {
             Ok(text) => Ok((file, text)),
             Err(error) => Err(Failure::new(format!("cannot read {file}: {error}"))),
