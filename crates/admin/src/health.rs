@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_client::Client;
-use milena_reports::{HostReport, ReportQuery};
+use milena_reports::{BrokerCondition, HostReport, ReportQuery};
 use serde::Serialize;
 
 use crate::cluster::{self, Ailing, Members, Quorum};
+use crate::conditions::{self, Fenced};
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
 use crate::{counted, reports, topics};
@@ -52,9 +53,10 @@ impl Health {
         let topics = topics::list(client).await?;
         let min_isr = cluster::min_isr(client, &topics).await?;
         let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(client).await?);
-        let judged = Self::judge(&members, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
         let reached = members.brokers.iter().filter(|it| !it.fenced && !misadvertised.contains_key(&it.id));
         let reached: Vec<_> = reached.map(|it| it.id).collect();
+        let fenced = Fenced::of(client, &members, &reached).await;
+        let judged = Self::judge(&members, &fenced, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
         let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
         let judged = judged.with_open_node_ports(hosts.values().flatten());
@@ -63,7 +65,7 @@ impl Health {
 
     /// The same from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
-        Self::judge(&found.members, found.quorum.as_ref(), found.unhealthy(), 1)
+        Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
     }
@@ -91,7 +93,13 @@ impl Health {
 
     /// Partitions at `min.insync.replicas` are reported without counting as a fault: writes still succeed, and they already
     /// count as under-replicated. Partitions with a single replica are only reported too, because that may be intended.
-    fn judge(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Self {
+    fn judge(
+        members: &Members,
+        fenced: &Fenced,
+        quorum: Option<&Quorum>,
+        ailing: Ailing,
+        wanted: usize,
+    ) -> Self {
         let fenced_brokers: Vec<i32> =
             members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
         let live = members.brokers.len() - fenced_brokers.len();
@@ -103,8 +111,24 @@ impl Health {
         if live < wanted {
             reasons.push(format!("{} of {wanted} alive", counted(live, "broker")));
         }
-        if !fenced_brokers.is_empty() {
-            reasons.push(format!("{} fenced", counted(fenced_brokers.len(), "broker")));
+        let missed: Vec<_> = fenced_brokers
+            .iter()
+            .map(|id| fenced.get(*id))
+            .filter(|it| !conditions::is_retired(it))
+            .collect();
+        if !missed.is_empty() {
+            reasons.push(format!("{} fenced", counted(missed.len(), "broker")));
+        }
+        for broker in missed {
+            match broker.condition {
+                BrokerCondition::DiskFull => {
+                    reasons.push(format!("the disk of broker {} is full", broker.id))
+                }
+                BrokerCondition::DiskStandsStill => {
+                    reasons.push(format!("the disk of broker {} stands still", broker.id))
+                }
+                _ => {}
+            }
         }
         for (partitions, what) in [
             (&ailing.offline, "without a leader"),
@@ -170,28 +194,47 @@ mod tests {
         }
     }
 
+    fn judged(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Health {
+        Health::judge(members, &Fenced::default(), quorum, ailing, wanted)
+    }
+
+    #[test]
+    fn full_disk_is_named_and_drained_broker_is_not_missed() {
+        for (condition, drained, want) in [
+            (BrokerCondition::DiskFull, false, &["1 broker fenced", "the disk of broker 2 is full"][..]),
+            (BrokerCondition::Stopped, false, &["1 broker fenced"]),
+            (BrokerCondition::Stopped, true, &[]),
+        ] {
+            let fenced = Fenced([(2, milena_reports::BrokerReport { id: 2, condition, drained })].into());
+            assert_eq!(
+                Health::judge(&members(&[false, true]), &fenced, None, Ailing::default(), 1).reasons,
+                want
+            );
+        }
+    }
+
     #[test]
     fn health_names_what_is_wrong() {
         let all = members(&[false, false, false]);
-        assert!(Health::judge(&all, None, Ailing::default(), 3).healthy);
-        assert_eq!(Health::judge(&all, None, Ailing::default(), 4).reasons, ["3 brokers of 4 alive"]);
+        assert!(judged(&all, None, Ailing::default(), 3).healthy);
+        assert_eq!(judged(&all, None, Ailing::default(), 4).reasons, ["3 brokers of 4 alive"]);
         let ailing = Ailing {
             under_replicated: vec!["t-0".to_owned(), "t-1".to_owned()],
             at_min_isr: vec!["t-0".to_owned()],
             ..Default::default()
         };
-        let health = Health::judge(&members(&[false, true, false]), None, ailing, 1);
+        let health = judged(&members(&[false, true, false]), None, ailing, 1);
         assert_eq!(health.reasons, ["1 broker fenced", "2 partitions under-replicated"]);
         assert_eq!(health.fenced_brokers, [2]);
         let nobody = Members { controller: None, ..members(&[false]) };
-        assert_eq!(Health::judge(&nobody, None, Ailing::default(), 1).reasons, ["no controller is known"]);
+        assert_eq!(judged(&nobody, None, Ailing::default(), 1).reasons, ["no controller is known"]);
     }
 
     #[test]
     fn single_replicas_are_told_where_there_could_be_more() {
         for (fenced, want) in [(&[false, false, false][..], vec!["t-0"]), (&[false, false], vec![])] {
             let ailing = Ailing { single_replica: vec!["t-0".to_owned()], ..Default::default() };
-            let health = Health::judge(&members(fenced), None, ailing, 1);
+            let health = judged(&members(fenced), None, ailing, 1);
             assert_eq!(
                 (health.healthy, health.single_replica),
                 (true, want.into_iter().map(str::to_owned).collect())
@@ -205,7 +248,7 @@ mod tests {
             let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
             let voters = (1..).zip(heard).map(voter).collect();
             let quorum = Quorum { leader, epoch: 1, high_watermark: 5, voters, observers: Vec::new() };
-            Health::judge(&members(&[false, false, false]), Some(&quorum), Ailing::default(), 1).reasons
+            judged(&members(&[false, false, false]), Some(&quorum), Ailing::default(), 1).reasons
         };
         assert_eq!(judge(Some(1), [90_000, 89_900, 89_900]), [""; 0]);
         assert_eq!(judge(Some(1), [90_000, 80_000, 89_900]), ["1 of 3 voters silent: node 2"]);

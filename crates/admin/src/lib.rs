@@ -3,6 +3,7 @@
 pub mod acls;
 pub mod balance;
 pub mod cluster;
+pub mod conditions;
 pub mod configs;
 pub mod delegation_tokens;
 pub mod diagnosis;
@@ -12,6 +13,7 @@ pub mod explained;
 pub mod failure;
 pub mod group_offsets;
 pub mod health;
+pub mod incidents;
 pub mod lag;
 pub mod log_dirs;
 pub mod offset_spec;

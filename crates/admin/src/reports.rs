@@ -45,6 +45,7 @@ pub async fn lags(client: &Client, group: Option<&str>) -> Option<BTreeMap<Strin
                     sum.catch_up_seconds =
                         sum.catch_up_seconds.zip(part.catch_up_seconds).map(|(a, b)| a.max(b));
                     sum.partitions.extend(part.partitions);
+                    sum.history = sum.history.iter().zip(part.history).map(|(a, b)| a + b).collect();
                 }
             }
         }

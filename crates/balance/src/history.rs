@@ -79,7 +79,8 @@ struct LeaderCounters {
 }
 
 impl History {
-    /// Takes the state of the cluster at the start of a round. Brokers that did not answer are absent from `samples`.
+    /// Takes the state of the cluster at the start of a round. Brokers that did not answer are absent from `samples`,
+    /// and so are fenced ones, unless a full disk is the reason.
     pub fn observe(
         &mut self,
         image: &Image,

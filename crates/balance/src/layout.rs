@@ -90,6 +90,15 @@ pub(crate) struct PlannedPartition<'a> {
     pub(crate) weight: Weight,
     /// Whether it may move for a cause that could wait.
     pub(crate) is_movable: bool,
+    /// Whether this plan moves one of its replicas.
+    pub(crate) is_planned: bool,
+}
+
+impl BrokerSummary {
+    /// Whether it runs, and is down only because its disk is full.
+    pub fn is_full(&self) -> bool {
+        self.state == BrokerState::Down && self.disk_use.is_some()
+    }
 }
 
 impl BrokerState {
@@ -124,7 +133,8 @@ impl<'a> Layout<'a> {
                     replicas: record.target().into_iter().map(|id| layout.position(id)).collect(),
                     weight: [1.0, history.size_bytes as f64, history.traffic.unwrap_or(0.0)],
                     history,
-                    is_movable: is_movable(record, policy),
+                    is_movable: is_movable(record, policy, None),
+                    is_planned: false,
                 });
             }
             layout.topics.push(first..layout.partitions.len());
@@ -156,7 +166,7 @@ impl<'a> Layout<'a> {
     pub(crate) fn move_replica(&mut self, at: usize, from: usize, to: usize) {
         let partition = &mut self.partitions[at];
         partition.replicas.iter_mut().filter(|it| **it == from).for_each(|it| *it = to);
-        partition.is_movable = false;
+        (partition.is_movable, partition.is_planned) = (false, true);
         self.brokers[from].add(partition, -1);
         self.brokers[to].add(partition, 1);
         self.brokers[to].peak_bytes += partition.bytes();
@@ -251,8 +261,10 @@ pub(crate) fn copy_raises_minimum(record: &Partition) -> bool {
     record.min_insync_replicas as usize > record.replicas.len() - record.removing.len()
 }
 
-fn is_movable(record: &Partition, policy: &Policy) -> bool {
-    let is_healthy = record.isr.len() == record.replicas.len() && !record.recovering;
+/// Whether a partition may move for a cause that could wait. The replica on `excused` need not be in sync.
+pub(crate) fn is_movable(record: &Partition, policy: &Policy, excused: Option<BrokerId>) -> bool {
+    let is_in_sync = |id: &BrokerId| record.isr.contains(id) || Some(*id) == excused;
+    let is_healthy = record.replicas.iter().all(is_in_sync) && record.leader.is_some() && !record.recovering;
     let is_at_rest = !record.is_reassigning() && record.moving.is_none();
     let is_allowed = policy.moves_manual_assignments || !record.assigned_manually;
     is_healthy && is_at_rest && is_allowed && !copy_raises_minimum(record)

@@ -63,6 +63,8 @@ pub struct Move {
 pub enum Wait {
     Level,
     Down { broker: BrokerId, left_ms: i64 },
+    Full { broker: BrokerId, left_ms: i64 },
+    DiskFills { broker: BrokerId, left_ms: i64 },
     Outage { down: usize, brokers: usize },
     Settling { left_ms: i64 },
     NoSample(BrokerId),
@@ -123,6 +125,16 @@ impl fmt::Display for Wait {
             Self::Down { broker, left_ms } => {
                 write!(f, "broker {broker} is down; it counts as dead in {} s", seconds(left_ms))
             }
+            Self::Full { broker, left_ms } => write!(
+                f,
+                "broker {broker} is fenced while its disk is full; all its replicas move in {} s if that lasts",
+                seconds(left_ms)
+            ),
+            Self::DiskFills { broker, left_ms } => write!(
+                f,
+                "the disk of broker {broker} is filling up; it is relieved in {} s if that lasts",
+                seconds(left_ms)
+            ),
             Self::Outage { down, brokers } => write!(
                 f,
                 "{down} of {brokers} brokers are down; only partitions with one in-sync replica or too few are repaired"

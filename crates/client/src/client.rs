@@ -38,6 +38,8 @@ struct Inner {
     connections: Mutex<HashMap<(Address, Lane), Arc<Place>>>,
     /// Broker id by key type and key.
     coordinators: Mutex<HashMap<(i8, String), i32>>,
+    /// Addresses of brokers that the metadata leaves out: [`Client::reach_fenced`].
+    fenced: Mutex<HashMap<i32, Address>>,
     /// Addresses that did not answer the last time, the latest last. Bounded by the addresses there are.
     silent: Mutex<Vec<Silent>>,
 }
@@ -61,6 +63,8 @@ enum Lane {
     Fetches,
     /// Requests to coordinators: JoinGroup and SyncGroup wait for the other members.
     Coordinators,
+    /// Requests to a fenced broker. Its metadata may be old, so it gets none that any broker could answer.
+    Fenced,
 }
 
 impl Lane {
@@ -89,6 +93,7 @@ impl Client {
                 metadata: Mutex::default(),
                 connections: Mutex::default(),
                 coordinators: Mutex::default(),
+                fenced: Mutex::default(),
                 silent: Mutex::default(),
             }),
         };
@@ -99,6 +104,13 @@ impl Client {
     /// As given to [`Client::connect`].
     pub fn options(&self) -> &ClientOptions {
         &self.inner.options
+    }
+
+    /// Lets [`Target::Broker`] reach these brokers by id, host and port while they are fenced, in place of those of an
+    /// earlier call.
+    pub fn reach_fenced(&self, brokers: impl IntoIterator<Item = (i32, String, u16)>) {
+        let addresses = brokers.into_iter().map(|(id, host, port)| (id, Address { host, port }));
+        *self.inner.fenced.lock().unwrap() = addresses.collect();
     }
 
     /// Sends `request` in the highest version that both sides speak.
@@ -341,8 +353,10 @@ impl Client {
         drop(known);
         // Brokers that are gone, or moved, leave no connection behind.
         let mut connections = self.inner.connections.lock().unwrap();
-        connections.retain(|(address, _), _| {
-            self.inner.bootstrap.contains(address)
+        let has_fenced = !self.inner.fenced.lock().unwrap().is_empty();
+        connections.retain(|(address, lane), _| {
+            (has_fenced && *lane == Lane::Fenced)
+                || self.inner.bootstrap.contains(address)
                 || metadata.brokers.values().any(|it| it.host == address.host && it.port == address.port)
         });
         (metadata, failed)
@@ -363,6 +377,10 @@ impl Client {
             },
         };
         let address = self.metadata().address(id);
+        let fenced = address.is_err().then(|| self.inner.fenced.lock().unwrap().get(&id).cloned());
+        if let Some(address) = fenced.flatten() {
+            return self.connection_to(address, Lane::Fenced).await;
+        }
         let address = match address {
             Ok(address) => address,
             Err(_) => self.ask_metadata(&[], false).await?.address(id)?,

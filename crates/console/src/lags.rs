@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_admin::share_offsets::{self, InFlight};
 use milena_admin::{TopicPartition, group_offsets, reports, time};
-use milena_reports::{ReportQuery, TopicLag};
+use milena_reports::{GroupLag, ReportQuery, TopicLag};
 
 use crate::http::PageResult;
 use crate::records::fetch;
@@ -19,9 +19,9 @@ const BEHIND_SECONDS: f64 = 60.0;
 /// Most records that are fetched for their time: those of the highest lags.
 const DATED: usize = 100;
 /// Groups that are asked for at once.
-const GROUPS_AT_ONCE: usize = 50;
-/// Longest wait for the list of share groups, which needs an answer of every broker.
-const LISTED_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const GROUPS_AT_ONCE: usize = 50;
+/// Longest wait for the list of groups, which needs an answer of every broker.
+pub(crate) const LISTED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The lag in one or more partitions, ordered by age.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,11 +148,11 @@ async fn of_consumers(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Lags
     Ok(lags)
 }
 
-/// The positions of one group, and the seconds until it has caught up if that is known.
+/// The positions of one group, and what its brokers report if they do.
 pub(crate) async fn of_group(
     visit: &Visit<'_>,
     group: &str,
-) -> PageResult<(Vec<GroupPosition>, Option<f64>)> {
+) -> PageResult<(Vec<GroupPosition>, Option<GroupLag>)> {
     let mut positions = committed(visit, group).await?;
     count(visit, &mut positions).await;
     let Some(report) = reports::lags(visit.client, Some(group)).await.and_then(|mut it| it.remove(group))
@@ -162,11 +162,11 @@ pub(crate) async fn of_group(
     };
     let ages: BTreeMap<_, _> = report
         .partitions
-        .into_iter()
-        .map(|it| (TopicPartition::new(it.topic, it.partition), (it.seconds * 1000.0) as i64))
+        .iter()
+        .map(|it| (TopicPartition::new(&*it.topic, it.partition), (it.seconds * 1000.0) as i64))
         .collect();
     positions.iter_mut().for_each(|it| it.behind.age_ms = ages.get(&it.partition).copied());
-    Ok((positions, report.catch_up_seconds))
+    Ok((positions, Some(report)))
 }
 
 async fn committed(visit: &Visit<'_>, group: &str) -> PageResult<Vec<GroupPosition>> {

@@ -86,6 +86,16 @@ pub struct GroupFacts {
 }
 
 impl GroupFacts {
+    /// By its state, which a list of groups has too.
+    pub(crate) fn has_members(&self) -> bool {
+        !matches!(self.state.as_str(), "Empty" | "Dead")
+    }
+
+    /// The partitions that its members hold.
+    pub(crate) fn assigned(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.members.iter().flat_map(|member| &member.assignment)
+    }
+
     /// The offsets that a group of this type keeps.
     pub(crate) fn offsets(&self) -> OffsetKind {
         if self.kind == "share" { OffsetKind::ShareStart } else { OffsetKind::Committed }

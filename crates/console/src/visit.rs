@@ -8,6 +8,7 @@ use std::time::Instant;
 use futures_util::future::join_all;
 use maud::Markup;
 use milena_admin::cluster::Members;
+use milena_admin::conditions::Fenced;
 use milena_admin::offsets::{self, at};
 use milena_admin::topics::{self, TopicDescription};
 use milena_admin::{TopicPartition, log_dirs};
@@ -113,6 +114,14 @@ impl Visit<'_> {
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
         let answer = self.client.send_to(Target::Any, request).await;
         answer.ok().is_none_or(|it| it.cluster_authorized_operations & operation.bit() != 0)
+    }
+
+    /// Why brokers are fenced, as far as the viewer may know.
+    pub async fn fenced(&self) -> Fenced {
+        match self.members.brokers.iter().any(|it| it.fenced) && self.may(Operation::Describe).await {
+            true => Fenced::of(self.client, &self.members, &self.live).await,
+            false => Fenced::unknown(&self.members),
+        }
     }
 
     /// The brokers that are not fenced and yet do not answer: without a majority of voters no broker is fenced.

@@ -2,9 +2,13 @@
 //!
 //! Releases differ during an upgrade, so fields are only added, and a missing one has its default.
 
+mod brokers;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+pub use brokers::{BrokerCondition, BrokerReport, StopReport};
 
 /// The report that a client asks for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -24,6 +28,8 @@ pub enum ReportQuery {
     Traffic,
     /// The names of the topics that have settings of their own.
     ConfiguredTopics,
+    /// A list of [`BrokerReport`]: all brokers as this one hears them.
+    Brokers,
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.
@@ -48,6 +54,29 @@ pub struct TrafficReport {
     pub topics: Vec<(String, TrafficCounts)>,
     /// By client id, user and address.
     pub clients: Vec<([String; 3], TrafficCounts)>,
+    /// By how much the counters have grown lately. Release 0.5.0 does not tell.
+    pub recent: Option<RecentTraffic>,
+}
+
+/// The traffic of a broker in the last seconds.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RecentTraffic {
+    /// The time that the counts cover, up to now.
+    pub seconds: f64,
+    /// By name.
+    pub topics: Vec<(String, TrafficCounts)>,
+    /// The busiest partitions, by topic and number.
+    pub partitions: Vec<(String, i32, TrafficCounts)>,
+    /// By client id, user and address.
+    pub clients: Vec<([String; 3], TrafficCounts)>,
+    /// The traffic of all topics in each [`RecentTraffic::STEP_SECONDS`], the newest first.
+    pub history: Vec<TrafficCounts>,
+}
+
+impl RecentTraffic {
+    /// The time that an entry of the history covers.
+    pub const STEP_SECONDS: u64 = 15;
 }
 
 /// Counters of a topic or a client.
@@ -60,6 +89,33 @@ pub struct TrafficCounts {
     pub bytes_in: u64,
     /// Bytes of the records that were read.
     pub bytes_out: u64,
+}
+
+impl TrafficCounts {
+    /// The growth since `earlier`. Counters that are lower have begun anew.
+    pub fn since(self, earlier: Self) -> Self {
+        let grown = || {
+            Some(Self {
+                count: self.count.checked_sub(earlier.count)?,
+                bytes_in: self.bytes_in.checked_sub(earlier.bytes_in)?,
+                bytes_out: self.bytes_out.checked_sub(earlier.bytes_out)?,
+            })
+        };
+        grown().unwrap_or(self)
+    }
+
+    /// Bytes in both directions.
+    pub fn bytes(self) -> u64 {
+        self.bytes_in + self.bytes_out
+    }
+}
+
+impl std::ops::AddAssign for TrafficCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.count += other.count;
+        self.bytes_in += other.bytes_in;
+        self.bytes_out += other.bytes_out;
+    }
 }
 
 /// The lag of a group in the partitions that a broker leads.
@@ -76,6 +132,13 @@ pub struct GroupLag {
     pub catch_up_seconds: Option<f64>,
     /// Its committed offsets.
     pub partitions: Vec<OffsetAge>,
+    /// Its lag at each [`GroupLag::STEP_SECONDS`] before now, the newest first. Only in the report of one group.
+    pub history: Vec<i64>,
+}
+
+impl GroupLag {
+    /// The time between two entries of the history.
+    pub const STEP_SECONDS: u64 = 10;
 }
 
 /// The age of the record at a committed offset.
@@ -110,6 +173,22 @@ pub struct TimelineEvent {
     pub metadata_index: Option<u64>,
     /// Further facts by name.
     pub details: BTreeMap<String, String>,
+    /// Its partitions if the detail `partitions` does not name them all: for each topic the first and last of each range.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub partition_ranges: BTreeMap<String, Vec<[i32; 2]>>,
+}
+
+impl TimelineEvent {
+    /// Whether the event is one of this partition.
+    pub fn concerns(&self, topic: &str, index: i32) -> bool {
+        let mut ranges = self.partition_ranges.get(topic).into_iter().flatten();
+        let mut named = self.details.get("partitions").into_iter().flat_map(|names| names.split(','));
+        let is_in_details = |name: &str, value: &str| self.details.get(name).is_some_and(|it| it == value);
+        let index_text = index.to_string();
+        ranges.any(|[first, last]| (*first..=*last).contains(&index))
+            || named.any(|name| name.rsplit_once('-') == Some((topic, &index_text)))
+            || (is_in_details("topic", topic) && is_in_details("partition", &index_text))
+    }
 }
 
 /// Selects events.
@@ -193,6 +272,8 @@ pub struct HostReport {
     pub certificate_seconds: BTreeMap<String, i64>,
     /// Whether the port for other nodes lets everyone in, although the listeners are configured to protect it.
     pub node_port_open: bool,
+    /// What a stop of the broker would do now. Release 0.5.0 does not tell.
+    pub stop: Option<StopReport>,
     /// The data directories.
     pub dirs: Vec<DirReport>,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::examination::{Examination, UNCLEAN_ELECTION, value_of};
 use super::findings::Area::{Cluster, Network, Settings};
 use super::findings::Diagnosis;
+use crate::conditions;
 use crate::topics::{PartitionDescription, TopicDescription};
 
 /// Settings with which clients would be treated differently after a change of the leader.
@@ -63,8 +64,8 @@ fn topics_with(
 fn members(found: &Examination, out: &mut Diagnosis) {
     let fenced: Vec<_> = found.members.brokers.iter().filter(|it| it.fenced).map(|it| it.id).collect();
     for id in &fenced {
-        let fix = "start it; milena cluster events --kind fencing says why it was fenced";
-        out.add(Cluster, "fenced-broker", format!("broker {id} is fenced and leads nothing"), fix);
+        let (problem, fix) = conditions::advice(&found.fenced.get(*id));
+        out.add(Cluster, "fenced-broker", problem, &fix);
     }
     let releases: BTreeSet<_> = found.hosts.values().map(|it| it.report.release.clone()).collect();
     if releases.len() > 1 {

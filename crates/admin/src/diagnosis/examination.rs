@@ -6,6 +6,7 @@ use milena_client::{Client, Error};
 use milena_reports::{EventFilter, HostReport, ReportQuery, TimelineEvent};
 
 use crate::cluster::{self, Ailing, MIN_ISR, Members, Quorum};
+use crate::conditions::{self, Fenced};
 use crate::configs::{self, Entry, Kind};
 use crate::reports;
 use crate::time;
@@ -19,6 +20,8 @@ const HOUR_MS: i64 = 3_600_000;
 pub struct Examination {
     /// The brokers.
     pub members: Members,
+    /// Why some of them are fenced.
+    pub fenced: Fenced,
     /// The metadata quorum, if the brokers tell.
     pub quorum: Option<Quorum>,
     /// Brokers that are not reached at their advertised address, with the error.
@@ -77,7 +80,16 @@ impl Examination {
         found.moves = found.in_time("reassignments", topics::reassignments(client)).await.unwrap_or_default();
         let names: Vec<_> = found.topics.iter().map(|it| it.name.clone()).collect();
         found.topic_settings = found.settings(client, "settings of topics", Kind::Topic, names, keys).await;
-        for broker in members.brokers.iter().filter(|it| only.is_none_or(|only| only.contains(&it.id))) {
+        let unfenced =
+            members.brokers.iter().filter(|it| !it.fenced && !found.misadvertised.contains_key(&it.id));
+        let live = only.map_or_else(|| unfenced.map(|it| it.id).collect(), <[i32]>::to_vec);
+        found.fenced = Fenced::of(client, &members, &live).await;
+        let answering = found.fenced.answering();
+        let is_asked = |id: &i32| only.is_none_or(|only| only.contains(id)) || answering.contains(id);
+        for broker in members.brokers.iter().filter(|it| is_asked(&it.id)) {
+            if conditions::is_retired(&found.fenced.get(broker.id)) {
+                continue;
+            }
             found.examine_broker(client, broker.id).await;
         }
         let brokers: Vec<_> = found.hosts.keys().copied().collect();

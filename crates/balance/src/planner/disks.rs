@@ -4,7 +4,7 @@ use milena_metadata::MoveCause;
 
 use super::{MAX_MOVES, Planner};
 use crate::Wait;
-use crate::layout::PlannedPartition;
+use crate::layout::{PlannedPartition, is_movable};
 use crate::policy::DISK_MARGIN;
 
 /// How long a replica that was moved is not moved again for disk space.
@@ -19,13 +19,23 @@ impl Planner<'_> {
             let (id, is_full) =
                 (broker.now.id, broker.now.disk_use.is_some_and(|it| it > self.policy.disk_mark));
             match broker.history.full_since_ms {
-                _ if !broker.can_receive() => {}
-                Some(since_ms) if self.age_ms(since_ms) >= self.policy.settle_ms => self.relieve(from),
+                _ if !broker.can_receive() && !broker.now.is_full() => {}
+                // It serves no client until it has space, so there is nothing to wait for.
+                Some(_) if broker.now.is_full() => self.relieve(from),
+                Some(since_ms) => {
+                    let left_ms = self.policy.settle_ms - self.age_ms(since_ms);
+                    if left_ms > 0 {
+                        self.wait(Wait::DiskFills { broker: id, left_ms });
+                    }
+                    if left_ms <= 0 || self.is_forecast {
+                        self.relieve(from);
+                    }
+                }
                 // The other disks are about as full.
                 None if is_full && broker.disk_use(broker.final_bytes) > self.policy.disk_mark => {
                     self.wait(Wait::NoRelief(id));
                 }
-                _ => {}
+                None => {}
             }
         }
     }
@@ -63,11 +73,19 @@ impl Planner<'_> {
         for (at, partition) in self.layout.partitions.iter().enumerate() {
             let relief = partition.bytes() / disk_bytes;
             let miss = (relief - excess).abs();
-            if partition.is_movable
-                && relief >= SMALLEST_RELIEF
+            let may_move = || match giver.now.is_full() {
+                true => {
+                    is_movable(partition.record, self.policy, Some(giver.now.id)) && !partition.is_planned
+                }
+                false => {
+                    partition.is_movable
+                        && !partition.has_arrived(giver.now.id, self.history.now_ms - REST_MS)
+                }
+            };
+            if relief >= SMALLEST_RELIEF
                 && partition.replicas.contains(&from)
                 && best.is_none_or(|(_, least)| miss < least)
-                && !partition.has_arrived(giver.now.id, self.history.now_ms - REST_MS)
+                && may_move()
                 && let Some(to) = self.emptiest_disk(partition, from, limit)
             {
                 best = Some(((at, to), miss));

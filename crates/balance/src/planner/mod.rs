@@ -10,7 +10,7 @@ use milena_levels::Ability;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::{BrokerId, Image, MoveCause};
 
-use crate::layout::{BrokerState, Layout, PlannedPartition};
+use crate::layout::{BrokerState, Layout, PlannedBroker, PlannedPartition};
 use crate::{History, Move, Plan, Policy, Wait};
 
 /// Large copies that one broker fetches at a time.
@@ -117,8 +117,12 @@ impl<'a> Planner<'a> {
 
     fn down_brokers(&self) -> Vec<Wait> {
         let down = self.layout.brokers.iter().filter(|it| it.now.state == BrokerState::Down);
-        let left_ms = |changed_ms| self.policy.dead_after_ms - self.age_ms(changed_ms);
-        down.map(|it| Wait::Down { broker: it.now.id, left_ms: left_ms(it.history.changed_ms) }).collect()
+        let wait = |it: &PlannedBroker| {
+            let (broker, left_ms) =
+                (it.now.id, self.policy.dead_after_ms - self.age_ms(it.history.changed_ms));
+            if it.now.is_full() { Wait::Full { broker, left_ms } } else { Wait::Down { broker, left_ms } }
+        };
+        down.map(wait).collect()
     }
 
     /// So many brokers fail together only for a common reason. They are likely to return, and copies of all their data

@@ -116,6 +116,33 @@ fn full_disk_is_relieved_to_the_aim_and_no_further() {
 }
 
 #[test]
+fn disk_that_fills_up_is_named_while_its_relief_waits() {
+    let mut cluster = SimulatedCluster::new(6, 1, 1).with_partitions(100);
+    cluster.set_disk(2, cluster.bytes_on(2) / 0.88);
+    cluster.run(1);
+    assert_eq!(cluster.last_plan.waiting, [Wait::DiskFills { broker: BrokerId(2), left_ms: 120_000 }]);
+    assert_eq!(cluster.made, []);
+}
+
+#[test]
+fn broker_that_is_fenced_for_a_full_disk_is_relieved_at_once_and_a_stopped_one_is_not() {
+    for runs in [true, false] {
+        let mut cluster = SimulatedCluster::new(6, 1, 1).with_partitions(100);
+        cluster.run(1);
+        let disk = cluster.bytes_on(2);
+        cluster.set_disk(2, disk);
+        cluster.stop(2);
+        cluster.full.extend(runs.then_some(BrokerId(2)));
+        cluster.run(1);
+        assert_eq!(!cluster.made.is_empty(), runs);
+        cluster.run(10);
+        let used = cluster.bytes_on(2) / disk;
+        assert!(if runs { (0.6..0.75).contains(&used) } else { used == 1.0 }, "{used}");
+        assert!(cluster.made.iter().all(|(_, it)| (it.cause, it.from) == (MoveCause::Disk, BrokerId(2))));
+    }
+}
+
+#[test]
 fn drain_fills_no_disk_and_new_topics_avoid_the_broker() {
     let mut cluster = SimulatedCluster::new(6, 1, 1).with_partitions(100);
     cluster.set_disk(2, cluster.bytes_on(2) / 0.78);

@@ -34,6 +34,8 @@ pub struct SimulatedCluster {
     pub preferred_elections: usize,
     /// Brokers whose replicas do not catch up.
     pub lagging: BTreeSet<BrokerId>,
+    /// Brokers that run, and are fenced for their full disks.
+    pub full: BTreeSet<BrokerId>,
     pub config: BrokerConfig,
     copied: BTreeMap<(PartitionId, BrokerId), f64>,
     racks: i32,
@@ -64,6 +66,7 @@ impl SimulatedCluster {
             highest_disk_use: 0.0,
             preferred_elections: 0,
             lagging: BTreeSet::new(),
+            full: BTreeSet::new(),
             config: BrokerConfig::new([interval].into()).unwrap(),
             copied: BTreeMap::new(),
             racks,
@@ -299,7 +302,7 @@ impl SimulatedCluster {
 
     fn samples(&mut self) -> BTreeMap<BrokerId, Sample> {
         let mut samples = self.machines.clone();
-        samples.retain(|id, _| self.image.is_active(*id));
+        samples.retain(|id, _| self.image.is_active(*id) || self.full.contains(id));
         for (id @ (topic, index), partition) in self.partitions() {
             let load = self.loads[&id];
             for broker in &partition.replicas {

@@ -17,6 +17,7 @@ use crate::meters::Meters;
 use crate::network::listener_tls::ListenerTls;
 use crate::network::tokens::Tokens;
 use crate::operations::group_lag::GroupLags;
+use crate::operations::traffic::TrafficHistory;
 use crate::quotas::ClientQuotas;
 use crate::replicas::cleaner::CleanerMeters;
 use crate::replicas::data_dirs::DataDirs;
@@ -42,6 +43,7 @@ pub(crate) struct Services {
     pub(crate) data_dirs: Arc<DataDirs>,
     pub(crate) meters: Meters,
     pub(crate) client_traffic: ClientTraffic,
+    pub(crate) traffic_history: TrafficHistory,
     /// How long requests take.
     pub(crate) latencies: Arc<Latencies>,
     /// Certificates of the encrypted listeners.

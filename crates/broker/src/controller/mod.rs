@@ -7,6 +7,7 @@ mod applied_everywhere;
 pub(crate) mod balancer;
 pub(crate) mod client_service;
 pub(crate) mod cluster;
+pub(crate) mod conditions;
 pub(crate) mod coordination_voters;
 pub(crate) mod expired_tokens;
 pub(crate) mod fencing;

@@ -12,7 +12,7 @@ use milena_metadata::decide::elect::{self, ElectionType};
 use milena_metadata::decide::{Decision, brokers, upkeep};
 use milena_metadata::records::PartitionSet;
 use milena_metadata::{BrokerId, Image, Outcome, Record, Refusal};
-use milena_peer::liveness::{Incarnation, PeerHealth, Verdict, boottime};
+use milena_peer::liveness::{Incarnation, boottime};
 use milena_quorum::{GroupHandle, Proposer};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use super::fencing::{Action, FenceReason, Fencing, disk_stall_limit};
 use super::preferred_leaders::PreferredLeaders;
 use super::{Committed, Controller};
-use crate::controller::liveness::{Liveness, broker, node};
+use crate::controller::liveness::{Liveness, node};
 use crate::settings::Settings;
 
 /// Interval of the leadership checks if `leader.imbalance.check.interval.seconds` has Kafka's default.
@@ -102,7 +102,7 @@ impl ControllerTasks {
     }
 
     async fn fence_dead(&self, term: u64) {
-        let health = self.health();
+        let health = self.liveness.all();
         let elected = || {
             let now = *self.cluster.leader().borrow();
             now.term == term && now.leader == Some(self.cluster.node_id())
@@ -151,24 +151,8 @@ impl ControllerTasks {
         }
     }
 
-    /// The state of all brokers, including this one as its peers would see it.
-    fn health(&self) -> BTreeMap<BrokerId, PeerHealth> {
-        let peers = self.liveness.peers();
-        let mut health: BTreeMap<_, _> =
-            peers.borrow().iter().map(|(id, peer)| (broker(*id), peer.clone())).collect();
-        let (id, incarnation) = self.liveness.me();
-        let me = PeerHealth {
-            incarnation: Some(incarnation),
-            saying: self.liveness.saying(),
-            verdict: Verdict::Alive,
-            ..PeerHealth::default()
-        };
-        health.insert(id, me);
-        health
-    }
-
     async fn fence_and_unfence(&self, term: u64, fencing: &mut Fencing) {
-        let health = self.health();
+        let health = self.liveness.all();
         let decide = |image: &Image| match self.leads(term) {
             true => self.carry_out(image, fencing.actions(image, &health, boottime())),
             false => Ok(Decision::unchanged((Vec::new(), Vec::new()))),

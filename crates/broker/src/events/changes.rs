@@ -11,6 +11,8 @@ use crate::reports::TimelineEvent;
 
 /// Partitions that an event names.
 const NAMED: usize = 10;
+/// Most ranges of partitions that it lists beside them.
+const RANGES: usize = 10_000;
 
 /// Kind, message and cause of an event.
 type Wording = (&'static str, String, Option<String>);
@@ -27,7 +29,7 @@ pub(super) fn describe(before: &Image, records: &[Record]) -> Vec<TimelineEvent>
     let mut events: Vec<_> = single.map(|(kind, message)| event((kind, message, None))).collect();
     let leaving: BTreeMap<_, _> = records.iter().filter_map(leaving_broker).collect();
     // A command may change a partition more than once.
-    let (mut latest, mut shared) = (BTreeMap::new(), BTreeMap::<Wording, (usize, Vec<String>)>::new());
+    let (mut latest, mut shared) = (BTreeMap::new(), BTreeMap::<Wording, Vec<(&str, i32)>>::new());
     for record in records {
         let Record::PartitionSet(set) = record else { continue };
         let Some(topic) = before.topic_by_id(set.topic) else { continue };
@@ -37,18 +39,30 @@ pub(super) fn describe(before: &Image, records: &[Record]) -> Vec<TimelineEvent>
             None => vec![("topic", format!("partitions added to topic {}", topic.name), None)],
         };
         for wording in wordings {
-            let (count, names) = shared.entry(wording).or_default();
-            *count += 1;
-            if names.len() < NAMED {
-                names.push(format!("{}-{}", topic.name, set.index));
-            }
+            shared.entry(wording).or_default().push((&topic.name, set.index));
         }
     }
-    events.extend(shared.into_iter().map(|(wording, (count, names))| TimelineEvent {
-        details: [("count".to_owned(), count.to_string()), ("partitions".to_owned(), names.join(","))].into(),
-        ..event(wording)
+    events.extend(shared.into_iter().map(|(wording, partitions)| {
+        let names: Vec<_> =
+            partitions.iter().take(NAMED).map(|(topic, index)| format!("{topic}-{index}")).collect();
+        let count = partitions.len();
+        TimelineEvent {
+            details: [("count".to_owned(), count.to_string()), ("partitions".to_owned(), names.join(","))]
+                .into(),
+            partition_ranges: if count > NAMED { ranges(partitions) } else { BTreeMap::new() },
+            ..event(wording)
+        }
     }));
     events
+}
+
+fn ranges(mut partitions: Vec<(&str, i32)>) -> BTreeMap<String, Vec<[i32; 2]>> {
+    partitions.sort_unstable();
+    let mut ranges = BTreeMap::<String, Vec<[i32; 2]>>::new();
+    for run in partitions.chunk_by(|one, next| one.0 == next.0 && next.1 - one.1 <= 1).take(RANGES) {
+        ranges.entry(run[0].0.to_owned()).or_default().push([run[0].1, run[run.len() - 1].1]);
+    }
+    ranges
 }
 
 /// Kind and message for a record that is not about a partition. Records with secrets are named, never printed.

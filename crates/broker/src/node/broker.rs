@@ -42,6 +42,7 @@ use crate::node::replicas::{ReplicaParts, Replicas};
 use crate::node::start::StartError;
 use crate::node::unfit_leader::resign_while_fenced;
 use crate::operations::group_lag::GroupLags;
+use crate::operations::traffic;
 use crate::quotas::ClientQuotas;
 use crate::replicas::cleaner::{LogCleaner, RunningCleaner};
 use crate::replicas::housekeeping::Housekeeping;
@@ -186,6 +187,7 @@ impl Broker {
             data_dirs: Arc::clone(&data_dirs),
             meters: Meters::default(),
             client_traffic: Default::default(),
+            traffic_history: Default::default(),
             latencies: Arc::default(),
             certificates: certificates.clone(),
             tokens: bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()).collect(),
@@ -198,6 +200,7 @@ impl Broker {
         let tasks = &mut member.tasks;
         let stop = || shutdown.clone();
         tasks.spawn(task::of(Arc::clone(&services.group_lags).run(stop())));
+        tasks.spawn(task::until(&stop(), traffic::record(Arc::clone(&services))));
         // A single broker with one directory can neither hand over its partitions nor run without the directory.
         if data_dirs.all().len() > 1 || member.liveness.is_some() {
             let losing = LostDirs {

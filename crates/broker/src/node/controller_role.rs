@@ -58,6 +58,9 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
 
 /// Transfers the Raft leaderships of this controller to other voters.
 pub(crate) async fn hand_over(member: &Member) {
+    if let Some(liveness) = &member.liveness {
+        liveness.leave();
+    }
     for group in &member.quorum.groups() {
         if group.leader().borrow().is_self {
             raft_leadership::transfer(group, |_| true).await;

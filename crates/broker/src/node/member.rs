@@ -83,6 +83,7 @@ impl Member {
             &quorum.cluster,
             &quorum.committed,
             quorum.peers.clone(),
+            liveness.clone(),
             Arc::clone(&settings),
         ));
         if let Some(peering) = &peering

@@ -104,13 +104,21 @@ pub(crate) struct GroupLags {
     coordination: Coordination,
     partitions: Arc<Partitions>,
     newest: ArcSwap<LagReport>,
+    trends: Mutex<BTreeMap<Arc<str>, Trend>>,
     /// Locked while lags are measured, so that this never takes more than one thread.
     timestamps: Arc<Mutex<Timestamps>>,
 }
 
 impl GroupLags {
     pub(crate) fn new(broker: BrokerId, coordination: Coordination, partitions: Arc<Partitions>) -> Self {
-        Self { broker, coordination, partitions, newest: ArcSwap::default(), timestamps: Arc::default() }
+        Self {
+            broker,
+            coordination,
+            partitions,
+            newest: ArcSwap::default(),
+            trends: Mutex::default(),
+            timestamps: Arc::default(),
+        }
     }
 
     /// The newest report.
@@ -126,7 +134,13 @@ impl GroupLags {
     ) -> Vec<GroupLag> {
         let with_partitions = group.is_some();
         let mut lags = self.measure(group).await;
+        let measured = lags.len();
         lags.retain(shows);
+        // The history is that of all the group's topics.
+        let history = match lags.first().filter(|_| with_partitions && lags.len() == measured) {
+            Some(lag) => self.trends.lock().await.get(&lag.group).map(|it| it.history(Instant::now())),
+            None => None,
+        };
         let newest = self.newest();
         let of_group = |lags: &[PartitionLag]| {
             let group = &lags[0].group;
@@ -145,6 +159,7 @@ impl GroupLags {
                 seconds: sum.max_seconds,
                 catch_up_seconds: sum.catch_up_seconds(),
                 partitions: partitions.collect(),
+                history: history.clone().unwrap_or_default(),
             }
         };
         lags.chunk_by(|one, other| one.group == other.group).map(of_group).collect()
@@ -166,7 +181,7 @@ impl GroupLags {
     /// Renews the report until `shutdown`.
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         let renewing = async {
-            let (mut trends, mut interval) = (BTreeMap::<Arc<str>, Trend>::new(), INTERVAL);
+            let mut interval = INTERVAL;
             loop {
                 tokio::time::sleep(interval).await;
                 if !self.coordination.has_groups() && self.newest.load().groups.is_empty() {
@@ -175,6 +190,7 @@ impl GroupLags {
                 let (preparing, began) = (self.preparing().await, Instant::now());
                 let lags = self.measure(None).await;
                 let Ok(mut report) = tokio::task::spawn_blocking(|| summarize(lags)).await else { return };
+                let mut trends = self.trends.lock().await;
                 trends.retain(|group, _| report.groups.contains_key(group));
                 for (group, sum) in &mut report.groups {
                     sum.speed = trends.entry(Arc::clone(group)).or_default().add(began, sum.waiting);

@@ -3,6 +3,7 @@
 use milena_peer::security::Mode;
 use rustix::process::{Resource, getrlimit};
 
+use super::http::readiness::Readiness;
 use crate::api::services::Services;
 use crate::controller::peer_mode;
 use crate::node::formation::listeners_ask_for_protection;
@@ -25,6 +26,7 @@ pub(super) fn report(services: &Services) -> HostReport {
         connections: services.meters.connections(),
         certificate_seconds: certificates.collect(),
         node_port_open: is_node_port_open(services),
+        stop: Some(Readiness::of(services).into_report()),
         dirs: dirs(services),
     }
 }

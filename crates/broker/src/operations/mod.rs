@@ -4,3 +4,4 @@ pub(crate) mod group_lag;
 mod host;
 pub(crate) mod http;
 pub(crate) mod reporting;
+pub(crate) mod traffic;

@@ -1,6 +1,5 @@
 //! Answers the command line's queries for [reports](crate::reports).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,12 +9,14 @@ use milena_wire::ErrorCode;
 use milena_wire::describe_cluster::DescribeClusterResponse;
 
 use super::group_lag::PartitionLag;
-use super::host;
 use super::http::exposition::Scrape;
 use super::http::metrics;
+use super::{host, traffic};
 use crate::api::context::Context;
 use crate::api::services::Services;
-use crate::reports::{ReportQuery, TrafficCounts, TrafficReport};
+use crate::controller::conditions;
+use crate::controller::liveness::Liveness;
+use crate::reports::ReportQuery;
 
 /// Longest query that is read.
 const QUERY_BYTES: usize = 64 * 1024;
@@ -62,7 +63,11 @@ pub(crate) async fn answer(
         }
         ReportQuery::Events(filter) => serde_json::to_vec(&services.timeline.read(filter).await),
         ReportQuery::Traffic => {
-            serde_json::to_vec(&traffic(&services, &|topic| describes(ResourceType::Topic, topic)))
+            serde_json::to_vec(&traffic::report(&services, &|topic| describes(ResourceType::Topic, topic)))
+        }
+        ReportQuery::Brokers => {
+            let health = services.cluster.liveness.as_ref().map(Liveness::all).unwrap_or_default();
+            serde_json::to_vec(&conditions::of_all(&services.cluster.view.image(), &health))
         }
         ReportQuery::Host => serde_json::to_vec(&host::report(&services)),
         ReportQuery::Metrics => serde_json::to_vec(&metrics::render(&services, Scrape::default())),
@@ -71,20 +76,4 @@ pub(crate) async fn answer(
         report: report.expect("reports have only text as keys").into(),
         ..Default::default()
     }
-}
-
-fn traffic(services: &Services, shows: &dyn Fn(&str) -> bool) -> TrafficReport {
-    let mut topics = BTreeMap::<Arc<str>, TrafficCounts>::new();
-    for replica in services.partitions.all() {
-        let (bytes_in, bytes_out) = (replica.traffic.bytes_in.get(), replica.traffic.bytes_out.get());
-        if bytes_in + bytes_out > 0 {
-            let sum = topics.entry(Arc::clone(&replica.topic)).or_default();
-            sum.count += replica.traffic.messages_in.get();
-            sum.bytes_in += bytes_in;
-            sum.bytes_out += bytes_out;
-        }
-    }
-    let topics =
-        topics.into_iter().filter(|(name, _)| shows(name)).map(|(name, sum)| (name.to_string(), sum));
-    TrafficReport { topics: topics.collect(), clients: services.client_traffic.report() }
 }

@@ -119,8 +119,10 @@ impl BalanceArgs {
             }
             Some(Even { .. }) => {
                 check_on(&report)?;
-                let staying =
-                    report.brokers.iter().filter(|it| matches!(&*it.state, "up" | "filling" | "down"));
+                let staying = report
+                    .brokers
+                    .iter()
+                    .filter(|it| matches!(&*it.state, "up" | "filling" | "down" | "full"));
                 let ids: Vec<i32> = staying.map(|it| it.broker_id).collect();
                 if ids.len() < 2 {
                     return say(format_args!("there is nothing to even out with one broker"));

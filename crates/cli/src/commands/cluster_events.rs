@@ -2,6 +2,8 @@
 
 use clap::Args;
 use jiff::Zoned;
+use milena_admin::conditions::Fenced;
+use milena_admin::{incidents, live_brokers};
 use milena_broker::reports::{EventFilter, EventList, TimelineEvent};
 
 use crate::admin::{cluster, reports};
@@ -26,6 +28,9 @@ pub struct EventsArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=EventFilter::MOST as i64))]
     limit: u32,
+    /// Show the departure or return of a broker as one entry, with its cause and its effects.
+    #[arg(long)]
+    incidents: bool,
     /// How the result is printed.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -44,8 +49,14 @@ impl EventsArgs {
             limit: self.limit as usize,
         };
         let client = self.connection.open().await?;
-        let brokers: Vec<_> = cluster::members(&client).await?.brokers.iter().map(|it| it.id).collect();
-        let list = reports::events(&client, &brokers, filter).await.map_err(Failure::new)?;
+        let members = cluster::members(&client).await?;
+        // A broker that is fenced for a full disk still has its events.
+        Fenced::of(&client, &members, &live_brokers(&client)).await;
+        let brokers: Vec<_> = members.brokers.iter().map(|it| it.id).collect();
+        let mut list = reports::events(&client, &brokers, filter).await.map_err(Failure::new)?;
+        if self.incidents {
+            list.events = incidents::of(&list.events).into_iter().map(|it| it.summary).collect();
+        }
         output::print(self.format, &list, tables)?;
         list.warnings.iter().for_each(|warning| complain!("warning: {warning}"));
         if list.truncated {

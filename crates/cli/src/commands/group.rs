@@ -198,7 +198,8 @@ struct Described {
     state: String,
     assignor: String,
     coordinator: i32,
-    lag: i64,
+    /// `None` if the known lags are 0, and a partition that may hold records has no known lag.
+    lag: Option<i64>,
     lag_seconds: Option<f64>,
     members: Vec<ShownMember>,
     partitions: Vec<Partition>,
@@ -293,12 +294,14 @@ async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described
             }
         })
         .collect();
+    let is_complete = partitions.iter().all(|it| it.lag.is_some() || it.log_end_offset == Some(0));
+    let lag = Some(partitions.iter().filter_map(|it| it.lag).sum()).filter(|sum| *sum > 0 || is_complete);
     Ok(Described {
-        lag: partitions.iter().filter_map(|it| it.lag).sum(),
-        lag_seconds: partitions.iter().filter_map(|it| it.lag_seconds).reduce(f64::max),
+        lag,
+        lag_seconds: lag.and(partitions.iter().filter_map(|it| it.lag_seconds).reduce(f64::max)),
         members: group.members.iter().map(ShownMember::of).collect(),
         partitions,
-        catch_up: CatchUp::of(reported.as_ref()),
+        catch_up: CatchUp::of(lag.and(reported.as_ref())),
         kind: group.kind.name(),
         epochs: group
             .epochs
@@ -327,7 +330,7 @@ fn tables(group: &Described) -> Vec<Table> {
         group.assignor.clone(),
         group.coordinator.to_string(),
         group.members.len().to_string(),
-        group.lag.to_string(),
+        group.lag.map_or("unknown".to_owned(), |lag| lag.to_string()),
         seconds(group.lag_seconds),
         group.catch_up.cell(),
     ];

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use milena_admin::time::rfc3339;
 
+use super::units::span;
 use crate::http::{Params, url};
 use crate::visit::Visit;
 
@@ -59,6 +60,25 @@ pub(crate) fn time(ms: i64) -> Markup {
 pub(crate) fn bar(part: f64, whole: f64) -> Markup {
     let percent = if whole > 0.0 { (100.0 * part / whole).ceil() } else { 0.0 };
     html! { svg.bar aria-hidden="true" { rect width={ (percent) "%" } height="100%" {} } }
+}
+
+/// A small chart of a figure, of which `values` has one for every `step_seconds`, the newest first. Nothing without two.
+pub(crate) fn columns(name: &str, values: &[i64], step_seconds: u64, show: fn(i64) -> String) -> Markup {
+    let highest = values.iter().copied().max().unwrap_or_default();
+    let (period, peak) = (span((values.len() as u64 * step_seconds) as f64), show(highest));
+    html! {
+        @if values.len() > 1 {
+            div.card.chart {
+                svg viewBox={ "0 0 " (values.len()) " 40" } preserveAspectRatio="none" role="img" aria-label={ (name) " over time" } {
+                    @for (at, value) in values.iter().rev().enumerate().filter(|it| *it.1 > 0) {
+                        @let height = (40.0 * *value as f64 / highest as f64).ceil();
+                        rect x=(at) y=(40.0 - height) width="0.8" height=(height) { title { (show(*value)) } }
+                    }
+                }
+                p.muted { span { (name) " in the last " (period) } span { "highest " (peak) } }
+            }
+        }
+    }
 }
 
 pub(crate) fn link(text: &str, page: &str, fields: &[(&str, &str)]) -> Markup {

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use milena_admin::cluster::{self, Broker, Quorum};
+use milena_admin::conditions::{self, Fenced};
 use milena_admin::explained::{Facts, LossEffect};
 use milena_admin::topics::{self, TopicDescription};
 use milena_admin::{balance, counted, drain, reports};
-use milena_reports::{HostReport, ReportQuery};
+use milena_reports::{BrokerCondition, HostReport, ReportQuery};
 use milena_security::Operation;
 use milena_wire::describe_cluster::BalanceReport;
 
@@ -29,6 +30,7 @@ struct Placement {
     topics: Vec<TopicDescription>,
     min_isr: BTreeMap<String, usize>,
     quorum: Option<Quorum>,
+    fenced: Fenced,
     hosts: BTreeMap<i32, HostReport>,
     balance: Option<BalanceReport>,
 }
@@ -46,12 +48,14 @@ impl Placement {
         let topics = topics::describe_all(visit.client).await?;
         let (min_isr, quorum) =
             (cluster::min_isr(visit.client, &topics).await?, partitions::quorum(visit).await);
-        let asked = if visit.may(Operation::Describe).await { visit.live.clone() } else { Vec::new() };
+        let fenced = visit.fenced().await;
+        let mut asked = if visit.may(Operation::Describe).await { visit.live.clone() } else { Vec::new() };
+        asked.extend(fenced.answering());
         let hosts = reports::ask(visit.client, &asked, &ReportQuery::Host).await;
         let hosts: BTreeMap<_, _> = hosts.into_iter().filter_map(|(id, it)| Some((id, it.ok()?))).collect();
         let has_balancer = !hosts.is_empty() && quorum.as_ref().and_then(Quorum::controller).is_some();
         let balance = if has_balancer { balance::report(visit.client, &[]).await.ok() } else { None };
-        Ok(Self { topics, min_isr, quorum, hosts, balance })
+        Ok(Self { topics, min_isr, quorum, fenced, hosts, balance })
     }
 
     fn impact(&self, visit: &Visit<'_>, broker: &Broker) -> StopImpact<'_> {
@@ -64,8 +68,13 @@ impl Placement {
                 leaders += usize::from(it.leader == Some(id));
             }
         }
+        let stop = self.hosts.get(&id).and_then(|it| it.stop.as_ref());
+        let loses = |group: &str| stop.is_some_and(|it| it.raft_groups_lost.iter().any(|name| name == group));
         let (tone, answer) = match (partitions.first_key_value(), &self.quorum) {
-            _ if broker.fenced => (Tone::Plain, "it is down already".to_owned()),
+            _ if loses("cluster") => (Tone::Bad, "the quorum loses its majority".to_owned()),
+            _ if loses("coordination") => (Tone::Bad, "all groups, commits and transactions stop".to_owned()),
+            _ if loses("share") => (Tone::Bad, "all share groups stop".to_owned()),
+            _ if broker.fenced => (Tone::Plain, "it leads nothing already".to_owned()),
             (_, Some(quorum)) if !quorum.has_majority_without(Some(id)) => {
                 (Tone::Bad, "the quorum loses its majority".to_owned())
             }
@@ -74,6 +83,14 @@ impl Placement {
             }
             (Some((LossEffect::RefusesWrites, all)), _) => {
                 (Tone::Bad, format!("acks=all fails in {}", counted(all.len(), "partition")))
+            }
+            _ if stop.is_some_and(|it| !it.wait_for.is_empty()) => (
+                Tone::Warning,
+                format!("not safe yet: {}", stop.map(|it| it.wait_for.join("; ")).unwrap_or_default()),
+            ),
+            // Only a broker of Milena knows who votes on groups and transactions.
+            _ if stop.is_none() && !self.hosts.is_empty() => {
+                (Tone::Plain, "no partition breaks; ask its /safe-to-stop about groups".to_owned())
             }
             (_, Some(_)) if self.min_isr.len() == self.topics.len() => {
                 (Tone::Good, "nothing breaks".to_owned())
@@ -86,10 +103,11 @@ impl Placement {
     fn states(&self, visit: &Visit<'_>, broker: &Broker) -> Markup {
         let balanced = self.balance.as_ref().and_then(|it| drain::find_broker(it, broker.id).ok());
         html! {
-            @if broker.fenced { (badge(Tone::Bad, "down")) }
+            @let fenced = self.fenced.get(broker.id);
+            @if broker.fenced { (badge(if conditions::is_retired(&fenced) { Tone::Plain } else { Tone::Bad }, fenced.condition.label())) }
             @else if visit.live.contains(&broker.id) { (badge(Tone::Good, "up")) }
             @else { (badge(Tone::Bad, "no answer")) }
-            @if let Some(it) = balanced.filter(|it| !["up", "down"].contains(&&*it.state)) { " " (badge(Tone::Warning, &it.state)) }
+            @if let Some(it) = balanced.filter(|it| !["up", "down", "full"].contains(&&*it.state)) { " " (badge(Tone::Warning, &it.state)) }
             @if self.quorum.as_ref().and_then(Quorum::controller) == Some(broker.id) { " " (badge(Tone::Plain, "controller")) }
         }
     }
@@ -157,8 +175,12 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
     let body = html! {
         p.muted { (found.states(visit, broker)) " " (address(&broker.host, broker.port)) }
         @if broker.fenced {
-            (verdict(Tone::Bad, "This broker is down", &["it is fenced: stopped, unreachable, or not caught up with the metadata".to_owned()]))
-        } @else {
+            @let fenced = found.fenced.get(id);
+            @let (problem, fix) = conditions::advice(&fenced);
+            @let answer = if fenced.condition == BrokerCondition::Down { "This broker is down" } else { "This broker serves no clients" };
+            (verdict(if conditions::is_retired(&fenced) { Tone::Plain } else { Tone::Bad }, answer, &[problem, fix]))
+        }
+        @if !broker.fenced || impact.tone == Tone::Bad {
             (verdict(impact.tone, &format!("If this broker stops: {}", impact.answer), &[]))
         }
         (losses(&impact))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use milena_admin::incidents::{self, Incident};
 use milena_admin::reports;
 use milena_admin::time::{now_ms, rfc3339};
 use milena_reports::{EventFilter, EventList, TimelineEvent};
@@ -20,12 +21,17 @@ const HISTORY: usize = 15;
 /// Bars of the chart.
 const BARS: usize = 96;
 
-/// The events of the live brokers, newest first, or why there are none.
+/// The events of the brokers that answer, newest first, or why there are none.
 pub(super) async fn ask(visit: &Visit<'_>, filter: EventFilter) -> Result<EventList, String> {
     if !visit.may(Operation::Describe).await {
         return Err("events need the operation Describe on the cluster".to_owned());
     }
-    let mut list = reports::events(visit.client, &visit.live, filter).await?;
+    let fenced = visit.fenced().await;
+    let asked = [&visit.live[..], &fenced.answering()].concat();
+    let mut list = reports::events(visit.client, &asked, filter).await?;
+    for id in fenced.0.keys().filter(|id| !asked.contains(id)) {
+        list.warnings.push(format!("broker {id} is fenced; the events that only it has noted are missing"));
+    }
     list.events.reverse();
     Ok(list)
 }
@@ -57,8 +63,13 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
 }
 
 fn timeline(visit: &Visit<'_>, mut found: EventList, since_ms: i64, until_ms: i64) -> Markup {
+    let partition = visit.params.text("q").trim().rsplit_once('-');
+    let partition = partition.and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
     found.events.retain(|it| {
-        it.details.values().chain(&it.cause).chain([&it.message]).any(|it| is_found(visit.params, it))
+        let mut texts =
+            it.details.values().chain(&it.cause).chain([&it.message]).chain(it.partition_ranges.keys());
+        texts.any(|it| is_found(visit.params, it))
+            || partition.is_some_and(|(topic, index)| it.concerns(topic, index))
     });
     let mut counts = BTreeMap::<&str, usize>::new();
     found.events.iter().for_each(|it| *counts.entry(&it.kind).or_default() += 1);
@@ -70,12 +81,12 @@ fn timeline(visit: &Visit<'_>, mut found: EventList, since_ms: i64, until_ms: i6
             (&**label, visit.asked.with(&[("kind", kind), ("page", "")]), *kind == visit.params.text("kind"))
         })
         .collect();
-    let (shown, pages) = paged(visit.asked, &found.events);
+    // Who searches wants to see each event that was found.
+    let is_search = ["q", "kind"].iter().any(|name| visit.params.given(name).is_some());
+    let entries = if is_search { singly(found.events.iter().cloned()) } else { joined(found.events.clone()) };
+    let (shown, pages) = paged(visit.asked, &entries);
     html! {
         @for it in &found.warnings { (notice(Tone::Warning, it)) }
-        @for it in visit.members.brokers.iter().filter(|it| it.fenced) {
-            (notice(Tone::Warning, &format!("broker {} is down; the events that only it has noted are missing", it.id)))
-        }
         @if found.truncated { (notice(Tone::Warning, "older events are left out; choose a kind or a shorter time")) }
         (chart(visit, &found.events, since_ms, until_ms))
         (tabs("Kinds", &kinds))
@@ -105,19 +116,38 @@ fn chart(visit: &Visit<'_>, events: &[TimelineEvent], since_ms: i64, until_ms: i
     }
 }
 
-pub(super) fn list(events: &[TimelineEvent]) -> Markup {
+/// Joins the events that belong together. Both are newest first.
+pub(super) fn joined(mut events: Vec<TimelineEvent>) -> Vec<Incident> {
+    events.reverse();
+    incidents::of(&events).into_iter().rev().collect()
+}
+
+fn singly(events: impl Iterator<Item = TimelineEvent>) -> Vec<Incident> {
+    events.map(|summary| Incident { summary, parts: Vec::new() }).collect()
+}
+
+fn wording(event: &TimelineEvent) -> Markup {
+    html! {
+        (event.message) @if let Some(cause) = &event.cause { ": " (cause) }
+        small { @for (name, value) in &event.details { (name) "=" (value) " " } }
+    }
+}
+
+pub(super) fn list(entries: &[Incident]) -> Markup {
     let tone = |kind: &str| match kind {
         "fencing" | "disk" | "truncation" | "denied" | "login" | "slow-request" => Tone::Warning,
         _ => Tone::Plain,
     };
     let rows = html! {
-        @for it in events {
+        @for Incident { summary: it, parts } in entries {
             tr {
                 td { (time(it.time_ms)) }
                 td { (badge(tone(&it.kind), &it.kind)) }
                 td.wide {
-                    (it.message) @if let Some(cause) = &it.cause { ": " (cause) }
-                    small { @for (name, value) in &it.details { (name) "=" (value) " " } }
+                    (wording(it))
+                    @if !parts.is_empty() {
+                        details.muted { summary { (parts.len()) " events" } ul { @for part in parts { li { (wording(part)) } } } }
+                    }
                 }
                 td { @if it.metadata_index.is_some() { "all" } @else { (it.node) } }
             }
@@ -129,7 +159,7 @@ pub(super) fn list(events: &[TimelineEvent]) -> Markup {
 /// The latest events about one thing; nothing where events are not available.
 pub(super) async fn history(visit: &Visit<'_>, is_about: &dyn Fn(&TimelineEvent) -> bool) -> Markup {
     let Ok(found) = ask(visit, EventFilter::default()).await else { return Markup::default() };
-    let events: Vec<_> = found.events.into_iter().filter(is_about).take(HISTORY).collect();
+    let events = singly(found.events.into_iter().filter(is_about).take(HISTORY));
     html! { h2 { "Latest events" } (list(&events)) }
 }
 

@@ -1,17 +1,20 @@
 //! Who reads a topic, who is behind, and since when?
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
 use milena_admin::group_offsets::OffsetKind;
 use milena_admin::time::now_ms;
+use milena_admin::{TopicPartition, counted, topics};
+use milena_reports::GroupLag;
 
 use super::topic_frame::topic_screen;
 use crate::html::units::{UNKNOWN, count, known, span};
 use crate::html::{
-    Screen, Tone, action_link, badge, figures, group_link, is_found, link, notice, paged, partition_link,
-    search, some_of, sortable_table, table, time, topic_link,
+    Screen, Tone, action_link, badge, columns, figures, group_link, is_found, link, notice, paged,
+    partition_link, search, some_of, sortable_table, table, time, topic_link,
 };
 use crate::http::{PageError, PageResult};
 use crate::lags::{self, Behind, GroupPosition, Lags};
@@ -28,6 +31,9 @@ const HEADINGS: [(&str, Option<&str>); 7] = [
     ("Oldest unread record", None),
 ];
 
+/// Most groups whose members are asked for, to find those that read a topic and have committed nothing.
+const DESCRIBED: usize = 500;
+
 /// A line of a list of groups.
 #[derive(Default)]
 pub(super) struct GroupSummary<'a> {
@@ -43,9 +49,19 @@ impl GroupSummary<'_> {
     pub fn names(&self) -> Markup {
         html! { td.name { (group_link(self.id)) } td.name { (some_of(3, &mut self.topics.iter().map(|it| topic_link(it)))) } }
     }
+
+    /// The cell for its state.
+    pub fn state(&self) -> Markup {
+        html! { td { @if let Some(facts) = self.facts { (state(facts)) } } }
+    }
+
+    /// Whether it is behind although it may have members.
+    fn is_stuck(&self) -> bool {
+        self.behind.is_some_and(Behind::is_serious) && self.facts.is_none_or(GroupFacts::has_members)
+    }
 }
 
-/// The groups of both lists; the one that is behind the longest comes first.
+/// The groups of both lists. Stuck ones come before those without members, then the one that is behind the longest.
 pub(super) fn rows<'a>(listed: &'a [GroupFacts], lags: &'a Lags) -> Vec<GroupSummary<'a>> {
     let mut groups = BTreeMap::<&str, GroupSummary<'_>>::new();
     listed.iter().for_each(|it| groups.entry(&it.id).or_default().facts = Some(it));
@@ -55,7 +71,7 @@ pub(super) fn rows<'a>(listed: &'a [GroupFacts], lags: &'a Lags) -> Vec<GroupSum
         row.behind.get_or_insert_default().add(*behind);
     }
     let mut rows: Vec<_> = groups.into_iter().map(|(id, row)| GroupSummary { id, ..row }).collect();
-    rows.sort_by_key(|it| Reverse(it.behind));
+    rows.sort_by_key(|it| Reverse((it.is_stuck(), it.behind)));
     rows
 }
 
@@ -88,14 +104,20 @@ async fn groups(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Markup> {
     let (listed, lags) = tokio::join!(visit.site.options.groups.list(visit.client), lags::all(visit, topic));
     let lags = lags?;
     let mut all = rows(listed.as_deref().unwrap_or_default(), &lags);
-    all.retain(|it| is_found(visit.params, it.id) && (topic.is_none() || it.behind.is_some()));
+    all.retain(|it| is_found(visit.params, it.id));
+    if let Some(topic) = topic {
+        let readers = readers_without_commit(visit, &all, topic).await;
+        all.retain(|it| it.behind.is_some() || readers.contains(it.id));
+        all.iter_mut().filter(|it| it.topics.is_empty()).for_each(|it| it.topics.push(topic));
+    }
     match visit.params.text("sort") {
         "name" => all.sort_by_key(|it| it.id),
         "lag" => all.sort_by_key(|it| Reverse(it.behind.map(|it| it.records))),
         _ => {}
     }
     let (shown, pages) = paged(visit.asked, &all);
-    let empty = if topic.is_some() { "No group has committed offsets in this topic." } else { "No groups." };
+    let empty =
+        if topic.is_some() { "No group reads this topic or has offsets in it." } else { "No groups." };
     Ok(html! {
         (search(visit.params, "Filter groups"))
         @if let Err(error) = &listed { (notice(Tone::Warning, &format!("the states of groups are not known: {error}"))) }
@@ -103,7 +125,7 @@ async fn groups(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Markup> {
             @for it in shown {
                 tr {
                     (it.names())
-                    td { @if let Some(facts) = it.facts { (state(facts)) } }
+                    (it.state())
                     td { @if let Some(facts) = it.facts { (facts.kind) } }
                     (lag_cells(it.behind))
                 }
@@ -111,6 +133,43 @@ async fn groups(visit: &Visit<'_>, topic: Option<&str>) -> PageResult<Markup> {
         }))
         (pages)
     })
+}
+
+/// Those of `groups` that have no lag in `topic`, and members that hold partitions of it.
+async fn readers_without_commit(
+    visit: &Visit<'_>,
+    groups: &[GroupSummary<'_>],
+    topic: &str,
+) -> BTreeSet<String> {
+    let active =
+        groups.iter().filter(|it| it.behind.is_none() && it.facts.is_some_and(GroupFacts::has_members));
+    let (ids, mut readers) = (active.map(|it| it.id).take(DESCRIBED).collect::<Vec<_>>(), BTreeSet::new());
+    for some in ids.chunks(lags::GROUPS_AT_ONCE) {
+        let described =
+            join_all(some.iter().map(|id| visit.site.options.groups.describe(visit.client, id))).await;
+        let reads = |group: &GroupFacts| group.assigned().any(|it| it.topic == topic);
+        readers.extend(described.into_iter().flatten().filter(reads).map(|it| it.id));
+    }
+    readers
+}
+
+/// Partitions that members hold without a position, and that may have records. Only those of topics that the viewer may
+/// describe.
+async fn without_position(
+    visit: &Visit<'_>,
+    group: &GroupFacts,
+    positions: &[GroupPosition],
+) -> PageResult<Vec<TopicPartition>> {
+    let known: BTreeSet<_> = positions.iter().map(|it| &it.partition).collect();
+    let mut others: BTreeSet<_> = group.assigned().filter(|it| !known.contains(it)).cloned().collect();
+    if others.is_empty() {
+        return Ok(Vec::new());
+    }
+    let shown: BTreeSet<_> = topics::list(visit.client).await?.into_iter().map(|it| it.name).collect();
+    others.retain(|it| shown.contains(&it.topic));
+    let others = Vec::from_iter(others);
+    let bounds = visit.bounds(&others).await;
+    Ok(others.into_iter().filter(|it| bounds.get(it).is_none_or(|(start, end)| start < end)).collect())
 }
 
 fn state(group: &GroupFacts) -> Markup {
@@ -126,7 +185,7 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
     let id = visit.params.required("group")?;
     let group = visit.site.options.groups.describe(visit.client, id).await?;
     let is_share = group.offsets() == OffsetKind::ShareStart;
-    let (mut positions, catch_up) = match is_share {
+    let (mut positions, report) = match is_share {
         true => (lags::of_share_group(visit, id).await?, None),
         false => lags::of_group(visit, id).await?,
     };
@@ -136,18 +195,33 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
     positions.sort_by_key(|it| Reverse(it.behind));
     let mut sum = Behind::default();
     positions.iter().for_each(|it| sum.add(it.behind));
+    let unknown = without_position(visit, &group, &positions).await?;
+    let is_complete = !positions.is_empty()
+        && unknown.is_empty()
+        && positions.iter().all(|it| is_share || it.end.is_some());
+    let lag = match sum.records {
+        records if is_complete => Some(count(records)),
+        0 => None,
+        records => Some(format!("at least {}", count(records))),
+    };
+    let report = report.filter(|_| lag.is_some()).unwrap_or_default();
     let (shown, pages) = paged(visit.asked, &positions);
     let body = html! {
         @if group.members.is_empty() && sum.is_serious() {
             (notice(Tone::Warning, "this group is behind and has no members: start its consumers, or delete it if it is no longer used"))
         }
+        @if !unknown.is_empty() {
+            (notice(Tone::Warning, &format!("members hold {} in which the group has no offset, so its lag there is not known", counted(unknown.len(), "partition"))))
+            p.muted { (some_of(8, &mut unknown.iter().map(|it| partition_link(&it.topic, it.partition)))) }
+        }
         (figures(&[
             ("State", group.state.clone()),
             ("Type", group.kind.clone()),
-            ("Lag", known((!is_share || !positions.is_empty()).then(|| count(sum.records)))),
-            ("Behind by", known(sum.seconds().map(span))),
-            ("Catches up in", known(catch_up.map(span))),
+            ("Lag", known(lag.clone())),
+            ("Behind by", known(lag.and(sum.seconds()).map(span))),
+            ("Catches up in", known(report.catch_up_seconds.map(span))),
         ]))
+        (columns("Lag", &report.history, GroupLag::STEP_SECONDS, count))
         h2 { "Offsets" }
         @if is_share { (start_offsets(shown)) } @else { (offsets(&group, shown)) }
         (pages)

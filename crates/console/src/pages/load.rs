@@ -1,4 +1,5 @@
-//! Which clients and topics make the load? Rates are the difference between two readings of the brokers' counters.
+//! Which clients, topics and partitions make the load? Brokers tell by how much their counters have grown in the last
+//! seconds. Those of release 0.5.0 do not, and are read twice.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -7,11 +8,14 @@ use std::time::{Duration, Instant};
 use maud::{Markup, html};
 use milena_admin::offsets::at;
 use milena_admin::{TopicPartition, reports, topics};
-use milena_reports::{ReportQuery, TrafficCounts, TrafficReport};
+use milena_reports::{RecentTraffic, ReportQuery, TrafficCounts, TrafficReport};
 use milena_security::Operation;
 
-use crate::html::units::{count, size, span};
-use crate::html::{Screen, Tone, bar, figures, notice, sortable_table, table, topic_link};
+use crate::html::units::{count, known, size, span};
+use crate::html::{
+    Screen, Tone, bar, broker_link, columns, figures, notice, partition_link, sortable_table, table,
+    topic_link,
+};
 use crate::http::PageResult;
 use crate::visit::{Visit, partitions_of};
 
@@ -24,20 +28,18 @@ const LONGEST: Duration = Duration::from_secs(30);
 const TOP: usize = 20;
 
 type TrafficSample = (Instant, HashMap<i32, TrafficReport>);
-/// Name, user and address; of a topic only the name.
-type TrafficSource<'a> = [&'a str; 3];
 /// Per second: count, bytes in, bytes out. Then all bytes so far.
 type LoadFigures = [i64; 4];
 
 pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
-    let (traffic, sizes, known) =
+    let (traffic, sizes, all) =
         tokio::join!(traffic(visit), visit.topic_sizes(), topics::describe_all(visit.client));
-    let known = known?;
+    let all = all?;
     let traffic = match traffic {
         Some(traffic) => traffic,
-        None => by_offsets(visit, &known.iter().flat_map(partitions_of).collect::<Vec<_>>()).await,
+        None => by_offsets(visit, &all.iter().flat_map(partitions_of).collect::<Vec<_>>()).await,
     };
-    let sizes = known.iter().filter_map(|it| Some((&*it.name, *sizes.get(&it.name)?))).collect();
+    let sizes = all.iter().filter_map(|it| Some((&*it.name, *sizes.get(&it.name)?))).collect();
     let body = html! { (traffic) h2 { "Largest topics" } (ranking("#On disk, all replicas", sizes, size)) };
     Ok(Screen { refreshes: true, ..Screen::new("Load", body) })
 }
@@ -48,68 +50,125 @@ async fn read(visit: &Visit<'_>) -> Option<TrafficSample> {
     (!reports.is_empty()).then(|| (Instant::now(), reports))
 }
 
+/// The reports, each with its recent traffic.
+async fn recent_reports(visit: &Visit<'_>) -> Option<BTreeMap<i32, TrafficReport>> {
+    let mut now = read(visit).await?;
+    if now.1.values().all(|it| it.recent.is_some()) {
+        return Some(now.1.into_iter().collect());
+    }
+    let kept = visit.site.traffic.get(&visit.session.id).filter(|it| it.0.elapsed() < LONGEST);
+    let before = kept.unwrap_or_else(|| now.clone());
+    if now.0 - before.0 < SHORTEST {
+        tokio::time::sleep(SHORTEST).await;
+        now = read(visit).await?;
+    }
+    let seconds = (now.0 - before.0).as_secs_f64();
+    let mut reports = BTreeMap::from_iter(now.1.clone());
+    for (id, report) in reports.iter_mut().filter(|(_, it)| it.recent.is_none()) {
+        let earlier = before.1.get(id).unwrap_or(report);
+        let (topics, clients) =
+            (growth(&report.topics, &earlier.topics), growth(&report.clients, &earlier.clients));
+        report.recent = Some(RecentTraffic { seconds, topics, clients, ..RecentTraffic::default() });
+    }
+    visit.site.traffic.put(visit.session.id.clone(), if now.0 - before.0 < RENEWED { before } else { now });
+    Some(reports)
+}
+
+fn growth<K: Ord + Clone>(
+    now: &[(K, TrafficCounts)],
+    earlier: &[(K, TrafficCounts)],
+) -> Vec<(K, TrafficCounts)> {
+    let earlier: BTreeMap<_, _> = earlier.iter().map(|(key, it)| (key, *it)).collect();
+    now.iter()
+        .map(|(key, it)| (key.clone(), it.since(earlier.get(key).copied().unwrap_or_default())))
+        .collect()
+}
+
+/// Figures by what they are of, summed over the brokers.
+struct LoadSums<K>(BTreeMap<K, [f64; 4]>);
+
+impl<K: Ord> LoadSums<K> {
+    fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    fn add_recent(&mut self, key: K, counts: TrafficCounts, seconds: f64) {
+        let sums = self.0.entry(key).or_default().iter_mut();
+        sums.zip([counts.count, counts.bytes_in, counts.bytes_out])
+            .for_each(|(sum, it)| *sum += it as f64 / seconds.max(1e-3));
+    }
+
+    fn add_total(&mut self, key: K, counts: TrafficCounts) {
+        self.0.entry(key).or_default()[3] += counts.bytes() as f64;
+    }
+
+    fn into_rows(self) -> Vec<(K, LoadFigures)> {
+        self.0.into_iter().map(|(key, sums)| (key, sums.map(|it| it.ceil() as i64))).collect()
+    }
+}
+
 /// `None` if the brokers do not report their traffic to this viewer.
 async fn traffic(visit: &Visit<'_>) -> Option<Markup> {
     visit.may(Operation::Describe).await.then_some(())?;
-    let before = match visit.site.traffic.get(&visit.session.id).filter(|it| it.0.elapsed() < LONGEST) {
-        Some(before) => before,
-        None => read(visit).await?,
+    let reports = recent_reports(visit).await?;
+    let (mut topics, mut partitions, mut brokers, mut clients) =
+        (LoadSums::new(), LoadSums::new(), LoadSums::new(), LoadSums::new());
+    let (mut shortest, mut history) = (f64::MAX, None::<Vec<TrafficCounts>>);
+    for (id, report) in &reports {
+        let recent = report.recent.as_ref()?;
+        shortest = shortest.min(recent.seconds);
+        brokers.add_total(*id, TrafficCounts::default());
+        for (name, counts) in &report.topics {
+            topics.add_total(name, *counts);
+            brokers.add_total(*id, *counts);
+        }
+        for (name, counts) in &recent.topics {
+            topics.add_recent(name, *counts, recent.seconds);
+            brokers.add_recent(*id, *counts, recent.seconds);
+        }
+        recent
+            .partitions
+            .iter()
+            .for_each(|(topic, index, it)| partitions.add_recent((topic, *index), *it, recent.seconds));
+        report.clients.iter().for_each(|(client, it)| clients.add_total(client, *it));
+        recent.clients.iter().for_each(|(client, it)| clients.add_recent(client, *it, recent.seconds));
+        let sums = history.get_or_insert_with(|| vec![TrafficCounts::default(); recent.history.len()]);
+        sums.truncate(recent.history.len());
+        sums.iter_mut().zip(&recent.history).for_each(|(sum, it)| *sum += *it);
+    }
+    let (brokers, history, step) = (brokers.into_rows(), history?, RecentTraffic::STEP_SECONDS);
+    let sum = |at: usize| brokers.iter().map(|it| it.1[at]).sum::<i64>();
+    let rates = |bytes: fn(&TrafficCounts) -> u64| {
+        history.iter().map(|it| (bytes(it) / step) as i64).collect::<Vec<_>>()
     };
-    tokio::time::sleep(SHORTEST.saturating_sub(before.0.elapsed())).await;
-    let now = read(visit).await?;
-    let topics =
-        rates(&before, &now, |it| it.topics.iter().map(|(name, counts)| ([name, "", ""], *counts)).collect());
-    let clients = rates(&before, &now, |it| {
-        it.clients.iter().map(|(names, counts)| (names.each_ref().map(|it| &**it), *counts)).collect()
-    });
-    let sum = |at: usize| topics.iter().map(|it| it.1[at]).sum::<i64>();
-    let page = html! {
-        @for id in visit.live.iter().filter(|id| !now.1.contains_key(id)) {
+    Some(html! {
+        @for id in visit.live.iter().filter(|id| !reports.contains_key(id)) {
             (notice(Tone::Warning, &format!("broker {id} does not report its traffic")))
         }
         (figures(&[
             ("Records in", count(sum(0)) + "/s"),
             ("Written", size(sum(1)) + "/s"),
             ("Read", size(sum(2)) + "/s"),
-            ("Measured over", span((now.0 - before.0).as_secs_f64())),
+            ("Measured over", span(shortest)),
         ]))
+        (columns("Written", &rates(|it| it.bytes_in), step, |it| size(it) + "/s"))
+        (columns("Read", &rates(|it| it.bytes_out), step, |it| size(it) + "/s"))
         h2 { "Busiest topics" }
-        (busiest(visit, ["Topic", "#Records/s"], topics, |[name, ..]| topic_link(name)))
+        (busiest(visit, ["Topic", "#Records/s"], topics.into_rows(), |name| topic_link(name)))
         h2 { "Busiest clients" }
-        (busiest(visit, ["Client", "#Requests/s"], clients, |[id, user, host]| html! { (id) small { (user) " at " (host) } }))
-    };
-    visit.site.traffic.put(visit.session.id.clone(), if now.0 - before.0 < RENEWED { before } else { now });
-    Some(page)
+        (busiest(visit, ["Client", "#Requests/s"], clients.into_rows(), |[id, user, host]| html! { (id) small { (user) " at " (host) } }))
+        h2 { "Busiest partitions" }
+        (busiest(visit, ["Partition", "#Records/s"], partitions.into_rows(), |(topic, index)| partition_link(topic, index)))
+        h2 { "Busiest brokers" }
+        (busiest(visit, ["Broker", "#Records/s"], brokers.clone(), broker_link))
+    })
 }
 
-fn rates<'a>(
-    before: &'a TrafficSample,
-    now: &'a TrafficSample,
-    part: fn(&TrafficReport) -> BTreeMap<TrafficSource<'_>, TrafficCounts>,
-) -> Vec<(TrafficSource<'a>, LoadFigures)> {
-    let (seconds, mut sums) = ((now.0 - before.0).as_secs_f64(), BTreeMap::<_, [f64; 4]>::new());
-    for (broker, report) in &now.1 {
-        let earlier = part(before.1.get(broker).unwrap_or(report));
-        for (origin, new) in part(report) {
-            let old = earlier.get(&origin).copied().unwrap_or_default();
-            let rate = |new: u64, old| new.saturating_sub(old) as f64 / seconds;
-            let figures = [
-                rate(new.count, old.count),
-                rate(new.bytes_in, old.bytes_in),
-                rate(new.bytes_out, old.bytes_out),
-                (new.bytes_in + new.bytes_out) as f64,
-            ];
-            sums.entry(origin).or_default().iter_mut().zip(figures).for_each(|(sum, it)| *sum += it);
-        }
-    }
-    sums.into_iter().map(|(origin, sums)| (origin, sums.map(|it| it.ceil() as i64))).collect()
-}
-
-fn busiest(
+fn busiest<K: Copy>(
     visit: &Visit<'_>,
     [what, counted]: [&str; 2],
-    mut all: Vec<(TrafficSource<'_>, LoadFigures)>,
-    name: fn(TrafficSource<'_>) -> Markup,
+    mut all: Vec<(K, LoadFigures)>,
+    name: fn(K) -> Markup,
 ) -> Markup {
     let headings = [
         (what, None),
@@ -127,7 +186,7 @@ fn busiest(
                 td.name { (name(*origin)) }
                 td.n { (count(it[0])) }
                 @for rate in [it[1], it[2]] { td.n { (size(rate)) "/s" (bar(rate as f64, highest as f64)) } }
-                td.n { (size(it[3])) }
+                td.n { (known((it[3] > 0).then(|| size(it[3])))) }
             }
         }
     };

@@ -7,6 +7,7 @@ use milena_admin::health::Health;
 use milena_admin::{counted, topics};
 use milena_reports::EventFilter;
 use milena_security::Operation;
+use tokio::time::timeout;
 
 use super::{events, groups};
 use crate::html::units::count;
@@ -19,9 +20,11 @@ use crate::visit::Visit;
 
 /// Groups, partitions and events that are named.
 const NAMED: usize = 6;
+/// Events that are asked for; those of one incident become one entry.
+const EVENTS: usize = 200;
 
 pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
-    let recent = events::ask(visit, EventFilter { limit: NAMED, ..EventFilter::default() });
+    let recent = events::ask(visit, EventFilter { limit: EVENTS, ..EventFilter::default() });
     let (found, lags, recent) = tokio::join!(examine(visit), lags::all(visit, None), recent);
     let mut found = found?;
     // A broker that the controller does not hear either is down; its address is not the fault.
@@ -31,7 +34,13 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
         (Health::of_examined(&found), diagnosis::of(&found), Lags::new());
     health.healthy &= visit.silent().is_empty();
     diagnosis.findings.sort_by_key(|it| it.area != Area::Cluster);
-    let mut behind = groups::rows(&[], lags.as_ref().unwrap_or(&no_lags));
+    let known_lags = lags.as_ref().unwrap_or(&no_lags);
+    let listed = match known_lags.values().any(|it| it.is_serious()) && visit.silent().is_empty() {
+        true => timeout(lags::LISTED_WITHIN, visit.site.options.groups.list(visit.client)).await.ok(),
+        false => None,
+    };
+    let listed = listed.and_then(Result::ok).unwrap_or_default();
+    let mut behind = groups::rows(&listed, known_lags);
     behind.retain(|it| it.behind.is_some_and(|it| it.is_serious()));
     let body = html! {
         (summary(&health, &diagnosis, behind.len()))
@@ -46,13 +55,14 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
         @if let Err(error) = &lags { (notice(Tone::Warning, &format!("the lag of groups is not known: {}", error.message))) }
         @if !behind.is_empty() {
             h2 { "Groups that are behind" (link("All groups", "groups", &[])) }
-            (table("Groups", &["Group", "Topics", "#Lag", "#Behind by", "Oldest unread record"], "", html! {
-                @for it in behind.iter().take(NAMED) { tr { (it.names()) (groups::lag_cells(it.behind)) } }
+            (table("Groups", &["Group", "Topics", "State", "#Lag", "#Behind by", "Oldest unread record"], "", html! {
+                @for it in behind.iter().take(NAMED) { tr { (it.names()) (it.state()) (groups::lag_cells(it.behind)) } }
             }))
         }
         @if let Ok(list) = &recent {
             h2 { "Latest events" (link("All events", "events", &[])) }
-            (events::list(&list.events))
+            @let entries = events::joined(list.events.clone());
+            (events::list(&entries[..entries.len().min(NAMED)]))
         }
     };
     Ok(Screen { command: visit.command("doctor", &[]), refreshes: true, ..Screen::new("Overview", body) })

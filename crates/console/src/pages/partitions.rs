@@ -90,14 +90,13 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
     let (moves, quorum) = (moves(visit).await, quorum(visit).await);
     let min_isr = cluster::min_isr(visit.client, std::slice::from_ref(&topic)).await?.remove(&topic.name);
     let facts = Facts::new(partition, &visit.members, quorum, min_isr.unwrap_or(1), moves.get(&at).cloned());
-    let (mut explained, (tone, state), name) =
-        (facts.explain(), state(&topic, partition, &moves), at.to_string());
+    let (mut explained, (tone, state)) = (facts.explain(), state(&topic, partition, &moves));
     if min_isr.is_none() {
         explained.now.push("you may not read min.insync.replicas; this page assumes 1".to_owned());
     }
     let is_missing = |id: &i32| !partition.isr.contains(id);
     let history = events::history(visit, &|it| {
-        it.details.get("partitions").is_some_and(|names| names.split(',').any(|it| it == name))
+        it.concerns(&topic.name, index)
             || (it.kind == "setting" && events::names(it, &format!("topic {}", topic.name)))
             || partition.replicas.iter().any(|id| is_missing(id) && events::is_about_broker(it, *id))
     })

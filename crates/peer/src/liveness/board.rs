@@ -372,7 +372,13 @@ impl Board {
     fn log(&self, state: &State, node: NodeId, was: Verdict, now: Verdict) {
         let silent_ms = state.detector.silence(node).as_millis() as u64;
         let session_ms = state.detector.session(node).as_millis() as u64;
+        let was_leaving = state.heard.get(&node).is_some_and(|heard| heard.saying.wants == Wants::Shutdown);
         match now {
+            Verdict::Dead(_) if was_leaving && was.is_dead() => {}
+            // Without the field `node`, by which `milena doctor` counts deaths.
+            Verdict::Dead(_) if was_leaving => {
+                tracing::info!(broker = %node, event = "fencing", "broker has stopped as planned");
+            }
             Verdict::Dead(cause) if now != was => {
                 tracing::warn!(%node, %cause, silent_ms, session_ms, event = "fencing", "broker found dead");
             }

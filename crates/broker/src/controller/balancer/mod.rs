@@ -26,9 +26,10 @@ use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::liveness::node;
-use super::{Committed, Controller};
+use super::liveness::{Liveness, node};
+use super::{Committed, Controller, conditions};
 use crate::clock;
+use crate::reports::BrokerCondition;
 use crate::settings::Settings;
 
 /// Longest wait for a sample or a report.
@@ -47,6 +48,7 @@ pub(crate) struct Balancer {
     controller: Controller,
     cluster: GroupHandle,
     peers: Option<Peers>,
+    liveness: Option<Liveness>,
     settings: Arc<Settings>,
     runtime: Handle,
     /// Empty on a dedicated controller, and until the broker has started.
@@ -67,12 +69,14 @@ impl Balancer {
         cluster: &Proposer<Outcome>,
         committed: &Committed,
         peers: Option<Peers>,
+        liveness: Option<Liveness>,
         settings: Arc<Settings>,
     ) -> Self {
         Self {
             controller: Controller::new(cluster.clone(), None, committed.clone()),
             cluster: cluster.handle(),
             peers,
+            liveness,
             settings,
             runtime: Handle::current(),
             sampler: OnceLock::new(),
@@ -153,7 +157,10 @@ impl Balancer {
     }
 
     async fn samples(&self, image: &Image) -> Option<BTreeMap<BrokerId, Sample>> {
-        let ids: Vec<BrokerId> = image.live_brokers().map(|broker| broker.id).collect();
+        let all = conditions::of_all(image, &self.liveness.as_ref().map(Liveness::all).unwrap_or_default());
+        let full =
+            all.iter().filter(|it| it.condition == BrokerCondition::DiskFull).map(|it| BrokerId(it.id));
+        let ids: Vec<BrokerId> = image.live_brokers().map(|broker| broker.id).chain(full).collect();
         let rates = self
             .with_rounds(move |rounds| ids.iter().map(|id| (*id, rounds.history.copy_rate(*id))).collect());
         let rates: Vec<_> = rates.await?;

@@ -54,6 +54,7 @@ fn broker(image: &Image, history: &History, plan: &Plan, broker: &BrokerSummary)
     let (state, stays) = match broker.state {
         BrokerState::Up => ("up", true),
         BrokerState::Filling => ("filling", true),
+        BrokerState::Down if broker.is_full() => ("full", false),
         BrokerState::Down => ("down", false),
         BrokerState::Dead => ("dead", false),
         BrokerState::Draining if broker.replicas == 0 => ("drained", false),

@@ -8,6 +8,7 @@
 mod members;
 mod successor;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -102,6 +103,21 @@ impl Liveness {
         self.peers.health()
     }
 
+    /// The state of all nodes, including this one as its peers would see it.
+    pub(crate) fn all(&self) -> BTreeMap<BrokerId, PeerHealth> {
+        let peers = self.peers();
+        let mut health: BTreeMap<_, _> =
+            peers.borrow().iter().map(|(id, peer)| (broker(*id), peer.clone())).collect();
+        let me = PeerHealth {
+            incarnation: Some(self.incarnation),
+            saying: self.peers.saying(),
+            verdict: Verdict::Alive,
+            ..PeerHealth::default()
+        };
+        health.insert(self.me, me);
+        health
+    }
+
     /// Brokers that probably are dead but not fenced yet: found dead a moment ago, or without heartbeats or connections
     /// while this is being verified. If the controller does not fence such a broker, it is left out after [`FENCING_DELAY`].
     pub(crate) fn dying(&self) -> Vec<BrokerId> {
@@ -177,11 +193,6 @@ impl Liveness {
     /// The heartbeats, for the controller's tasks.
     pub(crate) fn beats(&self) -> &milena_peer::liveness::Liveness {
         &self.peers
-    }
-
-    /// Id and process of this broker.
-    pub(crate) fn me(&self) -> (BrokerId, Incarnation) {
-        (self.me, self.incarnation)
     }
 
     /// The state that this broker reports in its heartbeats.

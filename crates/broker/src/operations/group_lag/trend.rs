@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::reports::GroupLag;
+
 /// How far the speed is looked back for.
 const WINDOW: Duration = Duration::from_secs(5 * 60);
 /// Shortest time between two samples that are kept.
-const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(GroupLag::STEP_SECONDS);
 
 /// The lag of a group at some times, oldest first.
 #[derive(Debug, Default)]
@@ -29,6 +31,12 @@ impl Trend {
             _ => 0.0,
         }
     }
+
+    /// The latest sample at `now`, and at each interval before it.
+    pub(super) fn history(&self, now: Instant) -> Vec<i64> {
+        let times = std::iter::successors(Some(now), |at| at.checked_sub(INTERVAL));
+        times.map_while(|time| Some(self.0.iter().rfind(|(at, _)| *at <= time)?.1)).collect()
+    }
 }
 
 #[cfg(test)]
@@ -49,5 +57,9 @@ mod tests {
         ] {
             assert_eq!(trend.add(start + Duration::from_secs(seconds), lag), want, "{seconds}");
         }
+        assert_eq!(
+            trend.history(start + Duration::from_secs(445))[..9],
+            [600, 600, 500, 500, 500, 500, 500, 500, 0]
+        );
     }
 }

@@ -29,6 +29,9 @@ pub(super) async fn answer(
             let (is_fine, word) = match path {
                 "/readyz" if readiness.is_ready() => (true, "ready\n"),
                 "/readyz" => (false, "not ready\n"),
+                _ if uri.query() == Some("ignore=readiness") && !readiness.is_needed() => {
+                    (true, "safe to stop\n")
+                }
                 _ if readiness.may_stop() => (true, "safe to stop\n"),
                 _ => (false, "not safe to stop\n"),
             };

@@ -16,7 +16,7 @@ mod peers;
 mod probe;
 pub(crate) mod progress;
 mod quotas;
-mod readiness;
+pub(super) mod readiness;
 mod requests;
 mod shares;
 mod startup;

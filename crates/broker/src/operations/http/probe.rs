@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::exposition::{Page, Scrape};
 use super::metrics;
-use super::readiness::{Readiness, of_quorum, votes_needed};
+use super::readiness::{Readiness, of_quorum};
 use crate::api::services::Services;
 use crate::controller::liveness::Liveness;
 use crate::controller::raft_leadership::is_followed;
@@ -57,8 +57,9 @@ pub(crate) struct ControllerProbe {
 impl Probed for ControllerProbe {
     fn readiness(&self) -> Readiness {
         let groups = &self.members.formed();
-        let needed_by = votes_needed(groups, &self.liveness);
-        Readiness { reasons: of_quorum(groups), needed_by, ..Readiness::default() }
+        let mut readiness = Readiness { reasons: of_quorum(groups), ..Readiness::default() };
+        readiness.count_votes(groups, &self.liveness);
+        readiness
     }
 
     fn timeline(&self) -> Option<&Timeline> {

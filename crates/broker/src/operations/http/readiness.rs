@@ -12,6 +12,7 @@ use milena_quorum::GroupHandle;
 use crate::api::services::Services;
 use crate::controller::liveness::{Liveness, broker};
 use crate::controller::raft_leadership::is_followed;
+use crate::reports::StopReport;
 
 /// Most partitions listed in one line.
 const MAX_LISTED: usize = 5;
@@ -30,11 +31,13 @@ pub(crate) struct Readiness {
     pub(super) always_at_risk: Vec<String>,
     /// Raft groups that would lose their majority; sentences without a full stop.
     pub(super) needed_by: Vec<String>,
+    /// Their names, with those of groups that need all their voters.
+    pub(super) groups_lost: Vec<String>,
 }
 
 impl Readiness {
     /// The current readiness.
-    pub(super) fn of(services: &Services) -> Self {
+    pub(crate) fn of(services: &Services) -> Self {
         let image = services.cluster.view.image();
         let is_open = |topic, index| services.partitions.get(topic, index).is_some();
         let mut readiness = Self::in_cluster(&image, services.cluster.broker_id, is_open);
@@ -42,7 +45,7 @@ impl Readiness {
         readiness.reasons.extend(of_quorum(rafts));
         readiness.reasons.extend(rafts.iter().filter_map(|raft| lag(services, raft)));
         if let Some(liveness) = &services.cluster.liveness {
-            readiness.needed_by = votes_needed(rafts, liveness);
+            readiness.count_votes(rafts, liveness);
         }
         readiness.reasons.extend(services.tokens.iter().filter_map(|tokens| tokens.missing_keys()));
         // Without a lease this broker acknowledges nothing, even if its metadata shows it as a leader.
@@ -93,9 +96,39 @@ impl Readiness {
         self.reasons.is_empty()
     }
 
-    /// Whether the broker is ready and no partition or Raft group needs it at the moment.
+    /// Notes the Raft groups that would lose their majority if this node stopped. A group of two voters does not prevent
+    /// a stop: it always needs both, and waiting would not change that.
+    pub(super) fn count_votes(&mut self, groups: &[&GroupHandle], liveness: &Liveness) {
+        for raft in groups {
+            let (voters, me) = (raft.status().voters, raft.node_id());
+            let left = voters.iter().filter(|id| **id != me && liveness.lives(broker(**id))).count();
+            if !voters.contains(&me) || 2 * left > voters.len() {
+                continue;
+            }
+            self.groups_lost.push(raft.id().name());
+            if voters.len() > 2 {
+                let all = voters.len();
+                self.needed_by
+                    .push(format!("{left} of {all} voters would be left in the Raft group {}", raft.id()));
+            }
+        }
+    }
+
+    /// Whether a partition or a Raft group needs the node until others have returned.
+    pub(super) fn is_needed(&self) -> bool {
+        !self.at_risk.is_empty() || !self.needed_by.is_empty()
+    }
+
+    /// Whether the node is ready and not needed.
     pub(super) fn may_stop(&self) -> bool {
-        self.is_ready() && self.at_risk.is_empty() && self.needed_by.is_empty()
+        self.is_ready() && !self.is_needed()
+    }
+
+    /// The same answer for tools.
+    pub(crate) fn into_report(self) -> StopReport {
+        let at_risk = (!self.at_risk.is_empty()).then(|| format!("it is needed by {}", named(&self.at_risk)));
+        let wait_for = self.needed_by.into_iter().chain(at_risk).chain(self.reasons).collect();
+        StopReport { wait_for, raft_groups_lost: self.groups_lost }
     }
 }
 
@@ -119,20 +152,6 @@ fn lag(services: &Services, raft: &GroupHandle) -> Option<String> {
     let end = ends.iter().find(|end| end.group == raft.id())?.index;
     let behind = end.saturating_sub(raft.status().applied_index.unwrap_or(0));
     (behind > MAX_LAG).then(|| format!("{behind} entries behind in the Raft group {}", raft.id()))
-}
-
-/// The Raft groups that would lose their majority if this node stopped, because other voters are down. Groups of two
-/// voters are left out: they always need both, and waiting would not change that.
-pub(super) fn votes_needed(groups: &[&GroupHandle], liveness: &Liveness) -> Vec<String> {
-    let needed = |raft: &GroupHandle| {
-        let (voters, me) = (raft.status().voters, raft.node_id());
-        let left = voters.iter().filter(|id| **id != me && liveness.lives(broker(**id))).count();
-        let is_needed = voters.len() > 2 && voters.contains(&me) && 2 * left <= voters.len();
-        is_needed.then(|| {
-            format!("{left} of {} voters would be left in the Raft group {}", voters.len(), raft.id())
-        })
-    };
-    groups.iter().copied().filter_map(needed).collect()
 }
 
 /// Whether a partition needs all its replicas. Waiting would not change that, so it does not prevent a stop.

@@ -1,0 +1,94 @@
+//! Why brokers are fenced, and what to do about it. The brokers know; this module only words it.
+
+use std::collections::BTreeMap;
+
+use milena_client::Client;
+use milena_reports::{BrokerCondition, BrokerReport, ReportQuery};
+
+use crate::cluster::Members;
+use crate::reports;
+
+/// The fenced brokers by id.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fenced(pub BTreeMap<i32, BrokerReport>);
+
+impl Fenced {
+    /// Asks one of `live`, which needs Describe on the cluster. Without an answer the conditions are unknown. Afterwards
+    /// the client can reach [`Fenced::answering`].
+    pub async fn of(client: &Client, members: &Members, live: &[i32]) -> Self {
+        let fenced = members.brokers.iter().filter(|it| it.fenced);
+        let mut found = Self::unknown(members);
+        let asked = members.controller.filter(|id| live.contains(id)).or(live.first().copied());
+        if let Some(asked) = asked.filter(|_| !found.0.is_empty()) {
+            let answers = reports::ask::<Vec<BrokerReport>>(client, &[asked], &ReportQuery::Brokers).await;
+            // A broker may have been unfenced since it was listed.
+            for report in
+                answers.into_values().flatten().flatten().filter(|it| it.condition != BrokerCondition::Up)
+            {
+                found.0.entry(report.id).and_modify(|it| *it = report);
+            }
+        }
+        let answering = found.answering();
+        let reached = fenced.filter(|it| answering.contains(&it.id));
+        client
+            .reach_fenced(reached.filter_map(|it| Some((it.id, it.host.clone(), it.port.try_into().ok()?))));
+        found
+    }
+
+    /// The fenced brokers without their conditions.
+    pub fn unknown(members: &Members) -> Self {
+        let fenced = members.brokers.iter().filter(|it| it.fenced);
+        Self(fenced.map(|it| (it.id, BrokerReport { id: it.id, ..BrokerReport::default() })).collect())
+    }
+
+    /// Those that answer requests for reports.
+    pub fn answering(&self) -> Vec<i32> {
+        self.0.values().filter(|it| it.condition == BrokerCondition::DiskFull).map(|it| it.id).collect()
+    }
+
+    /// The report on a broker that is listed as fenced.
+    pub fn get(&self, id: i32) -> BrokerReport {
+        self.0.get(&id).copied().unwrap_or(BrokerReport { id, ..BrokerReport::default() })
+    }
+}
+
+/// Whether the cluster is complete without a fenced broker.
+pub fn is_retired(broker: &BrokerReport) -> bool {
+    broker.drained && matches!(broker.condition, BrokerCondition::Stopped | BrokerCondition::Down)
+}
+
+/// What is wrong with a fenced broker, and what to do.
+pub fn advice(broker: &BrokerReport) -> (String, String) {
+    let id = broker.id;
+    if is_retired(broker) {
+        return (
+            format!("broker {id} is drained and no longer runs"),
+            format!("milena cluster unregister {id}"),
+        );
+    }
+    let (why, fix) = match broker.condition {
+        BrokerCondition::DiskFull => (
+            "it runs, but its disk is full",
+            "enlarge the volume or delete other files on it; milena cluster balance shows whether replicas move away",
+        ),
+        BrokerCondition::DiskStandsStill => {
+            ("it runs, but its disk finishes no write", "check the device with dmesg and iostat -x 1")
+        }
+        BrokerCondition::Starting => {
+            ("it is starting", "wait; milena health --ready on its machine says for what")
+        }
+        BrokerCondition::ShuttingDown => ("it is shutting down", "start it again when it has ended"),
+        BrokerCondition::Stopped => {
+            ("it was stopped", "start it, or remove it for good with milena cluster drain")
+        }
+        BrokerCondition::Down => (
+            "its process has ended or cannot be reached",
+            "start it; milena cluster events --kind fencing says what was seen",
+        ),
+        BrokerCondition::Up | BrokerCondition::Unknown => (
+            "the reason is not known",
+            "milena cluster events --kind fencing says why; start it if it does not run",
+        ),
+    };
+    (format!("broker {id} is fenced and leads nothing: {why}"), fix.to_owned())
+}
