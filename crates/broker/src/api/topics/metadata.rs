@@ -121,13 +121,13 @@ fn shows(caller: &Caller, topic: &str) -> bool {
     caller.session.access.shows(&caller.session.client, Operation::Describe, ResourceType::Topic, topic)
 }
 
-/// Whether the client may create a topic by asking for it. The broker's own topics need no right.
+/// Whether the client may create a topic by asking for it. The broker's own topic needs only Describe.
 fn may_create(caller: &Caller, topic: &str) -> bool {
     let (access, client) = (&caller.session.access, &caller.session.client);
-    topic == names::OFFSETS
-        || shows(caller, topic)
-            && (access.shows(client, Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
-                || caller.may(Operation::Create, ResourceType::Topic, topic))
+    shows(caller, topic)
+        && (topic == names::OFFSETS
+            || access.shows(client, Operation::Create, ResourceType::Cluster, CLUSTER_NAME)
+            || caller.may(Operation::Create, ResourceType::Topic, topic))
 }
 
 /// The requested topics; `None` for all.
