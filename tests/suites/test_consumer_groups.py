@@ -118,7 +118,7 @@ def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(
     assert group.read_twice(records) == 0
 
 
-@pytest.mark.parametrize("classic", ["eager", "cooperative"])
+@pytest.mark.parametrize("classic", ["eager", pytest.param("cooperative", marks=pytest.mark.full)])
 def test_group_migrates_there_and_back_under_load(cluster, topic, group, load, classic):
     members = [group.start(client, topic, classic) for client in CLIENTS]
     group.wait_shared({topic: PARTITIONS}, *members)
@@ -158,6 +158,7 @@ def test_members_that_wait_in_a_rebalance_keep_their_partitions_when_the_group_m
     group.check_single_owners()
 
 
+@pytest.mark.full
 def test_regular_expression_follows_the_topics(cluster, topic, group):
     members = [group.start(client, f"^{topic}(-[0-9]+)?$") for client in CLIENTS]
     group.wait_shared({topic: PARTITIONS}, *members)
@@ -178,6 +179,7 @@ def test_regular_expression_follows_the_topics(cluster, topic, group):
     )
 
 
+@pytest.mark.full
 def test_static_members_restart_without_a_rebalance(cluster, topic, group):
     members = [group.start(client, topic, "consumer", client) for client in CLIENTS]
     group.wait_shared({topic: PARTITIONS}, *members)
@@ -228,6 +230,7 @@ def test_transaction_commits_offsets_only_for_the_present_owner(cluster, topic, 
     consumer.close()
 
 
+@pytest.mark.full
 def test_tools_metrics_and_events_show_a_group_that_migrates(cluster, topic, group):
     old = group.start("confluent-kafka", topic, "cooperative")
     group.wait_shared({topic: PARTITIONS}, old)

@@ -114,6 +114,7 @@ def test_command_line_adds_up_the_lag_of_all_brokers(brokers):
     assert row.startswith('bill"ing\\n\\u{1b}[2J ') and row.endswith(" never")
 
 
+@pytest.mark.full
 def test_series_are_bounded_and_sums_stay_right(tmp_path):
     """Just beyond the limits for partitions and for offsets of groups."""
     cluster = Cluster(tmp_path, count=1)

@@ -62,6 +62,7 @@ def four_brokers(directory, settings):
     return cluster
 
 
+@pytest.mark.full
 def test_broker_with_a_full_disk_is_called_so_and_relieved(tmp_path):
     cluster = four_brokers(tmp_path, {"milena.balance.interval.ms": "1000"})
     asked, full = cluster.brokers[1], cluster.brokers[4]

@@ -82,6 +82,7 @@ def test_every_mode_is_reached_under_load(tmp_path):
         assert cluster.controller() == controller
 
 
+@pytest.mark.full
 def test_secret_in_the_files_is_enough(tmp_path):
     """A running cluster gets it by a rolling restart. When the last node has it, nodes without it stay out."""
     with Cluster(tmp_path) as cluster:

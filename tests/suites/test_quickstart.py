@@ -69,6 +69,7 @@ def check_all_but_the_last(got, earlier, sent):
     earlier += fresh
 
 
+@pytest.mark.full
 def test_ten_thousand_records_each_flushed(script, before):
     _, seconds = script("producer_gzip.py")
     print(f"10,000 records sent and flushed in {seconds:.1f} s")

@@ -158,6 +158,7 @@ def test_controller_without_its_directory_is_turned_away(cluster):
     controller.start()
 
 
+@pytest.mark.full
 def test_one_controller_and_one_broker_that_are_told_an_address_only(tmp_path):
     """controller.quorum.bootstrap.servers instead of a list of voters, as the static quorum's successor has it."""
     if KIND == "apache":

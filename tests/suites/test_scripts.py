@@ -151,6 +151,7 @@ def without_java(text):
     return re.sub(r"(directory\.id=)[^,]+", r"\1ID", text)
 
 
+@pytest.mark.full
 def test_storage_says_what_apaches_tool_says(kafka):
     """Each step of the dialogue, with a folder of its own for each tool: same output, same exit code."""
     for step in DIALOGUE:

@@ -195,6 +195,7 @@ def test_groups_lose_nothing_when_brokers_die_and_hang(tmp_path):
     drill(Cluster(tmp_path, SETTINGS), "kill", "pause")
 
 
+@pytest.mark.full
 def test_groups_lose_nothing_when_brokers_are_cut_off(tmp_path):
     if not network.is_possible():
         pytest.skip("network namespaces take root")

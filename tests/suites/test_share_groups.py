@@ -303,6 +303,7 @@ def test_expired_lock_frees_the_record_and_a_late_acceptance_is_refused(
         assert refusal.args[0].code() == INVALID_RECORD_STATE
 
 
+@pytest.mark.full
 def test_apaches_tools_consume_describe_reset_and_delete(cluster, topic, group):
     def run(tool, *words):
         out = Tools("4.3.1").run(tool, *words, "--bootstrap-server", cluster.bootstrap)

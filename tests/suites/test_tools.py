@@ -100,6 +100,7 @@ def test_configs_of_a_topic(tools, at, topic):
     assert len(re.findall(r"^  \S+=", everything, re.M)) >= 26, everything
 
 
+@pytest.mark.full
 def test_configs_of_a_broker(at, broker):
     node = re.search(r"\(id: (\d+)", LATEST.run("kafka-broker-api-versions", *at)).group(1)
     everything = LATEST.run("kafka-configs", *at, "--entity-type", "brokers", "--entity-name", node, "--describe", "--all")
@@ -166,6 +167,7 @@ def test_members_of_a_group_are_described(tools, at, broker, topic):
         member.kill()
 
 
+@pytest.mark.full
 def test_get_offsets(tools, at, broker, topic):
     base_ms = lately()
     filled(broker, topic, base_ms=base_ms)
@@ -190,6 +192,7 @@ def test_broker_api_versions(tools, at):
     assert "UNKNOWN" not in out or tools.version == "2.8.0", out
 
 
+@pytest.mark.full
 def test_delete_records(tools, at, broker, topic, tmp_path):
     filled(broker, topic)
     plan = tmp_path / "delete.json"
@@ -203,6 +206,7 @@ def test_delete_records(tools, at, broker, topic, tmp_path):
     assert "OffsetOutOfRange" in out + error, out + error
 
 
+@pytest.mark.full
 def test_log_dirs(tools, at, broker, topic):
     filled(broker, topic)
     out = tools.run("kafka-log-dirs", *at, "--describe", "--topic-list", topic)
@@ -268,6 +272,7 @@ def test_cluster_features_and_quorum(at):
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
+@pytest.mark.full
 def test_dump_log_reads_every_file(broker, topic):
     """`.log`, `.index`, `.timeindex` and `.snapshot`, of rolled segments and of the active one, in all codecs."""
     small = ("segment.bytes=1048576", "index.interval.bytes=200")

@@ -113,6 +113,7 @@ def day(tmp_path_factory):
 
 
 @pytest.mark.parametrize("driver", TRANSFORMERS)
+@pytest.mark.full
 def test_consume_transform_produce_moves_each_record_once(day, driver):
     (it,) = [it for it in day.loops if it.driver == driver]
     assert not day.trouble[driver], day.trouble[driver]
@@ -121,6 +122,7 @@ def test_consume_transform_produce_moves_each_record_once(day, driver):
 
 
 @pytest.mark.parametrize("driver", CHOSEN)
+@pytest.mark.full
 def test_history_of_transactions_has_no_anomaly(day, driver):
     (it,) = [it for it in day.writers if it.driver == driver]
     assert not day.trouble[driver], day.trouble[driver]

@@ -93,6 +93,7 @@ def test_consume_transform_produce_moves_each_record_once(moved, driver):
     assert any("aborted" in answer for loop in it.loops for answer in loop.answers()), "nothing was aborted on the way"
 
 
+@pytest.mark.full
 def test_history_of_transactions_has_no_anomaly(cluster):
     topic = "history"
     cluster.create(topic, PARTITIONS, min_insync_replicas=2)
@@ -175,6 +176,7 @@ def aborted_in(dump):
     return aborted
 
 
+@pytest.mark.full
 def test_dump_log_reads_what_transactions_leave_on_disk(cluster):
     """`.txnindex` holds, on every replica, the transactions that the ABORT markers in `.log` end, and `.snapshot` the producers."""
     topic, ids = "dumped", 3

@@ -155,10 +155,9 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), ListenError> {
 }
 
 /// The certificates of a listener, its logins, and its rules for the names of clients with certificates.
-fn protection(
-    config: &BrokerConfig,
-    listener: &Listener,
-) -> Result<(Option<Arc<ListenerTls>>, Option<SaslSettings>, MappingRules), ListenError> {
+type Protection = (Option<Arc<ListenerTls>>, Option<SaslSettings>, MappingRules);
+
+fn protection(config: &BrokerConfig, listener: &Listener) -> Result<Protection, ListenError> {
     let (tls, sasl) = (ListenerTls::load(config, listener)?, SaslSettings::load(config, listener)?);
     let rules = config.of_listener(&listener.name, "ssl.principal.mapping.rules");
     Ok((tls, sasl, MappingRules::parse(rules.as_ref().map_or("DEFAULT", |(_, rules)| rules))?))
