@@ -43,7 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} brokers are fenced."
-          action: "`milena cluster events --kind fencing` says why."
+          action: "`milena doctor` says why, and what to do."
       - alert: MilenaUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
           or increase(kafka_controller_controllerstats_uncleanleaderelectionspersec[10m]) > 0

@@ -155,6 +155,9 @@ pub struct OffsetAge {
     pub seconds: f64,
 }
 
+/// The message of the event of a disk that has become full.
+pub const DISK_FULL_EVENT: &str = "the disk is full: producers are refused";
+
 /// One entry of the timeline; also one line of its files.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

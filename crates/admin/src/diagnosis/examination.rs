@@ -36,7 +36,7 @@ pub struct Examination {
     pub broker_settings: BTreeMap<i32, Vec<Entry>>,
     /// Reports by broker.
     pub hosts: BTreeMap<i32, ExaminedHost>,
-    /// Fencing and slow requests of the last hour.
+    /// Events of disks, fencing and slow requests of the last hour.
     pub events: Vec<TimelineEvent>,
     /// What could not be asked, and why.
     pub unchecked: Vec<String>,
@@ -94,7 +94,7 @@ impl Examination {
         }
         let brokers: Vec<_> = found.hosts.keys().copied().collect();
         if !brokers.is_empty() {
-            let kinds = ["fencing", "slow-request"].map(String::from).into();
+            let kinds = ["disk", "fencing", "slow-request"].map(String::from).into();
             let filter = EventFilter { since_ms: time::now_ms() - HOUR_MS, kinds, ..EventFilter::default() };
             let list =
                 found.known("events", reports::events(client, &brokers, filter).await).unwrap_or_default();

@@ -1,10 +1,11 @@
 //! Checks of each broker's process, disks and connections.
 
-use milena_reports::{DirReport, HostReport};
+use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, TimelineEvent};
 
 use super::examination::{Examination, value_of};
 use super::findings::Area::{Disk, Host, Network};
 use super::findings::Diagnosis;
+use crate::time;
 
 /// Fewest open files that leave room for connections beside the segments.
 const OPEN_FILES: u64 = 4_096;
@@ -15,11 +16,13 @@ const SWAPPED_BYTES: u64 = 16 << 20;
 const CLOCK_DIFFERENCE_MS: i64 = 1_000;
 const STANDSTILL_MS: u64 = 5_000;
 const CERTIFICATE_DAYS: i64 = 14;
+const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES";
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
         process(*id, &host.report, out);
         host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
+        was_full(found, *id, &host.report, out);
         let most = value_of(found.broker_settings.get(id), "max.connections").and_then(|it| it.parse().ok());
         listeners(*id, &host.report, most, out);
     }
@@ -83,8 +86,7 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
     if dir.level > 0 || nearly(Some(total.saturating_sub(free)), dir.total_bytes).is_some() {
         let problem =
             format!("{name} has {} of {} MiB free; a full disk refuses producers", free >> 20, total >> 20);
-        let fix = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES";
-        out.add(Disk, "disk-space", problem, fix);
+        out.add(Disk, "disk-space", problem, MORE_SPACE);
     }
     if dir.standstill_ms > STANDSTILL_MS {
         let problem = format!("{name} has finished no write for {} s", dir.standstill_ms / 1000);
@@ -96,6 +98,18 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
         _ => return,
     };
     out.add(Disk, "file-system", format!("{name} is on {kind} and {danger}"), "log.dirs=DIR on XFS or ext4");
+}
+
+/// A disk that has room again, perhaps only because the balancer has taken replicas off it.
+fn was_full(found: &Examination, id: i32, host: &HostReport, out: &mut Diagnosis) {
+    let is_about_it = |it: &&TimelineEvent| it.node == id && it.message == DISK_FULL_EVENT;
+    let has_room = host.dirs.iter().all(|dir| dir.level == 0);
+    if let Some(event) = found.events.iter().rfind(is_about_it).filter(|_| has_room) {
+        let when = time::rfc3339(event.time_ms);
+        let problem =
+            format!("a disk of broker {id} was full at {when} and refused producers; it has room again");
+        out.add(Disk, "disk-was-full", problem, MORE_SPACE);
+    }
 }
 
 fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut Diagnosis) {

@@ -1,4 +1,4 @@
-use milena_reports::{DirReport, HostReport, TimelineEvent};
+use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, TimelineEvent};
 use milena_wire::Uuid;
 
 use super::examination::{Examination, ExaminedHost};
@@ -103,6 +103,11 @@ fn each_fault_has_its_finding_and_no_other() {
         ("missing-rack", |it| racks(it, "ab")),
         ("", |it| it.events = events("fencing", 2)),
         ("unsteady-node", |it| it.events = events("fencing", 3)),
+        ("", |it| it.events = events("disk", 1)),
+        ("disk-was-full", |it| {
+            it.events =
+                vec![TimelineEvent { node: 2, message: DISK_FULL_EVENT.to_owned(), ..Default::default() }]
+        }),
         ("slow-requests", |it| it.events = events("slow-request", 30)),
     ];
     for (at, (want, harm)) in cases.iter().enumerate() {

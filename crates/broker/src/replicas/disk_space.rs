@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use crate::controller::liveness::Liveness;
 use crate::replicas::data_dir::DataDir;
+use crate::reports::DISK_FULL_EVENT;
 use crate::task;
 
 /// Interval between checks whether the directory has failed.
@@ -103,7 +104,7 @@ fn watch_space(
             SpaceLevel::Scarce => {
                 warn!(dir, free, event = "disk", "the disk is nearly full: producers are slowed")
             }
-            SpaceLevel::Full => warn!(dir, free, event = "disk", "the disk is full: producers are refused"),
+            SpaceLevel::Full => warn!(dir, free, event = "disk", "{DISK_FULL_EVENT}"),
         }
         report(level);
     })
