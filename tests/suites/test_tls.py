@@ -13,7 +13,7 @@ import kafka
 import pytest
 
 from harness.broker import KIND, Broker, free_port
-from harness.certificates import PASSWORD, Authority
+from harness.certificates import PASSWORD, Authority, run
 from harness.drivers import await_line, until
 from harness.tools import Tools
 
@@ -112,6 +112,19 @@ def test_client_without_a_trusted_certificate_gets_nothing(secure, authority, tm
             encrypted.recv(1)
     await_line(secure, "the client shows no certificate of a trusted authority, and ssl.client.auth is required")
     await_line(secure, "the client's certificate is not accepted")
+
+
+@pytest.mark.parametrize("version", (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3))
+def test_client_with_a_key_of_p521_and_the_mark_of_an_authority_gets_in(secure, authority, tmp_path, version):
+    key, certificate, subject = tmp_path / "key", tmp_path / "certificate", f"CN=p521-{version.value}"
+    new = ("openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-521", "-sha512")
+    run(*new, "-CA", authority.pem, "-CAkey", authority.key, "-subj", f"/{subject}", "-keyout", key, "-out", certificate)
+    context = ssl.create_default_context(cafile=authority.pem)
+    context.load_cert_chain(certificate, key)
+    context.maximum_version = version
+    plain = socket.create_connection(("127.0.0.1", secure.ports["MUTUAL"]), timeout=30)
+    with context.wrap_socket(plain, server_hostname="localhost"):
+        await_line(secure, f"User:{subject}")
 
 
 def test_apaches_tools_with_javas_stores(secure, authority, topic, tmp_path):

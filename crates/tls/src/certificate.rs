@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime};
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use crate::Problem;
 use crate::subject::to_rfc2253;
-use crate::version_one::as_version_3;
+use crate::trust::{Reduced, parse};
 
 /// The parts of a certificate that people and checks ask for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,29 +60,25 @@ pub(crate) fn check_name(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,
 ) -> Result<(), rustls::Error> {
-    if let (ServerName::DnsName(host), Some(common)) = (name, host_in_subject(certificate)) {
+    let parsed = parse(certificate)?;
+    if let (ServerName::DnsName(host), Some(common)) = (name, host_in_subject(&parsed)) {
         let host = host.as_ref().to_ascii_lowercase();
         let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
         if common == host || Some(common) == wildcard {
             return Ok(());
         }
     }
-    verify_server_name(&ParsedCertificate::try_from(&as_version_3(certificate))?, name)
+    let reduced = Reduced::plain(certificate, &parsed).ok_or(rustls::CertificateError::BadEncoding)?;
+    verify_server_name(&ParsedCertificate::try_from(&reduced.der)?, name)
 }
 
-fn host_in_subject(certificate: &[u8]) -> Option<String> {
-    let (_, certificate) = parse_x509_certificate(certificate).ok()?;
+/// The common name of a certificate that has no alternative host names.
+pub(crate) fn host_in_subject(certificate: &X509Certificate<'_>) -> Option<String> {
     let names = certificate.subject_alternative_name().ok()?;
     if names.iter().flat_map(|it| &it.value.general_names).any(|it| matches!(it, GeneralName::DNSName(_))) {
         return None;
     }
     Some(certificate.subject().iter_common_name().last()?.as_str().ok()?.to_ascii_lowercase())
-}
-
-/// Whether a certificate in a truststore may sign others. Version 1 cannot say so; there it must have signed itself.
-pub(crate) fn is_authority(certificate: &[u8]) -> bool {
-    parse_x509_certificate(certificate)
-        .is_ok_and(|(_, it)| it.is_ca() || it.version().0 == 0 && it.subject() == it.issuer())
 }
 
 fn time(seconds: i64) -> SystemTime {

@@ -8,7 +8,7 @@ use rustls::sign::SingleCertAndKey;
 
 use crate::chain::identity;
 use crate::settings::TRUSTSTORE;
-use crate::trust::{ServerTrust, Trust};
+use crate::trust::{Role, ServerTrust, Trust};
 use crate::{Certificate, Error, Problem, Settings};
 
 /// A client's TLS configuration, read and checked.
@@ -47,14 +47,15 @@ impl Settings {
         if trusted.is_empty() {
             return Err(self.error(key, Problem::NoAuthorities));
         }
-        let trust = Trust::new(trusted, &offer.provider).map_err(|problem| self.store_error(key, problem))?;
+        let trust = Trust::new(trusted).map_err(|problem| self.store_error(key, problem))?;
+        let role = if self.has_truststore() || is_of_listener { Role::Server } else { Role::PublicServer };
         // Set to nothing, it switches the check off.
         let checks_name = self.checks_names();
         let config = ClientConfig::builder_with_provider(Arc::clone(&offer.provider))
             .with_protocol_versions(&offer.versions)
             .map_err(|error| self.error(key, error))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerTrust { trust, checks_name }));
+            .with_custom_certificate_verifier(Arc::new(ServerTrust { trust, role, checks_name }));
         let Some((key, material)) = self.keystore()?.filter(|_| !is_of_listener) else {
             return Ok(Client { config: Arc::new(config.with_no_client_auth()), certificate: None });
         };

@@ -14,6 +14,17 @@ pub(crate) fn take(tag: u8, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     (bytes[0] == tag).then_some((value.data, rest))
 }
 
+/// The values that follow each other in `bytes`, each with its tag and length.
+pub(crate) fn values(mut bytes: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut values = Vec::new();
+    while let Some(tag) = bytes.first() {
+        let (_, rest) = take(*tag, bytes)?;
+        values.push(&bytes[..bytes.len() - rest.len()]);
+        bytes = rest;
+    }
+    Some(values)
+}
+
 /// A value whose content is these parts.
 pub(crate) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();

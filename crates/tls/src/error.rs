@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-/// What to say about a certificate whose signature rustls cannot check. Its own text is a list of numbers.
+/// What [`crate::reason`] says about a certificate that is signed with SHA-1.
 pub const WEAK_SIGNATURE: &str =
     "it is signed by an algorithm that is not supported, such as SHA-1; sign it again with SHA-256";
 

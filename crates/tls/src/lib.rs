@@ -26,7 +26,6 @@ mod server;
 mod settings;
 mod subject;
 mod trust;
-mod version_one;
 
 pub use authority::{Authority, is_host};
 pub use certificate::{Certificate, names_host};
@@ -37,3 +36,4 @@ pub use raw_keys::RawKeys;
 pub use rustls;
 pub use server::{ClientAuth, Server};
 pub use settings::Settings;
+pub use trust::reason;

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::ServerConfig;
-use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ServerConfig};
 
 use crate::chain::identity;
 use crate::settings::{CLIENT_AUTH, DN_CHANGES, KEYSTORE, SAN_CHANGES, TRUSTSTORE};
-use crate::trust::{ClientTrust, Trust, is_for_another_purpose};
+use crate::trust::{ClientTrust, Role, Trust};
 use crate::{Certificate, Error, Problem, Settings, names_host};
 
 /// Whether clients show a certificate: `ssl.client.auth`.
@@ -63,7 +62,7 @@ impl Settings {
             .map_err(|error| self.error(key, error))?;
         let config = match client_auth {
             ClientAuth::None => config.with_client_cert_verifier(Arc::new(NoClientAuth)),
-            _ => config.with_client_cert_verifier(Arc::new(self.client_trust(client_auth, &offer.provider)?)),
+            _ => config.with_client_cert_verifier(Arc::new(self.client_trust(client_auth)?)),
         };
         let leaf = certified.cert[0].clone();
         let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
@@ -106,21 +105,20 @@ impl Settings {
             return Ok(false);
         };
         let (own, _) = identity(material, &provider).map_err(|problem| self.store_error(key, problem))?;
-        let verifier = self.client_trust(ClientAuth::Required, &provider)?;
+        let verifier = self.client_trust(ClientAuth::Required)?;
         let verified = verifier.verify_client_cert(&own.cert[0], &own.cert[1..], UnixTime::now());
-        Ok(verified.is_err_and(|error| is_for_another_purpose(&error)))
+        Ok(verified.is_err_and(|error| error == CertificateError::InvalidPurpose.into()))
     }
 
-    fn client_trust(&self, client_auth: ClientAuth, provider: &CryptoProvider) -> Result<ClientTrust, Error> {
+    fn client_trust(&self, client_auth: ClientAuth) -> Result<ClientTrust, Error> {
         // Java would trust every public authority, and so nearly everyone.
         let (key, trusted) =
             self.truststore()?.ok_or_else(|| self.error(CLIENT_AUTH, Problem::Needs(TRUSTSTORE)))?;
         let required = client_auth == ClientAuth::Required;
-        let verifier =
-            Trust::new(trusted, provider).and_then(|trust| ClientTrust::new(trust, required, provider));
-        let mut verifier = verifier.map_err(|problem| self.store_error(key, problem))?;
-        verifier.admits_servers = self.is_between_nodes && !self.requires_certificates();
-        Ok(verifier)
+        let trust = Trust::new(trusted).map_err(|problem| self.store_error(key, problem))?;
+        let may_be_server = !self.requires_certificates();
+        let role = if self.is_between_nodes { Role::Node { may_be_server } } else { Role::Client };
+        Ok(ClientTrust { trust, required, role })
     }
 
     fn client_auth(&self) -> Result<ClientAuth, Error> {

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use milena_tls::rustls::{AlertDescription, CertificateError, Error};
+use milena_tls::rustls::{AlertDescription, Error};
 use milena_transport::{Accepted, Stream};
 use tokio::time::timeout;
 
@@ -107,11 +107,8 @@ fn explain(error: &Error) -> String {
         Error::NoCertificatesPresented => {
             "the client shows no certificate of a trusted authority, and ssl.client.auth is required"
         }
-        Error::InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext { .. }) => {
-            return format!("the client's certificate is not accepted ({})", milena_tls::WEAK_SIGNATURE);
-        }
-        Error::InvalidCertificate(_) => {
-            "the client's certificate is not accepted; ssl.truststore names the trusted ones"
+        Error::InvalidCertificate(why) => {
+            return format!("the client's certificate is not accepted ({})", milena_tls::reason(why));
         }
         Error::PeerIncompatible(_) => {
             "the client offers no TLS version or cipher suite that this listener has"

@@ -64,10 +64,7 @@ impl TlsFault {
                     let name = |it: &String| it.split('"').nth(1).unwrap_or(it).to_owned();
                     Self::OtherName { host: host.to_owned(), names: presented.iter().map(name).collect() }
                 }
-                CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
-                    Self::Certificate(milena_tls::WEAK_SIGNATURE.to_owned())
-                }
-                other => Self::Certificate(other.to_string()),
+                other => Self::Certificate(milena_tls::reason(other)),
             },
             Error::AlertReceived(alert) => match alert {
                 Alert::BadCertificate

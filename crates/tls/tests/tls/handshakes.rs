@@ -25,7 +25,7 @@ fn client(given: &[(&str, &str)]) -> Client {
 }
 
 /// Connects. Returns the subject of the client's certificate, or the error of the end that refuses.
-fn connect(server: &Server, client: &Client, host: &str) -> Result<Option<String>, Error> {
+pub(crate) fn connect(server: &Server, client: &Client, host: &str) -> Result<Option<String>, Error> {
     let host = ServerName::try_from(host.to_owned()).unwrap();
     let mut client = ClientConnection::new(Arc::clone(&client.config), host).unwrap();
     let mut server = ServerConnection::new(Arc::clone(&server.config)).unwrap();
@@ -215,7 +215,7 @@ fn certificates_that_prove_nothing_are_refused() {
     for (trusted, identity, want) in [
         (text("v1.ca.pem"), old("v1.expired.pem"), "Expired"),
         (text("ca.pem"), old("v1.pem"), "UnknownIssuer"),
-        (text("v1.ca.pem"), by_client.clone() + &text("v1.pem"), "UnsupportedCertVersion"),
+        (text("v1.ca.pem"), by_client.clone() + &text("v1.pem"), "NoAuthority"),
         (text("v1.pem"), by_client, "UnknownIssuer"),
         (app, key.serialize_pem() + &by_app.pem(), "UnknownIssuer"),
         (authority.pem(), authority.issue_with(for_servers), "InvalidPurpose"),

@@ -1,6 +1,7 @@
 //! Settings of TLS with real files, and handshakes between the configurations that are made from them.
 
 mod authority;
+mod chains;
 mod files;
 mod handshakes;
 mod renewal;

@@ -2,50 +2,71 @@
 //! themselves in the truststore, as in Java. People often put a self-signed certificate there, which rustls alone accepts
 //! only as an authority.
 
-use std::sync::Arc;
+mod algorithms;
+mod path;
+mod reduced;
+mod refusal;
+mod usage;
+
 use std::time::{Duration, SystemTime};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
+use x509_parser::certificate::X509Certificate;
+use x509_parser::oid_registry::OID_PKCS1_RSAENCRYPTION;
+use x509_parser::parse_x509_certificate;
 
-use crate::certificate::{check_name, is_authority};
-use crate::version_one::{ALGORITHMS, as_version_3};
+pub(crate) use reduced::Reduced;
+pub use refusal::reason;
+pub(crate) use usage::Role;
+
+use crate::certificate::check_name;
 use crate::{Certificate, Problem};
+use algorithms::ALGORITHMS;
+use refusal::Refusal;
 
 /// The trusted certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
     /// Only the authorities: a client whose own certificate is trusted must not sign one with another name.
-    roots: Arc<RootCertStore>,
+    roots: RootCertStore,
     /// Of all certificates. Clients choose theirs by them.
     subjects: Vec<DistinguishedName>,
     certificates: Vec<CertificateDer<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trust {
     /// Unreadable certificates are skipped as long as there are others.
-    pub(crate) fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        provider: &CryptoProvider,
-    ) -> Result<Self, Problem> {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Problem> {
         let (mut all, mut roots) = (RootCertStore::empty(), RootCertStore::empty());
         if all.add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
             return Err(Problem::Certificate);
         }
-        roots.add_parsable_certificates(certificates.iter().filter(|it| is_authority(it)).cloned());
-        let algorithms =
-            WebPkiSupportedAlgorithms { all: &ALGORITHMS, ..provider.signature_verification_algorithms };
-        Ok(Self { roots: Arc::new(roots), subjects: all.subjects(), certificates, algorithms })
+        let is_root = |der: &&CertificateDer<'_>| parse(der).is_ok_and(|it| usage::is_root(&it));
+        roots.add_parsable_certificates(certificates.iter().filter(is_root).cloned());
+        for root in &mut roots.roots {
+            root.subject =
+                reduced::canonical_name(&root.subject).map_or_else(|| root.subject.clone(), Into::into);
+        }
+        Ok(Self { roots, subjects: all.subjects(), certificates })
+    }
+
+    fn verify(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        role: Role,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        match self.contains(certificate, now)? {
+            true => Ok(()),
+            false => path::verify(&self.roots, certificate, intermediates, role, now),
+        }
     }
 
     /// Whether the certificate itself is in the truststore; fails if it is and has expired.
@@ -66,25 +87,10 @@ impl Trust {
 /// Checks the certificates of clients.
 #[derive(Debug)]
 pub(crate) struct ClientTrust {
-    trust: Trust,
-    required: bool,
-    /// Whether a certificate that is for servers only is accepted too.
-    pub(crate) admits_servers: bool,
-    /// `None` if only single certificates are trusted.
-    authorities: Option<Arc<dyn ClientCertVerifier>>,
-}
-
-impl ClientTrust {
-    /// Clients without a certificate are refused if it is `required`.
-    pub(crate) fn new(trust: Trust, required: bool, provider: &CryptoProvider) -> Result<Self, Problem> {
-        let provider =
-            CryptoProvider { signature_verification_algorithms: trust.algorithms, ..provider.clone() };
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), Arc::new(provider));
-        let authorities = (!trust.roots.is_empty()).then(|| builder.build()).transpose();
-        let authorities = authorities.map_err(|error| Error::General(error.to_string()))?;
-        Ok(Self { trust, required, admits_servers: false, authorities })
-    }
+    pub(crate) trust: Trust,
+    /// Whether clients without a certificate are refused.
+    pub(crate) required: bool,
+    pub(crate) role: Role,
 }
 
 impl ClientCertVerifier for ClientTrust {
@@ -102,26 +108,8 @@ impl ClientCertVerifier for ClientTrust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trust.contains(certificate, now)? {
-            return Ok(ClientCertVerified::assertion());
-        }
-        let authorities = self.authorities.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        let readable = as_version_3(certificate);
-        match authorities.verify_client_cert(&readable, intermediates, now) {
-            Err(error) if self.admits_servers && is_for_another_purpose(&error) => {
-                let (parsed, Trust { roots, algorithms, .. }) =
-                    (ParsedCertificate::try_from(&readable)?, &self.trust);
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    roots,
-                    intermediates,
-                    now,
-                    algorithms.all,
-                )?;
-                Ok(ClientCertVerified::assertion())
-            }
-            verified => verified,
-        }
+        self.trust.verify(certificate, intermediates, self.role, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -130,7 +118,7 @@ impl ClientCertVerifier for ClientTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
+        verify_handshake(verify_tls12_signature, message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -139,24 +127,19 @@ impl ClientCertVerifier for ClientTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
+        verify_handshake(verify_tls13_signature, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
-}
-
-/// Whether a certificate was refused for its extended key usage.
-pub(crate) fn is_for_another_purpose(error: &Error) -> bool {
-    use CertificateError::{InvalidPurpose, InvalidPurposeContext};
-    matches!(error, Error::InvalidCertificate(InvalidPurpose | InvalidPurposeContext { .. }))
 }
 
 /// Checks the certificate of a server.
 #[derive(Debug)]
 pub(crate) struct ServerTrust {
     pub(crate) trust: Trust,
+    pub(crate) role: Role,
     /// Whether the certificate must name the server: `ssl.endpoint.identification.algorithm`.
     pub(crate) checks_name: bool,
 }
@@ -170,13 +153,7 @@ impl ServerCertVerifier for ServerTrust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_known = self.trust.contains(certificate, now)?;
-        let (roots, algorithms) = (&self.trust.roots, self.trust.algorithms.all);
-        let readable = as_version_3(certificate);
-        let parsed = ParsedCertificate::try_from(&readable)?;
-        if !is_known {
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
-        }
+        self.trust.verify(certificate, intermediates, self.role, now)?;
         if self.checks_name {
             check_name(certificate, server_name)?;
         }
@@ -189,7 +166,7 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
+        verify_handshake(verify_tls12_signature, message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -198,10 +175,47 @@ impl ServerCertVerifier for ServerTrust {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &as_version_3(certificate), signature, &self.trust.algorithms)
+        verify_handshake(verify_tls13_signature, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
+}
+
+/// The check of rustls for one version of TLS.
+type HandshakeCheck = fn(
+    &[u8],
+    &CertificateDer<'_>,
+    &DigitallySignedStruct,
+    &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error>;
+
+/// Checks that the other end has the private key of its certificate.
+fn verify_handshake(
+    check: HandshakeCheck,
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let parsed = parse(certificate)?;
+    let reduced = Reduced::plain(certificate, &parsed).ok_or(CertificateError::BadEncoding)?;
+    let key = parsed.public_key();
+    check(message, &reduced.der, signature, &ALGORITHMS).map_err(|error| {
+        let is_rsa = key.algorithm.algorithm == OID_PKCS1_RSAENCRYPTION;
+        if is_rsa && is_short_rsa_key(&key.subject_public_key.data) {
+            Refusal::ShortKey.into()
+        } else {
+            error
+        }
+    })
+}
+
+/// Whether an RSA key in DER has too few bytes for 2048 bits. ring calls every signature of such a key wrong.
+fn is_short_rsa_key(key: &[u8]) -> bool {
+    key.len() < 2048 / 8
+}
+
+pub(crate) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, Error> {
+    Ok(parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?.1)
 }
