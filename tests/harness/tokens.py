@@ -54,7 +54,7 @@ class Issuer:
 
 
 class Server:
-    """Answers on loopback over https: `/keys` has the key set of `issuer`, `/token` gives tokens for a secret."""
+    """Answers on loopback, over https if it has a certificate: `/keys` has the key set of `issuer`, `/token` gives tokens for a secret."""
 
     def __init__(self, issuer, certificate, client="shop", secret="client-secret"):
         self.issuer, self.asked = issuer, []
@@ -85,10 +85,11 @@ class Server:
                 pass
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(certificate)
-        self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
-        self.address = f"https://localhost:{self.server.server_port}"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate)
+            self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
+        self.address = f"{'https' if certificate else 'http'}://localhost:{self.server.server_port}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def close(self):

@@ -183,6 +183,29 @@ def test_listener_without_keys_does_not_start(tmp_path):
         broker.start()
 
 
+def test_provider_without_tls_is_reached_through_a_proxy_once_it_is_allowed(tmp_path, monkeypatch):
+    # The server answers every path, so it can stand in for the proxy too.
+    proxy, keys = Server(Issuer(tmp_path), None), "http://id.example/keys"
+    listeners = f"SASL_PLAINTEXT://127.0.0.1:{free_port(1)}"
+    settings = {"listeners": listeners, "advertised.listeners": listeners, "sasl.enabled.mechanisms": "OAUTHBEARER"}
+    settings["sasl.oauthbearer.jwks.endpoint.url"] = keys
+    java = f"-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort={proxy.server.server_port}"
+    monkeypatch.setenv("KAFKA_OPTS", java)
+    with pytest.raises(RuntimeError, match="milena.oauthbearer.allow.http=true"):
+        Broker(tmp_path / "refused", settings).start()
+    allowed = {"milena.oauthbearer.allow.http": "true"}
+    for name, more, options in (("setting", allowed, ""), ("listed", {}, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={keys}")):
+        monkeypatch.setenv("KAFKA_OPTS", f"{java} {options}")
+        with Broker(tmp_path / name, settings | more) as broker:
+            await_line(broker, "keys for tokens come without encryption")
+            await_line(broker, "keys for tokens read")
+        flags = [f"--set={key}={value}" for key, value in (settings | more).items()]
+        done = subprocess.run([MILENA, "security", "check", *flags], capture_output=True, text=True, timeout=30, check=False)
+        assert done.returncode == 1 and f"{keys} without encryption" in " ".join(done.stdout.split()), done.stdout
+    assert proxy.asked == [keys, keys]
+    proxy.close()
+
+
 def test_broker_is_not_ready_until_it_has_had_keys(tmp_path):
     server = Server(Issuer(tmp_path), (authority := Authority(tmp_path)).issue("server"))
     listeners, http = f"SASL_PLAINTEXT://127.0.0.1:{free_port(1)}", f"127.0.0.1:{free_port(1)}"

@@ -39,6 +39,7 @@ pub use events::log_lines::{is_event, note_log_line};
 pub use milena_peer::liveness::urgent as urgent_thread;
 pub use milena_reports as reports;
 pub use network::listeners::ListenError;
+pub use network::sasl_settings::exposed_keys;
 pub use node::formation::{
     CredentialsError, EarlierRun, FormingError, NodePort, NodeProof, Refusal as FormingRefusal,
 };

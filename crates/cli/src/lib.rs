@@ -31,6 +31,7 @@ use milena_admin::{diagnosis, failure, offset_spec, partitions, time};
 /// Runs what the arguments of this process ask for.
 pub fn run() -> ExitCode {
     completion::answer_shell();
+    outside::install_proxies();
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let called = arguments.first().cloned().unwrap_or_default();
     if container::is_start_script(&called) {

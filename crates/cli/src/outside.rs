@@ -5,7 +5,8 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use milena_config::{providers, text};
+use milena_config::{JavaProperties, providers, text};
+use milena_fetch::Proxies;
 
 /// The text of a file that people wrote, see [`text::decode`].
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
@@ -16,6 +17,14 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
 pub fn variables() -> impl Iterator<Item = (String, String)> {
     let decode = |bytes: OsString| text::decode(bytes.into_vec());
     std::env::vars_os().map(move |(name, value)| (decode(name), decode(value)))
+}
+
+/// Lets requests for keys, tokens and schemas use the proxies that the environment names.
+pub fn install_proxies() {
+    let variables: Vec<_> = variables().collect();
+    let java = JavaProperties::read(&variables);
+    let variable = |name: &str| variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.as_str());
+    Proxies::read(|name| java.get(name), variable).install();
 }
 
 /// Reads what settings refer to by `config.providers`.

@@ -75,8 +75,11 @@ impl SecurityArgs {
 /// Encryption and login by a client's properties. As in Java, the JAAS file of `KAFKA_OPTS` stands in for
 /// `sasl.jaas.config`. The error is for people.
 pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Security, String> {
-    let security = Security::from_properties_or(properties, |mechanism| {
-        let java = JavaProperties::read(&variables().collect::<Vec<_>>());
+    let (java, mut properties) = (JavaProperties::read(&variables().collect::<Vec<_>>()), properties.clone());
+    if properties.get("sasl.oauthbearer.token.endpoint.url").is_some_and(|it| java.allows_url(it)) {
+        properties.insert(milena_fetch::ALLOW_HTTP.to_owned(), "true".to_owned());
+    }
+    let security = Security::from_properties_or(&properties, |mechanism| {
         let Some(file) = java.jaas_file() else { return Ok(None) };
         login_module(&file, &java, mechanism).map_err(|error| format!("{file}: {error}"))
     });

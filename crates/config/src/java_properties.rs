@@ -1,4 +1,5 @@
-//! The system properties that Kafka's Java machine would get: they name the JAAS file, and fill its placeholders.
+//! The system properties that Kafka's Java machine would get: they name proxies and the JAAS file, and fill its
+//! placeholders.
 
 use std::fmt;
 
@@ -8,6 +9,8 @@ use crate::Overrides;
 const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"];
 /// The property that names the JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
+/// The property that lists the addresses from which Kafka 4 may fetch keys and tokens.
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
 /// The options `-Dname=value` of the environment.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -33,6 +36,16 @@ impl JavaProperties {
             .chain(variable("HOME").map(|it| ("user.home", it)));
         let all = built_in.chain(given).map(|(name, value)| (name.to_owned(), unquoted(value).to_owned()));
         Self(all.collect())
+    }
+
+    /// The value of a property.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// Whether the operator has listed exactly this address of an identity provider, as Kafka 4 demands.
+    pub fn allows_url(&self, address: &str) -> bool {
+        self.get(ALLOWED_URLS).is_some_and(|all| all.split(',').any(|it| it == address.trim()))
     }
 
     /// Puts the properties in the places of `${name}`; nothing if one is not set. `${{...}}` stays, as in Java.
@@ -121,6 +134,16 @@ mod tests {
             assert_eq!(properties.expand(text).as_deref(), want, "{text}");
         }
         assert!(!format!("{properties:?}").contains("cret"));
+    }
+
+    #[test]
+    fn only_listed_addresses_are_allowed() {
+        let listed = read(&format!("-D{ALLOWED_URLS}=http://id/token,http://id/keys"));
+        assert_eq!(
+            ["http://id/keys", "http://id/", "http://id/keys2"].map(|it| listed.allows_url(it)),
+            [true, false, false]
+        );
+        assert!(!read("").allows_url("http://id/keys"));
     }
 
     #[test]

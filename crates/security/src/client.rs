@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::login::Mechanism;
 use crate::scram::client::Exchange;
 use crate::scram::{RANDOM_BYTES, ScramHash, random_text};
-use crate::{Secret, oauth, plain};
+use crate::{Secret, TokenExtension, oauth, plain};
 
 /// A server's answer that ends the login, because the server may not be what it claims to be.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -52,11 +52,17 @@ impl ClientLogin {
                 let (exchange, token) = Exchange::begin(hash, user, password, random_text(random), false);
                 (Self(State::First(Box::new(exchange))), token)
             }
-            Mechanism::OAuthBearer => (Self(State::Shown), oauth::InitialMessage::write(&password)),
+            Mechanism::OAuthBearer => Self::by_token(&password, &[]),
         }
     }
 
-    /// The same with the id and the HMAC of a delegation token in place of user and password. Only SCRAM has such logins.
+    /// Begins a login by OAUTHBEARER.
+    pub fn by_token(token: &Secret, extensions: &[TokenExtension]) -> (Self, Vec<u8>) {
+        (Self(State::Shown), oauth::InitialMessage::write(token, extensions))
+    }
+
+    /// Begins a login with the id and the HMAC of a delegation token in place of user and password. Only SCRAM has such
+    /// logins.
     pub fn by_delegation_token(
         hash: ScramHash,
         id: &str,

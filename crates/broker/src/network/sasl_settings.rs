@@ -64,6 +64,11 @@ pub enum SaslError {
     },
 }
 
+/// The address of the keys for a listener's tokens, if they come from another machine without encryption.
+pub fn exposed_keys(config: &BrokerConfig, listener: &Listener) -> Option<String> {
+    SaslSettings::load(config, listener).ok()??.tokens?.exposed_address().map(str::to_owned)
+}
+
 impl SaslSettings {
     /// For users of the cluster who send their password on another way than a listener's.
     pub(crate) fn of_cluster_users(config: &BrokerConfig) -> Self {

@@ -60,6 +60,7 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     found.extend(strangers(node.config, &ports));
     found.extend(passwords::findings(node));
     found.extend(logins_in_clear(node.config));
+    found.extend(keys_in_clear(node.config));
     found.extend(certificates::findings(node));
     found.extend(metrics(node.config, &ports));
     // Stable: within a level the order above stays.
@@ -152,6 +153,19 @@ fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
         }
     };
     listeners.filter(|(it, port)| !port.local && in_clear(it)).map(|(it, _)| finding(it)).collect()
+}
+
+/// Listeners whose keys for tokens can be replaced on the way.
+fn keys_in_clear(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
+    config.listeners().bind.iter().filter_map(|listener| {
+        let problem = format!(
+            "listener {} gets its keys for tokens from {} without encryption: a program that can change this traffic can \
+             log in as any user",
+            listener.name,
+            milena_broker::exposed_keys(config, listener)?
+        );
+        Some(Finding::warning(problem).hint("use an address with https://, or a file"))
+    })
 }
 
 /// Metrics that everyone can read, or passwords for them.

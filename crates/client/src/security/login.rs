@@ -44,6 +44,7 @@ pub(crate) async fn log_in(
         (Proof::DelegationToken { .. }, Mechanism::Scram(hash)) => {
             ClientLogin::by_delegation_token(hash, user, secret, random)
         }
+        (Proof::Token(source), _) => ClientLogin::by_token(&secret, &source.extensions),
         _ => ClientLogin::new(mechanism, user, secret, random),
     };
     let mut next = Some(token);

@@ -53,6 +53,15 @@ pub enum InvalidSecurity {
     /// The token cannot come from there.
     #[error("sasl.oauthbearer.token.endpoint.url: {0}")]
     TokenAddress(#[from] milena_fetch::InvalidAddress),
+    /// A setting that is neither on nor off.
+    #[error("{0} must be true or false")]
+    Boolean(&'static str),
+    /// An extension of OAUTHBEARER that its message cannot hold.
+    #[error(
+        "sasl.jaas.config: the option extension_{0} cannot be sent; its name needs letters only and may not be auth, and \
+         its value needs printable ASCII"
+    )]
+    Extension(String),
     /// Keys or certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] milena_tls::Error),

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use milena_fetch::Document;
-use milena_security::Secret;
+use milena_fetch::{ALLOW_HTTP, Document, Unencrypted};
 use milena_security::jaas::JaasModule;
+use milena_security::{Secret, TokenExtension};
 use milena_tls::Settings;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -25,6 +25,8 @@ pub(super) struct TokenSource {
     document: Document,
     /// Header and form of the request, which have the secret. A file needs none.
     request: Option<(Secret, String)>,
+    /// The options `extension_NAME` of the login module.
+    pub extensions: Vec<TokenExtension>,
     last: Arc<Mutex<Option<(Instant, Secret)>>>,
 }
 
@@ -40,7 +42,12 @@ impl TokenSource {
             Some(String::from_utf8_lossy(value.expose()).into_owned())
         };
         let tls = Settings::collect(|key| Some((format!("{key} in sasl.jaas.config"), option(key)?)));
-        let document = Document::new(address, &tls)?;
+        let is_on = |setting| match value(setting) {
+            None => Ok(false),
+            Some(text) => text.to_ascii_lowercase().parse().map_err(|_| InvalidSecurity::Boolean(setting)),
+        };
+        let unencrypted = if is_on(ALLOW_HTTP)? { Unencrypted::Anywhere } else { Unencrypted::Loopback };
+        let document = Document::allowing(address, &tls, unencrypted)?;
         let request = if document.is_file() {
             None
         } else {
@@ -50,10 +57,15 @@ impl TokenSource {
             let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
             let scope = find("sasl.oauthbearer.scope", "scope");
             let scope = scope.map_or(String::new(), |scope| format!("&scope={}", form_encoded(&scope)));
-            let authorization = format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")));
+            // RFC 6749 asks for the encoding, but many providers do not undo it.
+            let encode =
+                if is_on("sasl.oauthbearer.header.urlencode")? { form_encoded } else { str::to_owned };
+            let login = format!("{}:{}", encode(id.trim()), encode(secret.trim()));
+            let authorization = format!("Basic {}", STANDARD.encode(login));
             Some((authorization.into(), format!("grant_type=client_credentials{scope}")))
         };
-        Ok(Self { address: address.to_owned(), document, request, last: Arc::default() })
+        let extensions = module.map(extensions).transpose()?.unwrap_or_default();
+        Ok(Self { address: address.to_owned(), document, request, extensions, last: Arc::default() })
     }
 
     /// The token for a new connection. The error says what is wrong.
@@ -82,6 +94,16 @@ impl TokenSource {
     }
 }
 
+fn extensions(module: &JaasModule) -> Result<Vec<TokenExtension>, InvalidSecurity> {
+    let given =
+        module.options.iter().filter_map(|(name, value)| Some((name.strip_prefix("extension_")?, value)));
+    let read = |(name, value): (&str, &Secret)| {
+        TokenExtension::new(name, &String::from_utf8_lossy(value.expose()))
+            .ok_or_else(|| InvalidSecurity::Extension(name.to_owned()))
+    };
+    given.map(read).collect()
+}
+
 /// A token that can be sent. Other characters would end it in the middle of the message.
 fn usable(token: &str) -> Option<Secret> {
     let token = token.trim();
@@ -96,4 +118,43 @@ fn form_encoded(value: &str) -> String {
         _ => format!("%{byte:02X}"),
     };
     value.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(settings: &[(&str, &'static str)], options: &str) -> Result<TokenSource, String> {
+        let text =
+            format!(r#"a.OAuthBearerLoginModule required clientId="a b" clientSecret="c+/" {options};"#);
+        let all = [settings, &[(ADDRESS, "http://localhost/token")]].concat();
+        let value = |name: &str| all.iter().find(|it| it.0 == name).map(|it| it.1);
+        TokenSource::new(&value, Some(&JaasModule::from_setting(&text).unwrap())).map_err(|it| it.to_string())
+    }
+
+    #[test]
+    fn id_and_secret_are_encoded_only_on_request() {
+        let setting = "sasl.oauthbearer.header.urlencode";
+        for (settings, want) in
+            [(&[][..], "a b:c+/"), (&[(setting, "false")], "a b:c+/"), (&[(setting, "TRUE")], "a+b:c%2B%2F")]
+        {
+            let (authorization, _) = source(settings, "").unwrap().request.unwrap();
+            assert_eq!(authorization.expose(), format!("Basic {}", STANDARD.encode(want)).as_bytes());
+        }
+        assert_eq!(source(&[(setting, "yes")], "").unwrap_err(), format!("{setting} must be true or false"));
+    }
+
+    #[test]
+    fn extensions_come_from_the_login_module() {
+        let found = source(&[], r#"extension_logicalCluster="lkc-1""#).unwrap().extensions;
+        assert_eq!(found, [TokenExtension::new("logicalCluster", "lkc-1").unwrap()]);
+        assert!(source(&[], r#"extension_auth="x""#).unwrap_err().contains("extension_auth cannot be sent"));
+    }
+
+    #[test]
+    fn secret_goes_unencrypted_to_another_machine_only_if_allowed() {
+        let address = (ADDRESS, "http://id.example/token");
+        assert!(source(&[address], "").unwrap_err().contains("set milena.oauthbearer.allow.http=true"));
+        assert!(source(&[address, (ALLOW_HTTP, "true")], "").is_ok());
+    }
 }

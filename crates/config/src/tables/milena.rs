@@ -79,6 +79,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// JAAS file with the users of PLAIN on this broker, for listeners without a `plain.sasl.jaas.config`. Unset, it is the
     /// one that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
     jaas_file: "milena.jaas.file", MaybeText = null, Any, ReadOnly, Now;
+    /// Whether `sasl.oauthbearer.jwks.endpoint.url` may be an `http://` address of another machine or container. A
+    /// program that can change this traffic can log in as any user.
+    oauthbearer_allow_http: "milena.oauthbearer.allow.http", Boolean = false, Any, ReadOnly, Now;
     /// Address for `/livez`, `/readyz` and `/metrics`, as host:port; empty for none. Unset, a broker that finds the
     /// address taken goes on without.
     http_listener: "milena.http.listener", Text = "127.0.0.1:9644", Any, ReadOnly, Now;

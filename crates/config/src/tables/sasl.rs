@@ -90,7 +90,7 @@ settings! { BrokerConfig part 7 SASL:
     /// Issuer that a client's token must name.
     sasl_oauthbearer_expected_issuer: "sasl.oauthbearer.expected.issuer", MaybeText = null, Any, ReadOnly, Now;
     /// Address of the public keys that sign clients' tokens (JWKS): `https://`, or `file:///PATH`; `http://` only on this
-    /// machine. Needed for OAUTHBEARER.
+    /// machine, or with `milena.oauthbearer.allow.http`. Needed for OAUTHBEARER.
     sasl_oauthbearer_jwks_endpoint_url: "sasl.oauthbearer.jwks.endpoint.url", MaybeText = null, Any, ReadOnly, Now;
     /// How often the public keys are fetched anew. A file is read every ten seconds.
     sasl_oauthbearer_jwks_endpoint_refresh_ms: "sasl.oauthbearer.jwks.endpoint.refresh.ms", Long = 3_600_000, Any, ReadOnly, Now;

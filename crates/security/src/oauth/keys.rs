@@ -7,6 +7,9 @@ use thiserror::Error;
 
 use super::algorithm::{Algorithm, PublicKey};
 
+/// How the names of RFC 7518's algorithms that encrypt with a public key begin.
+const FOR_ENCRYPTION: [&str; 3] = ["RSA1_5", "RSA-OAEP", "ECDH-ES"];
+
 /// The public keys of a server that signs tokens. An empty set accepts no token.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Key>);
@@ -65,7 +68,7 @@ impl Key {
     fn read(json: &Value) -> Option<Self> {
         let text = |name: &str| json.get(name).and_then(Value::as_str);
         let number = |name| {
-            let bytes = URL_SAFE_NO_PAD.decode(text(name)?).ok()?;
+            let bytes = decoded(text(name)?)?;
             let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
             Some(bytes[zeros..].to_vec())
         };
@@ -89,13 +92,22 @@ impl Key {
             ("RSA", _) => PublicKey::Rsa { n: number("n")?, e: number("e")? },
             ("EC", Some("P-256")) => PublicKey::P256(point(32)?),
             ("EC", Some("P-384")) => PublicKey::P384(point(48)?),
-            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(URL_SAFE_NO_PAD.decode(text("x")?).ok()?),
+            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(decoded(text("x")?)?),
             _ => return None,
         };
-        let algorithm = match text("alg") {
-            Some(name) => Some(Algorithm::named(name)?),
-            None => None,
-        };
+        // A name that is no algorithm, such as `RSA`, says nothing. One for encryption says that the key signs nothing.
+        let name = text("alg").unwrap_or_default();
+        if FOR_ENCRYPTION.iter().any(|it| name.starts_with(it)) {
+            return None;
+        }
+        let algorithm = Algorithm::named(name);
         Some(Self { id: text("kid").map(str::to_owned), algorithm, key })
     }
+}
+
+/// Reads base64 of either alphabet, with or without padding and line breaks, as Kafka's library does. RFC 7518 allows
+/// only one form, but providers use the others too.
+fn decoded(text: &str) -> Option<Vec<u8>> {
+    let text = text.replace(|it: char| it.is_ascii_whitespace(), "").replace('+', "-").replace('/', "_");
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }

@@ -11,6 +11,20 @@ pub(crate) const REFUSAL: &str = r#"{"status":"invalid_token"}"#;
 /// The answer of a client to a refusal.
 pub(crate) const CONTINUE: &[u8] = b"\x01";
 
+/// A name and a value that a client sends with its token (KIP-342). Some clusters choose a tenant by them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenExtension(String);
+
+impl TokenExtension {
+    /// `None` unless the name has only letters and is not `auth`, and the value is printable ASCII.
+    pub fn new(name: &str, value: &str) -> Option<Self> {
+        let is_name = !name.is_empty() && name != "auth" && name.bytes().all(|it| it.is_ascii_alphabetic());
+        let is_value =
+            !value.is_empty() && value.bytes().all(|it| it.is_ascii_graphic() || b" \t\r\n".contains(&it));
+        (is_name && is_value).then(|| Self(format!("{name}={value}")))
+    }
+}
+
 /// The first message of a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct InitialMessage<'a> {
@@ -21,8 +35,9 @@ pub(crate) struct InitialMessage<'a> {
 
 impl<'a> InitialMessage<'a> {
     /// The message of a client that shows `token` and acts as its user.
-    pub fn write(token: &Secret) -> Vec<u8> {
-        [b"n,,\x01auth=Bearer ", token.expose(), b"\x01\x01"].concat()
+    pub fn write(token: &Secret, extensions: &[TokenExtension]) -> Vec<u8> {
+        let extensions: String = extensions.iter().flat_map(|it| ["\x01", &it.0]).collect();
+        [b"n,,\x01auth=Bearer ", token.expose(), extensions.as_bytes(), b"\x01\x01"].concat()
     }
 
     /// Reads a message. Extensions, which other parts may be, change nothing.

@@ -15,6 +15,7 @@ pub(crate) mod tests;
 pub use fault::TokenFault;
 pub(crate) use fault::quoted;
 pub use keys::{InvalidKeySet, KeySet};
+pub use message::TokenExtension;
 pub(crate) use message::{CONTINUE, InitialMessage, REFUSAL};
 pub(crate) use token::claimed_user;
 pub use token::{TokenRules, TokenUser};

@@ -63,6 +63,11 @@ impl Tokens {
         self.keys.load().is_empty().then(|| format!("listener {} has no keys for tokens yet", self.listener))
     }
 
+    /// The address of the keys, if they come from another machine without encryption.
+    pub(crate) fn exposed_address(&self) -> Option<&str> {
+        self.document.is_exposed().then_some(&self.address)
+    }
+
     /// Waits for newer keys if the token in a client's first message needs one that is not known. Does not wait long: the
     /// client can log in again.
     pub(crate) async fn await_key_of(&self, message: &[u8]) {
@@ -75,6 +80,13 @@ impl Tokens {
 
     /// Keeps the keys up to date, as long as it is polled.
     pub(crate) async fn watch(self: Arc<Self>) {
+        if let Some(address) = self.exposed_address() {
+            warn!(
+                listener = self.listener,
+                address,
+                "keys for tokens come without encryption: a program that can change this traffic can log in as any user"
+            );
+        }
         let (mut pause, mut failing) = (self.retry.0, false);
         let mut may_be_asked = Instant::now();
         loop {

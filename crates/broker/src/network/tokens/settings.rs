@@ -6,7 +6,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use milena_config::BrokerConfig;
 use milena_config::listeners::Listener;
-use milena_fetch::{Document, InvalidAddress};
+use milena_fetch::{Document, InvalidAddress, Unencrypted};
 use milena_security::TokenRules;
 use milena_security::jaas::{JaasModule, ModuleKind};
 use milena_tls::Settings;
@@ -65,7 +65,9 @@ impl Tokens {
             let value = options?.options.get(key)?.expose();
             Some((format!("{key} of OAuthBearerLoginModule"), String::from_utf8_lossy(value).into_owned()))
         });
-        let document = Document::new(address, &tls);
+        let allows_http = config.oauthbearer_allow_http() || config.java_properties().allows_url(address);
+        let unencrypted = if allows_http { Unencrypted::Anywhere } else { Unencrypted::Loopback };
+        let document = Document::allowing(address, &tls, unencrypted);
         let document =
             document.map_err(|source| TokenError::Address { setting, source: Box::new(source) })?;
         let ms = |key, default| find.number(key, default).map(Duration::from_millis);

@@ -5,7 +5,7 @@ mod signer;
 
 use std::time::Duration;
 
-use super::{InitialMessage, InvalidKeySet, KeySet, TokenFault, TokenRules, TokenUser};
+use super::{InitialMessage, InvalidKeySet, KeySet, TokenExtension, TokenFault, TokenRules, TokenUser};
 use signer::Signer;
 
 /// The time of the tests, in seconds.
@@ -157,6 +157,35 @@ fn keys_for_other_purposes_are_passed_over() {
         ("<html>".into(), Err(InvalidKeySet::Form)),
     ] {
         assert_eq!(KeySet::parse(document.as_bytes()).map(|keys| keys.len()), want, "{document}");
+    }
+}
+
+#[test]
+fn keys_are_read_in_every_form_of_base64_and_with_a_name_that_is_no_algorithm() {
+    let set = |n: &str, more: &str| {
+        KeySet::parse(format!(r#"{{"keys":[{{"kty":"RSA","n":"{n}","e":"AQAB"{more}}}]}}"#).as_bytes())
+    };
+    let proper = set("-_-_8A", "").unwrap();
+    for (n, more, is_same) in [
+        ("-_-_8A==", "", Ok(true)),
+        (r"+/+/\n8A==", "", Ok(true)),
+        ("-_-_8A", r#","alg":"RSA""#, Ok(true)),
+        ("-_-_8A", r#","alg":"RS256""#, Ok(false)),
+        ("-_-_8A", r#","alg":"RSA-OAEP-256""#, Err(InvalidKeySet::NoKey(1))),
+        ("-_*_8A", "", Err(InvalidKeySet::NoKey(1))),
+    ] {
+        assert_eq!(set(n, more).map(|it| it == proper), is_same, "{n} {more}");
+    }
+}
+
+#[test]
+fn extensions_follow_the_token_and_cannot_break_the_message() {
+    let extensions = [("cluster", "lkc-1"), ("pool", "a=b c")]
+        .map(|(name, value)| TokenExtension::new(name, value).unwrap());
+    let message = InitialMessage::write(&"a.b.c".into(), &extensions);
+    assert_eq!(message, b"n,,\x01auth=Bearer a.b.c\x01cluster=lkc-1\x01pool=a=b c\x01\x01");
+    for (name, value) in [("auth", "x"), ("", "x"), ("a_b", "x"), ("a", ""), ("a", "x\u{1}y"), ("a", "é")] {
+        assert_eq!(TokenExtension::new(name, value), None, "{name}={value}");
     }
 }
 
