@@ -12,7 +12,7 @@ import confluent_kafka
 import kafka
 import pytest
 
-from harness.broker import KIND, Broker, free_port
+from harness.broker import KIND, MILENA, Broker, free_port
 from harness.certificates import PASSWORD, Authority, run
 from harness.drivers import await_line, until
 from harness.tools import Tools
@@ -125,6 +125,15 @@ def test_client_with_a_key_of_p521_and_the_mark_of_an_authority_gets_in(secure, 
     plain = socket.create_connection(("127.0.0.1", secure.ports["MUTUAL"]), timeout=30)
     with context.wrap_socket(plain, server_hostname="localhost"):
         await_line(secure, f"User:{subject}")
+
+
+def test_tool_without_tls_gets_a_hint(authority, tmp_path):
+    broker = Broker(tmp_path, {"ssl.keystore.location": authority.issue("hint")})
+    broker.settings |= dict.fromkeys(("listeners", "advertised.listeners"), f"SSL://{broker.address}")
+    with broker:
+        command = [MILENA, "topic", "list", "-b", broker.address]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and "if the port speaks TLS" in done.stderr and "--ca FILE" in done.stderr, done.stderr
 
 
 def test_apaches_tools_with_javas_stores(secure, authority, topic, tmp_path):

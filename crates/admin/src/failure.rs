@@ -84,6 +84,9 @@ impl From<Error> for Failure {
             Error::Tls { fault: TlsFault::OnlyTls | TlsFault::UnknownAuthority, .. } => {
                 Some("--ca FILE encrypts, and trusts the certificates in FILE")
             }
+            _ if error.may_need_tls() => Some(
+                "for a port with TLS, add --command-config FILE with a client's properties, or --ca FILE",
+            ),
             _ => error.code().and_then(hint),
         };
         let failure = Failure::new(error.to_string());

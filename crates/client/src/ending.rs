@@ -4,6 +4,18 @@ use std::io;
 
 use crate::{Error, Security, TlsFault};
 
+const MAY_NEED_TLS: &str = "closed by the broker before its first answer; if the port speaks TLS, set \
+                            security.protocol to SSL or SASL_SSL";
+const MAY_NEED_LOGIN: &str = "closed by the broker at the first request; if the port asks for a login, set \
+                              security.protocol to SASL_SSL or SASL_PLAINTEXT";
+
+impl Error {
+    /// Whether the broker has closed the connection as it does for a client without TLS at a port with TLS.
+    pub fn may_need_tls(&self) -> bool {
+        matches!(self, Self::Disconnected { reason, .. } if reason == MAY_NEED_TLS)
+    }
+}
+
 /// Why a connection ended.
 #[derive(Debug)]
 pub(crate) enum Ending {
@@ -23,14 +35,8 @@ impl Ending {
     /// The broker closed the connection between responses, after `answered` of them.
     pub(crate) fn closed(answered: usize, security: &Security) -> Self {
         Self::from(match answered {
-            0 if security.tls.is_none() => {
-                "closed by the broker before its first answer; if the port speaks TLS, set security.protocol to SSL or \
-                 SASL_SSL"
-            }
-            1 if security.login.is_none() => {
-                "closed by the broker at the first request; if the port asks for a login, set security.protocol to \
-                 SASL_SSL or SASL_PLAINTEXT"
-            }
+            0 if security.tls.is_none() => MAY_NEED_TLS,
+            1 if security.login.is_none() => MAY_NEED_LOGIN,
             _ => "closed by the broker; it closes on requests and versions that it does not serve",
         })
     }

@@ -196,7 +196,7 @@ async fn read_answers(
 ) -> Ending {
     let mut socket = BufReader::with_capacity(READ_BUFFER, socket);
     for answered in 0.. {
-        let answer = match read_frame(&mut socket, limit).await {
+        let answer = match read_frame(&mut socket, limit, answered <= 1).await {
             Ok(Some(answer)) => answer,
             Ok(None) => return Ending::closed(answered, security),
             Err(ending) => return ending,
@@ -213,10 +213,17 @@ async fn read_answers(
     unreachable!("a connection ends")
 }
 
-/// The next answer, or nothing if the broker has closed the connection after the last one.
-async fn read_frame(socket: &mut (impl AsyncRead + Unpin), limit: usize) -> Result<Option<Bytes>, Ending> {
+/// The next answer, or nothing if the broker has closed the connection after the last one. `is_new` holds until the
+/// first request after ApiVersions is answered.
+async fn read_frame(
+    socket: &mut (impl AsyncRead + Unpin),
+    limit: usize,
+    is_new: bool,
+) -> Result<Option<Bytes>, Ending> {
     let size = match socket.read_i32().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        // A broker that turns a client away without reading its request resets the connection.
+        Err(error) if is_new && error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
         size => size?,
     };
     // Java's brokers answer an unencrypted request at a TLS port with an alert of TLS.
