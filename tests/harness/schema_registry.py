@@ -57,14 +57,17 @@ DOCUMENTS = {
 class RegistryHandler(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         is_known = self.headers["Authorization"] == "Basic " + base64.b64encode(LOGIN.encode()).decode()
-        self.send_response(401 if not is_known else 200 if self.path in DOCUMENTS else 404)
+        found = self.server.documents.get(self.path)
+        self.send_response(401 if not is_known else 200 if found else 404)
         self.end_headers()
-        self.wfile.write(json.dumps(DOCUMENTS.get(self.path)).encode())
+        self.wfile.write(json.dumps(found).encode())
 
 
 @contextlib.contextmanager
-def registry() -> Iterator[str]:
+def registry(documents: dict[str, object] = DOCUMENTS) -> Iterator[str]:
+    """Serves documents by their path and query."""
     with http.server.HTTPServer(("127.0.0.1", 0), RegistryHandler) as server:
+        server.documents = documents
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"

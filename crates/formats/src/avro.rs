@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::decimal::decimal;
 use crate::input::Payload;
 use crate::{Result, Undecodable, check_limits, hex, json};
 
@@ -26,7 +27,7 @@ enum AvroType {
     Text,
     Bytes {
         size: Option<u64>,
-        scale: Option<u8>,
+        scale: Option<u32>,
     },
     Enum(Vec<String>),
     Array(Box<AvroType>),
@@ -51,9 +52,9 @@ impl AvroSchema {
     /// A value as JSON.
     pub fn decode(&self, bytes: &[u8]) -> Result<String> {
         let (mut input, mut out) = (Payload(bytes), String::new());
-        // Serializers write a value that is only bytes without its length.
-        if matches!(self.root, AvroType::Bytes { size: None, scale: None }) {
-            return Ok(json::string(&hex(bytes)));
+        // Serializers write a value that is only bytes without its length, also a decimal.
+        if let AvroType::Bytes { size: None, scale } = self.root {
+            return Ok(shown(bytes, scale));
         }
         self.value(&self.root, &mut input, &mut out, 0)?;
         if input.0.is_empty() { Ok(out) } else { Err(Undecodable("it is longer than its schema")) }
@@ -111,12 +112,7 @@ impl AvroSchema {
             AvroType::Float => json::float(f32::from_le_bytes(input.fixed()?)),
             AvroType::Double => json::float(f64::from_le_bytes(input.fixed()?)),
             AvroType::Text => json::string(&String::from_utf8_lossy(bytes(input, None)?)),
-            AvroType::Bytes { size, scale } => {
-                let bytes = bytes(input, *size)?;
-                scale
-                    .and_then(|scale| decimal(bytes, scale.into()))
-                    .unwrap_or_else(|| json::string(&hex(bytes)))
-            }
+            AvroType::Bytes { size, scale } => shown(bytes(input, *size)?, *scale),
             AvroType::Enum(symbols) => json::string(symbols.get(input.zigzag()? as usize).ok_or(unknown)?),
             AvroType::Array(item) => return self.blocks(item, false, input, out, depth + 1),
             AvroType::Map(item) => return self.blocks(item, true, input, out, depth + 1),
@@ -174,22 +170,18 @@ fn full_name(name: &str, namespace: &str) -> Result<String> {
     if name.contains('.') { Ok(name.to_owned()) } else { crate::qualified(namespace, name) }
 }
 
-fn scale(schema: &Value) -> Option<u8> {
-    schema["scale"].as_u64().unwrap_or(0).try_into().ok().filter(|_| schema["logicalType"] == "decimal")
+/// `None` unless it is a valid decimal. Avro reads an invalid one as bytes.
+fn scale(schema: &Value) -> Option<u32> {
+    let scale = schema.get("scale").map_or(Some(0), Value::as_u64)?;
+    scale.try_into().ok().filter(|_| schema["logicalType"] == "decimal")
+}
+
+/// A decimal as a number, and other bytes as hex.
+fn shown(bytes: &[u8], scale: Option<u32>) -> String {
+    scale.and_then(|scale| decimal(bytes, scale.into())).unwrap_or_else(|| json::string(&hex(bytes)))
 }
 
 fn bytes<'a>(input: &mut Payload<'a>, size: Option<u64>) -> Result<&'a [u8]> {
     let size = size.map_or_else(|| input.zigzag().map(|it| it as u64), Ok)?;
     input.take(size)
-}
-
-/// `None` beyond 128 bits.
-fn decimal(bytes: &[u8], scale: usize) -> Option<String> {
-    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
-    let number = rest.iter().fold(i128::from(*first as i8), |sum, byte| sum << 8 | i128::from(*byte));
-    let mut digits = format!("{:01$}", number.unsigned_abs(), scale + 1);
-    if scale > 0 {
-        digits.insert(digits.len() - scale, '.');
-    }
-    Some(if number < 0 { format!("-{digits}") } else { digits })
 }

@@ -1,5 +1,7 @@
 //! Formats JSON as text, so that the order of fields and the digits of numbers stay as they were written.
 
+use std::borrow::Cow;
+
 use crate::MAX_DEPTH;
 
 /// What a piece of formatted JSON is.
@@ -41,6 +43,57 @@ pub fn format(text: &str, each: &mut dyn FnMut(JsonPiece, &str)) {
         }
         last = first;
     }
+}
+
+/// A text with the characters in the places of JSON's escapes, for a search. It need not be JSON, and is none afterwards.
+pub fn unescaped(text: &str) -> Cow<'_, str> {
+    with_characters(text, |_| true)
+}
+
+/// The same JSON with letters, digits and signs in the places of their escapes: many writers escape all but ASCII.
+/// Characters that cannot be seen, or that change the direction of a text, stay escaped.
+pub fn readable(text: &str) -> Cow<'_, str> {
+    with_characters(text, |it| it == '\'' || it.escape_debug().len() == 1)
+}
+
+fn with_characters(text: &str, is_wanted: impl Fn(char) -> bool) -> Cow<'_, str> {
+    if !text.contains('\\') {
+        return text.into();
+    }
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some(at) = rest.find('\\') {
+        out.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let (found, length) = escape(rest).map_or((None, 1), |(it, length)| (Some(it), length));
+        match found.filter(|it| is_wanted(*it)) {
+            Some(character) => out.push(character),
+            None => out.push_str(&rest[..length]),
+        }
+        rest = &rest[length..];
+    }
+    (out + rest).into()
+}
+
+/// The character and the length of the escape with which `text` begins.
+fn escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix("\\u").filter(|it| !it.starts_with('+'))?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let character = match text.as_bytes().get(1)? {
+        b'u' => {
+            let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
+            return Some((character, 6 * character.len_utf16()));
+        }
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        same @ (b'"' | b'\\' | b'/') => char::from(*same),
+        _ => return None,
+    };
+    Some((character, 2))
 }
 
 fn token_length(text: &str) -> usize {

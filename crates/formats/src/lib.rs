@@ -3,14 +3,18 @@
 //! It only reads, and only with the writer's schema. The libraries for these formats do much more, and are slow to build.
 
 mod avro;
+mod decimal;
+mod framing;
 mod input;
 pub mod json;
+mod known_files;
 mod proto_file;
 mod protobuf;
 #[cfg(test)]
 mod tests;
 
 pub use avro::AvroSchema;
+pub use framing::{SchemaId, framed};
 pub use protobuf::ProtobufSchema;
 
 /// Deepest nesting of a schema or a value.
@@ -23,12 +27,6 @@ const MAX_JSON_BYTES: usize = 8 << 20;
 pub struct Undecodable(pub &'static str);
 
 type Result<T = ()> = std::result::Result<T, Undecodable>;
-
-/// Schema id and payload of bytes in the framing of schema registries: a zero, then the id in four bytes.
-pub fn framed(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (id, payload) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
-    Some((u32::from_be_bytes(*id), payload)).filter(|(id, _)| *id > 0)
-}
 
 /// Two hexadecimal digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {

@@ -28,10 +28,27 @@ pub(crate) struct ProtoField {
     pub is_repeated: bool,
 }
 
+/// The outline of a file.
+#[derive(Debug, Default)]
+pub(crate) struct ProtoFile {
+    /// Full names of its outermost messages, in their order.
+    pub outermost: Vec<String>,
+    /// Paths, and whether the import is public.
+    pub imports: Vec<(String, bool)>,
+}
+
 impl ProtoTypes {
-    /// Adds the types of a file, and returns the names of its outermost messages.
-    pub fn read(&mut self, mut text: &str) -> Result<Vec<String>> {
-        Ok(self.block(&mut text, String::new(), 0)?.nested)
+    /// Adds the types of a file.
+    pub fn read(&mut self, mut text: &str) -> Result<ProtoFile> {
+        let (mut imports, mut rest) = (Vec::new(), text);
+        while let words @ [_, ..] = &statement(&mut rest)[..] {
+            if let ["import", .., path, ";"] = words
+                && path.starts_with(['"', '\''])
+            {
+                imports.push((path.trim_matches(['"', '\'']).to_owned(), words[1] == "public"));
+            }
+        }
+        Ok(ProtoFile { outermost: self.block(&mut text, String::new(), 0)?.nested, imports })
     }
 
     /// Reads statements up to the end of a block or of the file.
@@ -64,8 +81,7 @@ impl ProtoTypes {
                 [name, "=", number, ";"] => (String::new(), name, number, false),
                 _ => continue,
             };
-            let parsed = number.strip_prefix("0x").map_or(number.parse(), |it| i64::from_str_radix(it, 16));
-            if let Ok(number) = parsed {
+            if let Some(number) = integer(number) {
                 found.fields.entry(number).or_insert(field(&kind, name, is_repeated));
             }
         }
@@ -107,6 +123,17 @@ impl ProtoTypes {
         }
         name.trim_start_matches('.').to_owned()
     }
+}
+
+/// A decimal, hexadecimal or octal number.
+fn integer(text: &str) -> Option<i64> {
+    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |it| (-1, it));
+    let (digits, radix) = match digits.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (&digits[2..], 16),
+        [b'0', ..] => (digits, 8),
+        _ => (digits, 10),
+    };
+    u32::from_str_radix(digits, radix).ok().map(|it| sign * i64::from(it))
 }
 
 fn field(kind: &str, name: &str, is_repeated: bool) -> ProtoField {

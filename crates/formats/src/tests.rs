@@ -43,12 +43,104 @@ fn protobuf_is_decoded_or_refused_with_the_reason() {
         (b"\x00\x48\x07", Ok(r#"{"9":7}"#)),
         (b"\x02\x02", Err("its schema has no such message")),
         (b"\x00\x0a\x7f", Err("it ends too early")),
+        (b"\x00\x0a\x02\x18\x01\x0a\x02\x10\x02", Ok(r#"{"next":{"n":[1],"kind":"B"}}"#)),
+        (b"\x00\x18\xff\xff\xff\xff\x0f", Ok(r#"{"kind":-1}"#)),
+        (b"\x00\x08\x07", Err("a field has another type than in its schema")),
+        (b"\x00\x15\x01\x01\x01\x01", Err("a field has another type than in its schema")),
     ] {
         let found = ProtobufSchema::parse(PROTO, &[]).unwrap().decode(bytes);
         assert_eq!(found.as_deref().map_err(|it| it.0), want, "{bytes:?}");
     }
     let deep = ProtobufSchema::parse(&"message A {".repeat(99_999), &[]);
     assert_eq!(deep.unwrap_err().0, "it is nested too deeply");
+}
+
+#[test]
+fn decimal_alone_has_no_length_and_an_invalid_one_is_bytes() {
+    let large = [&[1][..], &[0; 16]].concat();
+    for (scale, bytes, want) in [
+        (r#","scale":2"#, &b"\x04\xd2"[..], "12.34"),
+        (r#","scale":2"#, b"\x02\x33", "5.63"),
+        (r#","scale":2"#, b"\xff\x00", "-2.56"),
+        (r#","scale":2"#, b"\x00", "0.00"),
+        (r#","scale":1"#, &large, "34028236692093846346337460743176821145.6"),
+        (r#","scale":300"#, b"\x07", "7e-300"),
+        ("", b"\x80", "-128"),
+        (r#","scale":"2""#, b"\x04\xd2", r#""04d2""#),
+        (r#","scale":-2"#, b"\x04\xd2", r#""04d2""#),
+    ] {
+        let schema = AvroSchema::parse(&format!(r#"{{"type":"bytes","logicalType":"decimal"{scale}}}"#), &[]);
+        assert_eq!(schema.unwrap().decode(bytes).as_deref(), Ok(want), "{scale}");
+    }
+}
+
+#[test]
+fn known_files_need_no_reference_and_a_missing_type_is_named() {
+    for (file, kind, bytes, want) in [
+        ("confluent/type/decimal", "confluent.type.Decimal", &b"\x0a\x02\x04\xd2\x18\x02"[..], "12.34"),
+        ("confluent/type/decimal", "confluent.type.Decimal", b"\x0a\x01\xfb\x18\xfe\xff\xff\xff\x0f", "-5e2"),
+        ("google/type/date", "google.type.Date", b"\x08\xea\x0f", r#"{"year":2026}"#),
+        (
+            "google/type/interval",
+            "google.type.Interval",
+            b"\x12\x02\x08\x09",
+            r#"{"end_time":{"seconds":9}}"#,
+        ),
+        ("google/protobuf/struct", "google.protobuf.Value", b"\x1a\x01a", r#"{"string_value":"a"}"#),
+        (
+            "google/protobuf/api",
+            "google.protobuf.Api",
+            b"\x2a\x03\x0a\x01a",
+            r#"{"source_context":{"file_name":"a"}}"#,
+        ),
+        ("other", "other.Thing", b"\x08\x01", r#"{"unknown type":"other.Thing","hex":"0801"}"#),
+    ] {
+        let schema =
+            ProtobufSchema::parse(&format!("import \"{file}.proto\"; message A {{ {kind} a = 1; }}"), &[]);
+        let found = schema.unwrap().decode(&[&[0, 0x0a, bytes.len() as u8], bytes].concat());
+        assert_eq!(found, Ok(format!(r#"{{"a":{want}}}"#)), "{kind}");
+    }
+}
+
+#[test]
+fn file_with_only_a_public_import_stands_for_that_file() {
+    let references = [("a", "message A { int32 a = 1; } message B { int32 b = 01; }"), ("z", "message Z {}")]
+        .map(|(path, text)| (path.to_owned(), text.to_owned()));
+    for (schema, path, want) in [
+        (r#"import public "a";"#, &[2, 2][..], Ok(r#"{"b":7}"#)),
+        (r#"import public "google/type/date.proto";"#, &[], Ok(r#"{"year":7}"#)),
+        (r#"import public "a"; message Own { int32 own = 1; }"#, &[0], Ok(r#"{"own":7}"#)),
+        (r#"import "a";"#, &[0], Err("its schema has no such message")),
+    ] {
+        let found = ProtobufSchema::parse_named(schema, &references).unwrap().decode_at(path, b"\x08\x07");
+        assert_eq!(found.as_deref().map_err(|it| it.0), want, "{schema}");
+    }
+}
+
+#[test]
+fn schema_is_named_by_a_number_or_a_guid() {
+    let guid: Vec<u8> = [1].into_iter().chain(0..17).collect();
+    for (bytes, want) in [
+        (&b"\0\0\0\x01\x02a"[..], Some(("258", 1))),
+        (&guid, Some(("00010203-0405-0607-0809-0a0b0c0d0e0f", 1))),
+        (&guid[..16], None),
+        (b"\0\0\0\0\0a", None),
+    ] {
+        let found = SchemaId::split(bytes).map(|(id, rest)| (id.to_string(), rest.len()));
+        assert_eq!(found, want.map(|(id, rest)| (id.to_owned(), rest)));
+    }
+}
+
+#[test]
+fn escapes_become_characters() {
+    for (text, unescaped, readable) in [
+        (r"M\u00fcller \uD83D\ude42 a\/b", "Müller 🙂 a/b", "Müller 🙂 a/b"),
+        (r#"\"\n\u0022\\u00fc"#, "\"\n\"\\u00fc", r#"\"\n\u0022\\u00fc"#),
+        (r"\u202e\u200b", "\u{202e}\u{200b}", r"\u202e\u200b"),
+        (r"\ud83d \é \u00f", r"\ud83d \é \u00f", r"\ud83d \é \u00f"),
+    ] {
+        assert_eq!((&*json::unescaped(text), &*json::readable(text)), (unescaped, readable));
+    }
 }
 
 #[test]
@@ -75,6 +167,11 @@ proptest! {
         let _ = AvroSchema::parse(&damaged(AVRO), &[]).map(|it| it.decode(b"\x02\x00"));
         let _ = ProtobufSchema::parse(&damaged(PROTO), &[]).map(|it| it.decode(b"\x00\x0a\x00"));
         formatted(&damaged(AVRO));
+    }
+
+    #[test]
+    fn decimals_have_their_value(number: i128) {
+        prop_assert_eq!(decimal::decimal(&number.to_be_bytes(), 0), Some(number.to_string()));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use milena_formats::{framed, hex};
+use milena_formats::{SchemaId, hex, json};
 use milena_records::Record;
 
 use crate::http::PageResult;
@@ -25,8 +25,8 @@ pub(crate) struct Decoded<'a> {
     /// The bytes, if they are shown as hex.
     pub binary: Option<&'a [u8]>,
     /// The id of the schema that has decoded it.
-    pub schema: Option<u32>,
-    /// Why it is shown as hex.
+    pub schema: Option<SchemaId>,
+    /// Why it is not decoded as the record or the viewer asks.
     pub failure: Option<String>,
 }
 
@@ -54,70 +54,140 @@ impl<'a> Decoded<'a> {
         self.binary.map_or(self.text, |it| hex(it).into())
     }
 
+    fn string(&self) -> Option<Cow<'_, str>> {
+        Some(json::unescaped(self.text.strip_prefix('"')?.strip_suffix('"')?))
+    }
+
     /// Whether it is this text. A string of a schema may be given without its quotes.
     pub fn is(&self, text: &str) -> bool {
-        self.text == text || (self.schema.is_some() && self.text.trim_matches('"') == text)
+        self.text == text || (self.schema.is_some() && self.string().is_some_and(|it| it == text))
+    }
+}
+
+/// How the keys, or the values, of a topic are decoded.
+struct Part<'a> {
+    /// One of [`FORMATS`].
+    format: &'a str,
+    /// The subject that serializers use by default.
+    subject: String,
+    /// The header that may name the schema.
+    header: &'static str,
+}
+
+/// The schema that a record names for its key or its value.
+enum Named<'r> {
+    /// With the bytes that follow the id.
+    InFront(SchemaId, &'r [u8]),
+    /// With the rest of the header.
+    InHeader(SchemaId, &'r [u8]),
+    /// The header has no id.
+    Damaged,
+}
+
+impl Part<'_> {
+    /// As in Confluent's deserializers, the last header comes before the bytes.
+    fn named<'r>(&self, record: &Record<'r>, bytes: &'r [u8]) -> Option<Named<'r>> {
+        let header = record.headers.filter(|it| it.key_text() == self.header).last().and_then(|it| it.value);
+        match header.map(SchemaId::split) {
+            Some(found) => Some(found.map_or(Named::Damaged, |(id, rest)| Named::InHeader(id, rest))),
+            None => SchemaId::split(bytes).map(|(id, rest)| Named::InFront(id, rest)),
+        }
     }
 }
 
 pub(crate) struct RecordDecoder<'a> {
     schemas: Schemas<'a>,
-    key_format: &'a str,
-    value_format: &'a str,
+    key: Part<'a>,
+    value: Part<'a>,
 }
 
 impl<'a> RecordDecoder<'a> {
-    /// Fails for a viewer who may see no records.
+    /// For the topic that the request names. Fails for a viewer who may see no records.
     pub fn new(visit: &Visit<'a>) -> PageResult<Self> {
         visit.check_trusted()?;
-        let schemas = Schemas::new(visit.site.options.registry.as_ref(), &visit.site.schemas);
+        let (params, topic) = (visit.params, visit.params.text("topic"));
         Ok(Self {
-            schemas,
-            key_format: visit.params.text("key_as"),
-            value_format: visit.params.text("value_as"),
+            schemas: Schemas::new(visit.site.options.registry.as_ref(), &visit.site.schemas),
+            key: Part {
+                format: params.text("key_as"),
+                subject: format!("{topic}-key"),
+                header: "__key_schema_id",
+            },
+            value: Part {
+                format: params.text("value_as"),
+                subject: format!("{topic}-value"),
+                header: "__value_schema_id",
+            },
         })
     }
 
     /// Fetches the schemas that a record names.
     pub async fn prepare(&self, record: &Record<'_>) {
-        for (bytes, format) in [(record.value, self.value_format), (record.key, self.key_format)] {
-            self.schemas.load(bytes.filter(|_| format.is_empty())).await;
+        for (bytes, part) in [(record.value, &self.value), (record.key, &self.key)] {
+            let named = bytes.filter(|_| part.format.is_empty()).and_then(|it| part.named(record, it));
+            if let Some(Named::InFront(id, _) | Named::InHeader(id, _)) = named {
+                self.schemas.load(id, &part.subject).await;
+            }
         }
     }
 
     pub fn key<'r>(&self, record: &Record<'r>) -> Decoded<'r> {
-        self.decode(record.key, self.key_format)
+        self.decode(record, record.key, &self.key)
     }
 
     pub fn value<'r>(&self, record: &Record<'r>) -> Decoded<'r> {
-        self.decode(record.value, self.value_format)
+        self.decode(record, record.value, &self.value)
     }
 
     /// The fields with which another page decodes in the same way.
     pub fn fields(&self) -> [(&str, &str); 2] {
-        [("key_as", self.key_format), ("value_as", self.value_format)]
+        [("key_as", self.key.format), ("value_as", self.value.format)]
     }
 
-    fn decode<'r>(&self, bytes: Option<&'r [u8]>, format: &str) -> Decoded<'r> {
+    fn decode<'r>(&self, record: &Record<'r>, bytes: Option<&'r [u8]>, part: &Part<'_>) -> Decoded<'r> {
         let Some(bytes) = bytes else { return Decoded::guess(None) };
         // Big-endian, as Kafka's serializers write numbers.
         let bits =
             || bytes[1..].iter().fold(i64::from(bytes[0] as i8), |sum, byte| sum << 8 | i64::from(*byte));
         let as_hex = |failure| Decoded { failure, ..Decoded::hex(bytes) };
-        match (format, bytes.len(), framed(bytes)) {
-            ("text", ..) => Decoded::new("text", String::from_utf8_lossy(bytes)),
-            ("hex", ..) => as_hex(None),
-            ("integer", 1 | 2 | 4 | 8, _) => Decoded::new("integer", bits().to_string()),
-            ("float", 4, _) => Decoded::new("float", format!("{:?}", f32::from_bits(bits() as u32))),
-            ("float", 8, _) => Decoded::new("float", format!("{:?}", f64::from_bits(bits() as u64))),
-            ("integer" | "float", length, _) => as_hex(Some(format!("no {format} has {length} bytes"))),
-            (_, _, Some((id, payload))) => {
-                match self.schemas.get(id).and_then(|it| it.decode(payload).map_err(|it| it.0.to_owned())) {
-                    Ok((format, json)) => Decoded { schema: Some(id), ..Decoded::new(format, json) },
-                    Err(why) => as_hex(Some(format!("not decoded with schema {id}: {why}"))),
-                }
+        match (part.format, bytes.len()) {
+            ("text", _) => Decoded::new("text", String::from_utf8_lossy(bytes)),
+            ("hex", _) => as_hex(None),
+            ("integer", 1 | 2 | 4 | 8) => Decoded::new("integer", bits().to_string()),
+            ("float", 4) => Decoded::new("float", format!("{:?}", f32::from_bits(bits() as u32))),
+            ("float", 8) => Decoded::new("float", format!("{:?}", f64::from_bits(bits() as u64))),
+            (format @ ("integer" | "float"), length) => {
+                as_hex(Some(format!("no {format} has {length} bytes")))
             }
-            _ => Decoded::guess(Some(bytes)),
+            _ => self.by_schema(record, bytes, part).unwrap_or_else(|failure| {
+                // Binary formats can look like text, such as a number that is one digit.
+                let guess = Decoded::guess(Some(bytes));
+                match failure {
+                    Some(_) if !json::is_document(&guess.text) => as_hex(failure),
+                    _ => Decoded { failure, ..guess },
+                }
+            }),
+        }
+    }
+
+    /// The error has a reason if the record names a schema.
+    fn by_schema<'r>(
+        &self,
+        record: &Record<'r>,
+        bytes: &'r [u8],
+        part: &Part<'_>,
+    ) -> Result<Decoded<'r>, Option<String>> {
+        let (id, in_header, payload) = match part.named(record, bytes).ok_or(None)? {
+            Named::InFront(id, payload) => (id, None, payload),
+            Named::InHeader(id, rest) => (id, Some(rest), bytes),
+            Named::Damaged => {
+                return Err(Some(format!("not decoded: the header {} names no schema", part.header)));
+            }
+        };
+        let schema = self.schemas.get(id, &part.subject);
+        match schema.and_then(|it| it.decode(in_header, payload).map_err(|it| it.0.to_owned())) {
+            Ok((format, json)) => Ok(Decoded { schema: Some(id), ..Decoded::new(format, json) }),
+            Err(why) => Err(Some(format!("not decoded with schema {id}: {why}"))),
         }
     }
 }

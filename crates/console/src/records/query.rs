@@ -5,9 +5,10 @@ use std::ops::Range;
 
 use milena_admin::TopicPartition;
 use milena_admin::topics::TopicDescription;
+use milena_formats::json;
 use milena_records::Record;
 
-use super::decode::RecordDecoder;
+use super::decode::{Decoded, RecordDecoder};
 use crate::http::{PageError, PageResult};
 use crate::visit::{Visit, partitions_of};
 
@@ -15,6 +16,8 @@ use crate::visit::{Visit, partitions_of};
 const PARTITIONS: usize = 2_000;
 /// Producers' timestamps need not ascend. A search ends at the first record that is this much later than its time.
 const DISORDER_MS: i64 = 60_000;
+/// How often a search replaces JSON's escapes: a string in JSON often holds JSON itself.
+const NESTING: usize = 3;
 
 /// Offsets by partition. A partition that is missing stands at its log start offset.
 pub(crate) type ScanPositions = BTreeMap<i32, i64>;
@@ -119,18 +122,24 @@ impl<'a> RecordQuery<'a> {
             record.key.is_some_and(|key| key == wanted.as_bytes() || self.decoder.key(record).is(wanted))
         };
         let has_text = |wanted: &String| {
-            let has = |text: &str| text.to_lowercase().contains(wanted);
+            let has = |text: &str| contains(text, wanted, NESTING);
             let has_bytes = |bytes: Option<&[u8]>| has(&String::from_utf8_lossy(bytes.unwrap_or_default()));
-            let (value, mut headers) = (self.decoder.value(record), record.headers);
-            has(&value.text)
-                || has_bytes(value.binary)
-                || has(&self.decoder.key(record).text)
+            let is_in = |it: Decoded<'_>| has(&it.text) || has_bytes(it.binary);
+            let mut headers = record.headers;
+            is_in(self.decoder.value(record))
+                || is_in(self.decoder.key(record))
                 || headers.any(|it| has(&it.key_text()) || has_bytes(it.value))
         };
         (self.times.start..=self.times.end).contains(&record.timestamp)
             && self.key.is_none_or(is_key)
             && self.text.as_ref().is_none_or(has_text)
     }
+}
+
+/// Whether a text contains `wanted`, which is in lower case, as it is written or with JSON's escapes replaced.
+fn contains(text: &str, wanted: &str, nesting: usize) -> bool {
+    text.to_lowercase().contains(wanted)
+        || (nesting > 0 && text.contains('\\') && contains(&json::unescaped(text), wanted, nesting - 1))
 }
 
 fn cut(range: &mut Range<i64>, at: i64, keeps_earlier: bool) {

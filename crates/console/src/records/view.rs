@@ -61,7 +61,13 @@ pub(crate) fn content(record: &Record<'_>, [key, value]: [&Decoded<'_>; 2], limi
 }
 
 fn line(decoded: &Decoded<'_>) -> Markup {
-    html! { @if decoded.format != "text" { (badge(Tone::Plain, decoded.format)) " " } (cut(&decoded.text, LINE_BYTES)) }
+    let text = cut(&decoded.text, LINE_BYTES);
+    let text = if text.contains('\\') && json::is_document(&decoded.text) {
+        json::readable(text)
+    } else {
+        text.into()
+    };
+    html! { @if decoded.format != "text" { (badge(Tone::Plain, decoded.format)) " " } (text) }
 }
 
 fn part(name: &str, decoded: &Decoded<'_>, bytes: Option<&[u8]>, limit: usize) -> Markup {
@@ -70,7 +76,7 @@ fn part(name: &str, decoded: &Decoded<'_>, bytes: Option<&[u8]>, limit: usize) -
         p.part {
             b { (name) }
             @if is_json && decoded.schema.is_none() { "JSON" } @else { (decoded.format) }
-            @if let Some(id) = decoded.schema { ", schema " (id) }
+            @if let Some(id) = decoded.schema { ", schema " (id.to_string()) }
             @if let Some(bytes) = bytes { ", " (size(bytes.len() as i64)) }
             @if decoded.binary.map_or(text.len() < decoded.text.len(), |it| it.len() > limit / 4) { (cut_mark()) }
         }
@@ -78,7 +84,7 @@ fn part(name: &str, decoded: &Decoded<'_>, bytes: Option<&[u8]>, limit: usize) -
         @if let Some(bytes) = bytes.filter(|it| !it.is_empty()) {
             pre {
                 @if decoded.binary.is_some() { (dump(&bytes[..bytes.len().min(limit / 4)])) }
-                @else if is_json { (formatted(text)) } @else { "\n" (text) }
+                @else if is_json { (formatted(&json::readable(text))) } @else { "\n" (text) }
             }
         }
     }

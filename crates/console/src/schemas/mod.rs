@@ -1,0 +1,105 @@
+//! Schemas from a registry with Confluent's API. Any producer chooses the ids, so lookups and the cache are bounded.
+
+mod kept;
+mod registry;
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use milena_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
+use serde_json::Value;
+
+pub use registry::SchemaRegistry;
+
+use kept::Kept;
+use registry::LookupError;
+
+/// Longest wait for a schema with its references. The next request goes on with those that have arrived.
+const PATIENCE: Duration = Duration::from_secs(8);
+/// Time after which a schema is fetched again: a registry that is set up anew gives the same ids to other schemas.
+const FRESH: Duration = Duration::from_secs(60);
+/// Time after which a failed lookup is repeated.
+const RETRY: Duration = Duration::from_secs(10);
+/// Failed lookups after which a request makes no further ones.
+const FAILURES: usize = 16;
+
+pub(crate) enum Schema {
+    Avro(AvroSchema),
+    Json,
+    Protobuf(ProtobufSchema),
+}
+
+impl Schema {
+    /// The name of the format, and the payload as JSON. `in_header` is what follows the id if that is in a header: for
+    /// Protobuf, the path to the message's type.
+    pub fn decode(
+        &self,
+        in_header: Option<&[u8]>,
+        payload: &[u8],
+    ) -> Result<(&'static str, String), Undecodable> {
+        Ok(match (self, in_header) {
+            (Self::Avro(it), _) => ("Avro", it.decode(payload)?),
+            (Self::Protobuf(it), None) => ("Protobuf", it.decode(payload)?),
+            (Self::Protobuf(it), Some(path)) => ("Protobuf", it.decode_at(path, payload)?),
+            (Self::Json, _) => (
+                "JSON Schema",
+                str::from_utf8(payload).map_err(|_| Undecodable("it is not text"))?.to_owned(),
+            ),
+        })
+    }
+}
+
+type SchemaLookup = Result<Rc<Schema>, String>;
+
+/// What the registry has answered lately.
+#[derive(Default)]
+pub(crate) struct SchemaCache {
+    /// By id and subject.
+    schemas: Kept<(SchemaId, String), SchemaLookup>,
+    /// By path.
+    references: Kept<String, Rc<Value>>,
+}
+
+/// The lookups of one request.
+pub(crate) struct Schemas<'a> {
+    registry: Option<&'a SchemaRegistry>,
+    cache: &'a SchemaCache,
+    failures: Cell<usize>,
+}
+
+impl<'a> Schemas<'a> {
+    pub fn new(registry: Option<&'a SchemaRegistry>, cache: &'a SchemaCache) -> Self {
+        Self { registry, cache, failures: Cell::new(0) }
+    }
+
+    /// Looks up a schema. The subject tells the registry in which of its contexts the id counts.
+    pub async fn load(&self, id: SchemaId, subject: &str) {
+        let (Some(registry), key) = (self.registry, (id, subject.to_owned())) else { return };
+        if self.cache.schemas.fresh(&key).is_some() || self.failures.get() >= FAILURES {
+            return;
+        }
+        let lookup = Box::pin(registry.schema(id, subject, &self.cache.references));
+        let (found, lasts, failures) = match tokio::time::timeout(PATIENCE, lookup).await {
+            Ok(Ok(schema)) => (Ok(Rc::new(schema)), FRESH, 0),
+            Ok(Err(error @ LookupError::Silent)) => (Err(error.to_string()), RETRY, FAILURES),
+            Ok(Err(error)) => (Err(error.to_string()), RETRY, 1),
+            Err(_) => (
+                Err("its references are still being fetched; load the page again".to_owned()),
+                Duration::ZERO,
+                FAILURES,
+            ),
+        };
+        self.failures.update(|it| it + failures);
+        self.cache.schemas.put(key, found, lasts);
+    }
+
+    /// What [`Self::load`] has found.
+    pub fn get(&self, id: SchemaId, subject: &str) -> SchemaLookup {
+        match (self.registry, self.cache.schemas.last(&(id, subject.to_owned()))) {
+            (None, _) => Err("no schema registry is configured".to_owned()),
+            (_, None) => Err("too many lookups have failed".to_owned()),
+            (_, Some(found)) => found,
+        }
+    }
+}
