@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_client::{Client, Error, Target};
+use milena_wire::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use milena_wire::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -174,4 +175,12 @@ pub async fn delete(
         })
     });
     Ok(results.collect())
+}
+
+/// Deletes a group of any type, with its offsets.
+pub async fn delete_group(client: &Client, group: &str) -> Result<(), Error> {
+    let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+    let code_of = |it: &DeleteGroupsResponse| it.results.first().map_or(0, |it| it.error_code);
+    let answer = client.send_retrying(Target::Group(group), request, i16::MAX, code_of).await?;
+    answer.results.iter().try_for_each(|it| check(|| format!("delete group {group}"), it.error_code, None))
 }

@@ -9,6 +9,7 @@ use milena_wire::create_partitions::{
 use milena_wire::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
+use milena_wire::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use milena_wire::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use milena_wire::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponsePartition,
@@ -268,6 +269,31 @@ pub async fn add_partitions(
     answer.results.iter().try_for_each(|it| {
         check(|| format!("add partitions to {}", it.name), it.error_code, it.error_message.as_deref())
     })
+}
+
+/// Deletes the records of each partition before an offset. Returns an error for each partition where that has failed.
+pub async fn delete_records(client: &Client, topic: &str, ends: &[(i32, i64)]) -> Result<Vec<Error>, Error> {
+    client.refresh(&[topic]).await?;
+    let (metadata, mut of_leader, mut failed) = (client.metadata(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    for &(partition_index, offset) in ends {
+        let leader = metadata.topic(topic).and_then(|it| it.partition(partition_index)?.leader);
+        of_leader.entry(leader).or_default().push(DeleteRecordsPartition { partition_index, offset });
+    }
+    for (leader, partitions) in of_leader {
+        let (count, topics) = (partitions.len(), vec![DeleteRecordsTopic { name: topic.into(), partitions }]);
+        let request = DeleteRecordsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS };
+        // Without a leader, any broker says why the partition cannot be changed.
+        match client.send_to(leader.map_or(Target::Any, Target::Broker), request).await {
+            Ok(answer) => {
+                failed.extend(answer.topics.iter().flat_map(|it| &it.partitions).filter_map(|it| {
+                    check(|| format!("delete records of {topic}-{}", it.partition_index), it.error_code, None)
+                        .err()
+                }))
+            }
+            Err(error) => failed.extend(std::iter::repeat_n(error, count)),
+        }
+    }
+    Ok(failed)
 }
 
 /// Deletes topics; one result for each, in order.

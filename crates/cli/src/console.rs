@@ -9,7 +9,7 @@ use milena_config::listeners::{Listener, is_any};
 use milena_config::quorum::join_address;
 use milena_console::{
     Admission, ClientEndpoint, Console, ConsoleOptions, GroupFacts, GroupReply, GroupSource, HttpRequest,
-    HttpResponse, MemberFacts, ROOT, SchemaRegistry,
+    HttpResponse, MemberFacts, PathPrefix, SchemaRegistry,
 };
 use milena_metadata::Endpoint;
 use tracing::{info, warn};
@@ -28,11 +28,13 @@ pub fn add_to(server: &Server, config: BrokerConfig) {
     else {
         return;
     };
-    match options(server, &config) {
-        Ok(options) => {
-            server.add_pages(Box::new(ConsolePages(Console::new(options))));
+    let prefix = config.console_path_prefix().parse::<PathPrefix>();
+    match prefix.and_then(|prefix| Ok((options(server, &config)?, prefix))) {
+        Ok((options, prefix)) => {
+            let root = prefix.root();
+            server.add_pages(Box::new(ConsolePages(Console::new(options).below(prefix.clone()), prefix)));
             let scheme = if config.http_security().eq_ignore_ascii_case("SSL") { "https" } else { "http" };
-            info!(url = %format!("{scheme}://{address}{ROOT}"), "browsers find the console here");
+            info!(url = %format!("{scheme}://{address}{root}"), "browsers find the console here");
         }
         Err(reason) => warn!(reason, "the console is off"),
     }
@@ -134,11 +136,11 @@ fn client_options(
     }
 }
 
-struct ConsolePages(Console);
+struct ConsolePages(Console, PathPrefix);
 
 impl HttpPages for ConsolePages {
     fn serves(&self, request: &HttpRequest) -> bool {
-        Console::serves(request)
+        Console::serves_below(&self.1, request)
     }
 
     fn answer(

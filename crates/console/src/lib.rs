@@ -19,7 +19,7 @@ mod sign_in;
 mod visit;
 mod worker;
 
-pub use http::{HttpRequest, HttpResponse, ROOT};
+pub use http::{HttpRequest, HttpResponse, PathPrefix, ROOT};
 pub use options::{
     Admission, ClientEndpoint, ConsoleOptions, GroupFacts, GroupReply, GroupSource, MemberFacts,
 };

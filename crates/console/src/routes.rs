@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use milena_admin::cluster;
 
 use crate::html::{Screen, Tone, assets, notice};
-use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, ROOT, url};
+use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, root, url};
 use crate::options::Admission;
 use crate::sessions::{SignedIn, is_same_token};
 use crate::visit::{Site, Visit};
@@ -20,7 +20,7 @@ pub(crate) async fn answer(site: &Site, asked: &PageRequest) -> HttpResponse {
     if let Err(why) = check_origin(site, asked) {
         return http::response(StatusCode::FORBIDDEN, http::TEXT, why);
     }
-    let Some(path) = &asked.path else { return http::redirect(ROOT) };
+    let Some(path) = &asked.path else { return http::redirect(&root()) };
     if let Some(asset) = assets::named(path) {
         return asset;
     }
@@ -56,7 +56,7 @@ async fn admit(site: &Site, asked: &PageRequest, session: Option<&SignedIn>) -> 
         return Err(PageError::forbidden(why));
     }
     let session = match (session, asked.page()) {
-        (Some(_), "login") => return Ok(http::redirect(sign_in::destination(asked))),
+        (Some(_), "login") => return Ok(http::redirect(&sign_in::destination(asked))),
         (Some(session), _) => session,
         (None, "login") => return sign_in::page(site, asked).await,
         (None, _) if asked.is_post => return Ok(http::redirect(&url("login", &[]))),
@@ -100,6 +100,8 @@ async fn route(visit: &Visit<'_>) -> PageResult<HttpResponse> {
         "load" => pages::load::page(visit).boxed_local(),
         "events" => pages::events::page(visit).boxed_local(),
         "settings" => pages::settings::changed(visit).boxed_local(),
+        "access" => pages::access::users(visit).boxed_local(),
+        "access/acls" => pages::access::entries(visit).boxed_local(),
         "connect" => async { Ok(pages::connect::page(visit)) }.boxed_local(),
         _ => return actions::page(visit).boxed_local().await,
     };

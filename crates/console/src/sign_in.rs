@@ -7,7 +7,7 @@ use maud::html;
 use milena_client::Login;
 
 use crate::html::{Screen, Tone, hidden, notice};
-use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, ROOT, url};
+use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, root, url};
 use crate::options::Admission;
 use crate::sessions::{SignedIn, is_same_token};
 use crate::visit::Site;
@@ -21,8 +21,8 @@ pub(crate) fn cookie_name(asked: &PageRequest) -> String {
 }
 
 /// The page that the viewer has asked for; never one of another site.
-pub(crate) fn destination(asked: &PageRequest) -> &str {
-    asked.params.given("next").filter(|it| it.starts_with(ROOT)).unwrap_or(ROOT)
+pub(crate) fn destination(asked: &PageRequest) -> String {
+    asked.params.given("next").filter(|it| it.starts_with(&root())).map_or_else(root, str::to_owned)
 }
 
 pub(crate) async fn page(site: &Site, asked: &PageRequest) -> PageResult<HttpResponse> {
@@ -41,7 +41,7 @@ pub(crate) async fn page(site: &Site, asked: &PageRequest) -> PageResult<HttpRes
             ));
         }
     };
-    let response = with_cookie(http::redirect(destination(asked)), asked, &session.id);
+    let response = with_cookie(http::redirect(&destination(asked)), asked, &session.id);
     site.sessions.begin(session, asked.address);
     Ok(response)
 }
@@ -89,7 +89,7 @@ fn with_cookie(response: HttpResponse, asked: &PageRequest, value: &str) -> Http
     http::with_header(
         response,
         "set-cookie",
-        &format!("{}={value}; Path={ROOT}; HttpOnly; SameSite=Strict{secure}", cookie_name(asked)),
+        &format!("{}={value}; Path={}; HttpOnly; SameSite=Strict{secure}", cookie_name(asked), root()),
     )
 }
 
@@ -101,7 +101,7 @@ fn form(site: &Site, asked: &PageRequest, error: Option<PageError>) -> HttpRespo
         }
         form.card.fields method="post" action=(url("login", &[])) {
             p.muted { "Sign in as a user of the cluster. You see and change what its ACLs allow." }
-            (hidden("next", destination(asked)))
+            (hidden("next", &destination(asked)))
             label { "User" input name="user" value=(asked.params.text("user")) autocomplete="username" required autofocus; }
             label { "Password" input name="password" type="password" autocomplete="current-password" required; }
             button.primary { "Sign in" }

@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::http::{self, HttpRequest, HttpResponse, PageRequest, ROOT};
+use crate::http::{self, HttpRequest, HttpResponse, PageRequest, PathPrefix, ROOT};
 use crate::options::ConsoleOptions;
 use crate::routes;
 use crate::sessions::Sessions;
@@ -35,6 +35,7 @@ type PageJob = (PageRequest, oneshot::Sender<HttpResponse>, OwnedSemaphorePermit
 #[derive(Clone)]
 pub struct Console {
     options: Arc<ConsoleOptions>,
+    prefix: PathPrefix,
     sessions: Arc<Sessions>,
     requests: Arc<Semaphore>,
     /// The queue of the thread, while that runs. Bounded by `requests`.
@@ -46,17 +47,28 @@ impl Console {
     pub fn new(options: ConsoleOptions) -> Self {
         Self {
             options: Arc::new(options),
+            prefix: PathPrefix::default(),
             sessions: Arc::new(Sessions::new()),
             requests: Arc::new(Semaphore::new(REQUESTS)),
             queue: Arc::default(),
         }
     }
 
+    /// The same console for browsers that reach it under a prefix.
+    pub fn below(self, prefix: PathPrefix) -> Self {
+        Self { prefix, ..self }
+    }
+
     /// Whether a request is for the console: one below its root, or that of a browser for `/`.
     pub fn serves(request: &HttpRequest) -> bool {
+        Self::serves_below(&PathPrefix::default(), request)
+    }
+
+    /// The same for a console with a prefix.
+    pub fn serves_below(prefix: &PathPrefix, request: &HttpRequest) -> bool {
         let is_browser =
             request.headers().get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
-        let path = request.uri().path();
+        let path = prefix.removed_from(request.uri().path());
         path.starts_with(ROOT.trim_end_matches('/')) || (path == "/" && is_browser)
     }
 
@@ -109,7 +121,7 @@ impl Console {
     ) -> Result<HttpResponse, (StatusCode, &'static str)> {
         let busy = (StatusCode::SERVICE_UNAVAILABLE, "the console is busy; try again in a moment\n");
         let permit = Arc::clone(&self.requests).try_acquire_owned().map_err(|_| busy)?;
-        let asked = PageRequest::read(request, address, is_encrypted).await?;
+        let asked = PageRequest::read(request, &self.prefix, address, is_encrypted).await?;
         let (answer, answered) = oneshot::channel();
         self.enqueue((asked, answer, permit));
         answered
@@ -134,6 +146,7 @@ impl Console {
     }
 
     async fn work(self, mut jobs: mpsc::UnboundedReceiver<PageJob>) {
+        self.prefix.adopt();
         let site = Rc::new(Site::new(self.options, self.sessions));
         loop {
             if let Ok(Some((asked, answer, permit))) = timeout(IDLE, jobs.recv()).await {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+pub use milena_admin::group_offsets::delete_group as delete_one;
 use milena_client::{Client, Error, Target};
 pub use milena_group::GroupType;
 use milena_wire::consumer_group_describe::{self, ConsumerGroupDescribeRequest};
-use milena_wire::delete_groups::DeleteGroupsRequest;
 use milena_wire::describe_groups::{self, DescribeGroupsRequest};
 use milena_wire::list_groups::{ListGroupsRequest, ListedGroup};
 use milena_wire::share_group_describe::{self, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -303,14 +303,4 @@ pub async fn delete(client: &Client, groups: &[String]) -> BTreeMap<String, Resu
         results.insert(group.clone(), delete_one(client, group).await);
     }
     results
-}
-
-/// Deletes a group of any type.
-pub async fn delete_one(client: &Client, group: &str) -> Result<(), Error> {
-    let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
-    let code_of = |it: &milena_wire::delete_groups::DeleteGroupsResponse| {
-        it.results.first().map_or(0, |it| it.error_code)
-    };
-    let answer = client.send_retrying(Target::Group(group), request, i16::MAX, code_of).await?;
-    answer.results.iter().try_for_each(|it| check(|| format!("delete group {group}"), it.error_code, None))
 }

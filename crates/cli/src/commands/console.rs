@@ -5,7 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use milena_client::{ClientOptions, Security};
-use milena_console::{Admission, ClientEndpoint, Console, ConsoleOptions, ROOT, SchemaRegistry, new_token};
+use milena_console::{
+    Admission, ClientEndpoint, Console, ConsoleOptions, PathPrefix, SchemaRegistry, new_token,
+};
 use milena_transport::Listener;
 
 use super::cluster_members::say;
@@ -34,6 +36,9 @@ pub struct ConsoleArgs {
     /// A host name by which browsers reach the console, besides localhost; may be repeated.
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
+    /// Path under which a proxy publishes the console, such as /kafka.
+    #[arg(long, value_name = "PATH")]
+    path_prefix: Option<PathPrefix>,
     /// Schema registry for Avro, JSON Schema and Protobuf.
     #[arg(long, value_name = "URL")]
     schema_registry: Option<String>,
@@ -55,12 +60,13 @@ impl ConsoleArgs {
             Failure::new(format!("cannot listen on {}: {error}", self.listen))
                 .hint("choose another address with --listen")
         })?;
-        let options = self.options(security)?;
+        let prefix = self.path_prefix.clone().unwrap_or_default();
+        let (root, options) = (prefix.root(), self.options(security)?);
         match &options.admission {
-            Admission::Token(token) => say(format_args!("http://{address}{ROOT}login?token={token}"))?,
-            _ => say(format_args!("http://{address}{ROOT}"))?,
+            Admission::Token(token) => say(format_args!("http://{address}{root}login?token={token}"))?,
+            _ => say(format_args!("http://{address}{root}"))?,
         }
-        Console::new(options).listen(listener).await;
+        Console::new(options).below(prefix).listen(listener).await;
         Ok(())
     }
 

@@ -98,6 +98,8 @@ settings! { BrokerConfig part 9 MILENA:
     console_trust: "milena.console.trust", Text = "loopback", OneOf(&["loopback", "all"]), ReadOnly, Now;
     /// Host names by which browsers reach the console, besides localhost, IP addresses and the advertised hosts.
     console_hosts: "milena.console.hosts", List = "", Any, ReadOnly, Now;
+    /// Path under which a proxy publishes the HTTP port. With `/kafka`, browsers find the console at `/kafka/console/`.
+    console_path_prefix: "milena.console.path.prefix", Text = "", Any, ReadOnly, Now;
     /// Name of the listener through which the console reaches the cluster. Unset, it is one with SASL if there is one,
     /// and preferably the one between brokers.
     console_listener_name: "milena.console.listener.name", MaybeText = null, Any, ReadOnly, Now;

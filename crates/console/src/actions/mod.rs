@@ -1,12 +1,16 @@
 //! Changes of the cluster. Each has a form and a proposal, which says what will happen and how the command line does the
 //! same. Only a confirmed POST runs the proposal.
 
+mod acls;
 mod brokers;
+mod groups;
+mod partitions;
 mod produce;
 mod proposal;
 mod reset;
 mod settings;
 mod topics;
+mod users;
 
 use futures_util::FutureExt;
 use hyper::StatusCode;
@@ -22,11 +26,28 @@ use proposal::{ActionForm, ProposedAction};
 pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<HttpResponse> {
     let (form, proposing) = match visit.asked.page() {
         "topic/create" => (topics::create_form(visit), topics::create(visit).boxed_local()),
-        "topic/delete" => (topics::delete_form(visit), topics::delete(visit).boxed_local()),
+        "topic/delete" => {
+            (ActionForm::typed(visit.params, "Delete", "topic"), topics::delete(visit).boxed_local())
+        }
+        "topic/empty" => {
+            (ActionForm::typed(visit.params, "Empty", "topic"), partitions::empty(visit).boxed_local())
+        }
+        "topic/grow" => (partitions::add_form(visit), partitions::add(visit).boxed_local()),
         "topic/produce" => (produce::form(visit), produce::new(visit).boxed_local()),
         "topic/repeat" => (ActionForm::empty("Produce a record again"), produce::repeat(visit).boxed_local()),
         "settings/change" => (settings::form(visit).await?, settings::change(visit).boxed_local()),
         "group/reset" => (reset::form(visit), reset::reset(visit).boxed_local()),
+        "group/delete" => {
+            (ActionForm::typed(visit.params, "Delete", "group"), groups::delete(visit).boxed_local())
+        }
+        "access/password" => (users::password_form(visit), users::set_password(visit).boxed_local()),
+        "access/delete" => {
+            (ActionForm::typed(visit.params, "Delete", "user"), users::delete(visit).boxed_local())
+        }
+        "access/grant" => (acls::grant_form(visit), acls::grant(visit).boxed_local()),
+        "access/revoke" => {
+            (ActionForm::empty("Remove an entry from the ACLs"), acls::revoke(visit).boxed_local())
+        }
         "broker/drain" => (brokers::drain_form(visit), brokers::drain(visit).boxed_local()),
         "broker/undrain" => (ActionForm::empty("End the drain"), brokers::undrain(visit).boxed_local()),
         "broker/elect" => (brokers::elect_form(visit), brokers::elect(visit).boxed_local()),

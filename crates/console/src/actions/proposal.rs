@@ -1,8 +1,9 @@
 //! The two parts of an action.
 
 use futures_util::future::LocalBoxFuture;
-use maud::Markup;
+use maud::{Markup, html};
 
+use crate::html::hidden;
 use crate::http::{PageError, PageResult, Params};
 
 /// What an action asks the viewer.
@@ -17,6 +18,24 @@ impl ActionForm {
     /// The address has all that the action needs, so its page begins with the preview.
     pub fn empty(title: &str) -> Self {
         Self { title: title.to_owned(), fields: Markup::default(), at_once: None }
+    }
+
+    /// For an action that destroys something: the viewer types the name that stands in the field `kind`.
+    pub fn typed(params: &Params, verb: &str, kind: &str) -> Self {
+        let name = params.text(kind);
+        let fields = html! {
+            (hidden(kind, name))
+            label { "Type the name of the " (kind) input name="typed" autocomplete="off"; }
+        };
+        Self { title: format!("{verb} {name}"), fields, at_once: None }
+    }
+}
+
+/// Checks the answer to [`ActionForm::typed`].
+pub(super) fn check_typed(params: &Params, name: &str, purpose: &str) -> PageResult {
+    match params.text("typed") == name {
+        true => Ok(()),
+        false => Err(PageError::invalid(format!("type {name} to {purpose}"))),
     }
 }
 

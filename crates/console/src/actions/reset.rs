@@ -38,14 +38,7 @@ pub(super) fn form(visit: &Visit<'_>) -> ActionForm {
 
 pub(super) async fn reset<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
     let (params, group) = (visit.params, visit.params.required("group")?);
-    let facts = visit.site.options.groups.describe(visit.client, group).await?;
-    let (kind, members) = (facts.offsets(), facts.members.len());
-    if members > 0 {
-        return Err(PageError::invalid(format!(
-            "the group has {}; stop its consumers first",
-            counted(members, "member")
-        )));
-    }
+    let kind = super::groups::without_members(visit, group).await?.offsets();
     let (old, target) = (kind.read(visit.client, group).await?, ResetTarget::of(params)?);
     let new =
         if params.has("confirmed") { previewed(params)? } else { plan(visit, kind, &old, target).await? };

@@ -3,9 +3,9 @@
 use maud::html;
 use milena_admin::topics::{self, NewTopic};
 
-use super::proposal::{ActionForm, ProposedAction, arguments, pairs, words};
-use crate::html::{Tone, hidden, input, notice, text_area};
-use crate::http::{PageError, PageResult, url};
+use super::proposal::{ActionForm, ProposedAction, arguments, check_typed, pairs, words};
+use crate::html::{Tone, input, notice, text_area};
+use crate::http::{PageResult, url};
 use crate::visit::Visit;
 
 pub(super) fn create_form(visit: &Visit<'_>) -> ActionForm {
@@ -46,17 +46,9 @@ pub(super) async fn create<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActio
     })
 }
 
-pub(super) fn delete_form(visit: &Visit<'_>) -> ActionForm {
-    let name = visit.params.text("topic");
-    let fields = html! { (hidden("topic", name)) label { "Type the name of the topic" input name="typed" autocomplete="off"; } };
-    ActionForm { title: format!("Delete {name}"), fields, at_once: None }
-}
-
 pub(super) async fn delete<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
     let name = visit.topic().await?.name;
-    if visit.params.text("typed") != name {
-        return Err(PageError::invalid(format!("type {name} to delete this topic")));
-    }
+    check_typed(visit.params, &name, "delete this topic")?;
     Ok(ProposedAction {
         effect: notice(
             Tone::Warning,

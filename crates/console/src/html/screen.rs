@@ -5,12 +5,12 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::assets;
 use super::parts::{Tone, code, hidden, notice};
-use crate::http::{self, HttpResponse, PageError, PageRequest, ROOT, url};
+use crate::http::{self, HttpResponse, PageError, PageRequest, root, url};
 use crate::sessions::SignedIn;
 use crate::visit::Site;
 
 /// Label, page, and the outline of an icon of 24 by 24.
-const SECTIONS: [[&str; 3]; 8] = [
+const SECTIONS: [[&str; 3]; 9] = [
     ["Overview", "", "M3 12h4l3-7 4 14 3-7h4"],
     ["Topics", "topics", "M4 6h16M4 12h11M4 18h14"],
     ["Groups", "groups", "M4 12h16M9 12l4-7h7M9 12l4 7h7"],
@@ -18,6 +18,7 @@ const SECTIONS: [[&str; 3]; 8] = [
     ["Load", "load", "M5 20v-7M12 20V4M19 20V9"],
     ["Events", "events", "M12 3a9 9 0 1 0 .01 0M12 7v5l3 3"],
     ["Settings", "settings", "M4 7h16M4 17h16M9 4v6M15 14v6"],
+    ["Access", "access", "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"],
     ["Connect", "connect", "M8 7l-5 5 5 5M16 7l5 5-5 5"],
 ];
 
@@ -67,7 +68,7 @@ impl Screen {
                 body.narrow[session.is_none()] {
                     a.skip href="#main" { "Skip to content" }
                     header {
-                        a.brand href=(ROOT) { img src=(assets::url("icon.svg")) alt="" width="26" height="26"; "Milena" }
+                        a.brand href=(root()) { img src=(assets::url("icon.svg")) alt="" width="26" height="26"; "Milena" }
                         @if let Some(session) = session { (navigation(asked)) (self.tools(site, session)) }
                     }
                     main id="main" tabindex="-1" {

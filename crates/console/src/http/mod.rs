@@ -3,6 +3,7 @@
 mod params;
 mod problem;
 mod request;
+mod root;
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -12,14 +13,13 @@ use hyper::header::HeaderValue;
 pub(crate) use params::{Params, url};
 pub(crate) use problem::{PageError, PageResult};
 pub(crate) use request::PageRequest;
+pub(crate) use root::root;
+pub use root::{PathPrefix, ROOT};
 
 /// A request as it arrives.
 pub type HttpRequest = hyper::Request<hyper::body::Incoming>;
 /// A whole response.
 pub type HttpResponse = hyper::Response<Full<Bytes>>;
-
-/// The path below which all pages are.
-pub const ROOT: &str = "/console/";
 
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use milena_admin::time;
 
-use super::{PageError, PageResult, ROOT};
+use super::{PageError, PageResult, root};
 
 /// More than any form has.
 const MOST: usize = 64;
@@ -75,7 +75,7 @@ impl Params {
 pub(crate) fn url(page: &str, fields: &[(&str, &str)]) -> String {
     let fields = fields.iter().filter(|(_, value)| !value.is_empty());
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-    format!("{ROOT}{page}{}{query}", if query.is_empty() { "" } else { "?" })
+    format!("{}{page}{}{query}", root(), if query.is_empty() { "" } else { "?" })
 }
 
 fn missing(name: &str) -> PageError {

@@ -8,7 +8,7 @@ use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Method, StatusCode};
 use milena_security::proxy;
 
-use super::{HttpRequest, Params, ROOT};
+use super::{HttpRequest, Params, PathPrefix, ROOT};
 
 /// Longest form, as it is encoded.
 const FORM_BYTES: usize = 1 << 20;
@@ -29,6 +29,7 @@ pub(crate) struct PageRequest {
 impl PageRequest {
     pub async fn read(
         request: HttpRequest,
+        prefix: &PathPrefix,
         address: IpAddr,
         is_encrypted: bool,
     ) -> Result<Self, (StatusCode, &'static str)> {
@@ -49,8 +50,10 @@ impl PageRequest {
             }
             _ => return Err((StatusCode::METHOD_NOT_ALLOWED, "only GET and POST\n")),
         };
-        let (path, is_post) =
-            (head.uri.path().strip_prefix(ROOT).map(str::to_owned), head.method == Method::POST);
+        let (path, is_post) = (
+            prefix.removed_from(head.uri.path()).strip_prefix(ROOT).map(str::to_owned),
+            head.method == Method::POST,
+        );
         Ok(Self {
             path,
             is_post,

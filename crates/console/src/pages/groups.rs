@@ -154,7 +154,10 @@ pub(crate) async fn one(visit: &Visit<'_>) -> PageResult<Screen> {
         h2 { "Members" }
         (members(&group))
     };
-    let buttons = action_link(visit, "Reset offsets", "group/reset", &[("group", id)]);
+    let buttons = html! {
+        (action_link(visit, "Reset offsets", "group/reset", &[("group", id)]))
+        (action_link(visit, "Delete this group", "group/delete", &[("group", id)]))
+    };
     Ok(Screen {
         buttons,
         command: visit.command("group describe", &[id]),

@@ -1,5 +1,6 @@
 //! The pages that only read; a file for each question.
 
+pub(crate) mod access;
 pub(crate) mod brokers;
 pub(crate) mod connect;
 pub(crate) mod events;

@@ -51,7 +51,11 @@ pub(crate) async fn of_topic(visit: &Visit<'_>) -> PageResult<Screen> {
     let name = visit.params.required("topic")?;
     let body = html! {
         (all(visit, ("topic", name), entries(visit, Kind::Topic, name).await?))
-        p.buttons { (action_link(visit, "Delete this topic", "topic/delete", &[("topic", name)])) }
+        p.buttons {
+            (action_link(visit, "Add partitions", "topic/grow", &[("topic", name)]))
+            (action_link(visit, "Empty this topic", "topic/empty", &[("topic", name)]))
+            (action_link(visit, "Delete this topic", "topic/delete", &[("topic", name)]))
+        }
     };
     Ok(Screen {
         command: visit.command("config describe topic", &[name, "--all"]),
