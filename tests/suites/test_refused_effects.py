@@ -2,6 +2,7 @@
 """A request that is refused for a missing permission changes no log, no Raft state and no share session."""
 
 import hashlib
+import struct
 import time
 import uuid
 
@@ -95,25 +96,36 @@ def requests(secret_id):
     yield "ShareAcknowledge", 2, {**member, "share_session_epoch": 1, "topics": accepted}
     update = {"feature": "group.version", "max_version_level": 0, "upgrade_type": 2}
     yield "UpdateFeatures", 1, {"timeout_ms": 5000, "feature_updates": [update]}
-    yield "UnregisterBroker", 0, {"broker_id": 1}
     metadata = {"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}
     yield "DescribeQuorum", 1, {"topics": [metadata]}
-    voter = {"cluster_id": None, "voter_id": 1, "voter_directory_id": uuid.uuid4()}
-    yield "RemoveRaftVoter", 0, voter
-    yield "AddRaftVoter", 0, {**voter, "voter_id": 2, "timeout_ms": 5000, "listeners": []}
+
+
+def frames(peer, secret_id):
+    """Name and frame of each request."""
+    for name, version, fields in requests(secret_id):
+        fields |= {"validate_only": False} if "validate_only" in fields else {}
+        yield name, peer.encode(name, version, **fields)
+    # kafka-python has no classes for these. Each is version 0, without a cluster id and without tagged fields.
+    for name, key, body in (
+        ("UnregisterBroker", 64, struct.pack(">i", 1)),
+        ("AddRaftVoter", 80, struct.pack(">Bii16sB", 0, 5000, 2, uuid.uuid4().bytes, 1)),
+        ("RemoveRaftVoter", 81, struct.pack(">Bi16s", 0, 1, uuid.uuid4().bytes)),
+    ):
+        request = struct.pack(">hhihB", key, 0, 1, -1, 0) + body + b"\0"
+        yield name, struct.pack(">i", len(request)) + request
 
 
 def test_requests_of_every_api_change_nothing_without_permission(guarded):
     broker, administrator = guarded
     before, asked = at_rest(broker), set()
     with Peer(broker.address, source=STRANGER) as stranger:
-        for name, version, fields in requests(topic_id(administrator, "topic-none")):
-            fields |= {"validate_only": False} if "validate_only" in fields else {}
+        for name, frame in frames(stranger, topic_id(administrator, "topic-none")):
+            stranger.socket.sendall(frame)
             try:
-                stranger.ask(name, version, **fields)
+                stranger.frame()
             except Refused:
                 pytest.fail(f"{name} has closed the connection")
-            asked.add(int.from_bytes(stranger.encode(name, version, **fields)[4:6], "big"))
+            asked.add(int.from_bytes(frame[4:6], "big"))
             assert stored(broker) == before, name
         next_fetch = fetch_fields(group_id="share-none", member_id="m", share_session_epoch=1, topics=[])
         assert administrator.ask("ShareFetch", 2, **next_fetch)["error_code"] == SHARE_SESSION_NOT_FOUND

@@ -79,6 +79,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// JAAS file with the users of PLAIN on this broker, for listeners without a `plain.sasl.jaas.config`. Unset, it is the
     /// one that `-Djava.security.auth.login.config` names in `KAFKA_OPTS`.
     jaas_file: "milena.jaas.file", MaybeText = null, Any, ReadOnly, Now;
+    /// Whether `sasl.oauthbearer.jwks.endpoint.url` may be an `http://` address of another machine or container. A
+    /// program that can change this traffic can log in as any user.
+    oauthbearer_allow_http: "milena.oauthbearer.allow.http", Boolean = false, Any, ReadOnly, Now;
     /// Address for `/livez`, `/readyz` and `/metrics`, as host:port; empty for none. Unset, a broker that finds the
     /// address taken goes on without.
     http_listener: "milena.http.listener", Text = "127.0.0.1:9644", Any, ReadOnly, Now;
@@ -95,6 +98,8 @@ settings! { BrokerConfig part 9 MILENA:
     console_trust: "milena.console.trust", Text = "loopback", OneOf(&["loopback", "all"]), ReadOnly, Now;
     /// Host names by which browsers reach the console, besides localhost, IP addresses and the advertised hosts.
     console_hosts: "milena.console.hosts", List = "", Any, ReadOnly, Now;
+    /// Path under which a proxy publishes the HTTP port. With `/kafka`, browsers find the console at `/kafka/console/`.
+    console_path_prefix: "milena.console.path.prefix", Text = "", Any, ReadOnly, Now;
     /// Name of the listener through which the console reaches the cluster. Unset, it is one with SASL if there is one,
     /// and preferably the one between brokers.
     console_listener_name: "milena.console.listener.name", MaybeText = null, Any, ReadOnly, Now;
