@@ -130,6 +130,8 @@ bugs! {
     S7;
     /// A share group keeps its progress over records that an unclean election has lost.
     S8;
+    /// The session epoch chooses the first partition of a share fetch.
+    S9;
     /// The end of a transaction does not bump the epoch, so a late EndTxn ends the next one (KIP-890, KAFKA-17754).
     T1;
     /// Written markers are told by the transactional id alone, whatever transaction they ended (KAFKA-16352).

@@ -1,9 +1,13 @@
 //! The share sessions of one broker. A session remembers the partitions that a member fetches, numbers its requests, and
 //! ends with the connection that opened it.
+//!
+//! The first partition of a fetch may use up its limits, so the partitions of a session stand in a queue: one that has
+//! delivered records goes to the back. Of n partitions, one with records is passed over by at most n - 1 fetches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use milena_bugs::{Bug, is_on};
 use milena_wire::Uuid;
 
 use crate::Refusal;
@@ -34,13 +38,26 @@ pub struct ConnectionId(pub u64);
 pub struct Sessions {
     sessions: BTreeMap<Member, Session>,
     partitions: usize,
+    /// How often a partition was added to a session.
+    additions: u64,
 }
 
 #[derive(Debug)]
 struct Session {
     connection: ConnectionId,
     next_epoch: i32,
-    partitions: BTreeSet<(Uuid, i32)>,
+    partitions: BTreeMap<(Uuid, i32), QueuePosition>,
+    /// How often a partition went to the back of the queue.
+    turns: u64,
+}
+
+/// The lowest comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct QueuePosition {
+    /// The session's turns when the partition was added, or last went to the back.
+    turn: u64,
+    /// Orders partitions that were added together, differently each time: some members fetch only once in a session.
+    shuffle: u64,
 }
 
 impl Sessions {
@@ -63,8 +80,8 @@ impl Sessions {
         if self.sessions.len() >= limit {
             return Err(Refusal::SessionLimitReached);
         }
-        self.sessions
-            .insert(member.clone(), Session { connection, next_epoch: 1, partitions: BTreeSet::new() });
+        let session = Session { connection, next_epoch: 1, partitions: BTreeMap::new(), turns: 0 };
+        self.sessions.insert(member.clone(), session);
         Ok(())
     }
 
@@ -85,8 +102,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Changes the partitions of a session, and returns them. Each request begins with another one, so that a busy
-    /// partition does not starve the others.
+    /// Changes the partitions of a session, and returns them in the order in which a fetch must read them. The caller
+    /// reports the result to [`Sessions::delivered`].
     ///
     /// # Errors
     /// If the sessions would have too many partitions. This one is closed then.
@@ -98,17 +115,37 @@ impl Sessions {
     ) -> Result<Vec<(Uuid, i32)>, Refusal> {
         let Some(session) = self.sessions.get_mut(member) else { return Ok(Vec::new()) };
         self.partitions -= session.partitions.len();
-        session.partitions.extend(added.iter().take(MAX_PARTITIONS + 1));
+        for id in added.iter().take(MAX_PARTITIONS + 1) {
+            session.partitions.entry(*id).or_insert_with(|| {
+                self.additions += 1;
+                QueuePosition { turn: session.turns, shuffle: scrambled(self.additions) }
+            });
+        }
         forgotten.iter().for_each(|it| _ = session.partitions.remove(it));
         self.partitions += session.partitions.len();
         if self.partitions > MAX_PARTITIONS {
             self.close(member);
             return Err(Refusal::SessionLimitReached);
         }
-        let mut partitions: Vec<_> = session.partitions.iter().copied().collect();
-        let first = (session.next_epoch as usize - 1) % partitions.len().max(1);
-        partitions.rotate_left(first);
-        Ok(partitions)
+        let mut queue: Vec<_> = session.partitions.iter().collect();
+        if is_on(Bug::S9) {
+            queue.rotate_left((session.next_epoch as usize - 1) % session.partitions.len().max(1));
+        } else {
+            queue.sort_unstable_by_key(|(_, position)| **position);
+        }
+        Ok(queue.into_iter().map(|(id, _)| *id).collect())
+    }
+
+    /// A fetch has delivered records of these partitions, in this order. They go to the back of the queue, except the
+    /// last of several: it had only what the others left of the limits.
+    pub fn delivered(&mut self, member: &Member, partitions: &[(Uuid, i32)]) {
+        let Some(session) = self.sessions.get_mut(member) else { return };
+        for id in partitions.iter().take(partitions.len().saturating_sub(1).max(1)) {
+            if let Some(position) = session.partitions.get_mut(id) {
+                session.turns += 1;
+                position.turn = session.turns;
+            }
+        }
     }
 
     /// Closes the sessions that a connection has opened, and returns their members.
@@ -122,6 +159,14 @@ impl Sessions {
     fn close(&mut self, member: &Member) {
         self.partitions -= self.sessions.remove(member).map_or(0, |it| it.partitions.len());
     }
+}
+
+/// The output function of SplitMix64: neighbouring numbers give unrelated results.
+fn scrambled(number: u64) -> u64 {
+    let bits = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
 }
 
 #[cfg(test)]
@@ -160,15 +205,65 @@ mod tests {
         assert_eq!((sessions.disconnected(ConnectionId(2)), sessions.count()), (vec![a], 0));
     }
 
+    fn partition(index: usize) -> (Uuid, i32) {
+        (Uuid([1; 16]), index as i32)
+    }
+
     #[test]
     fn partitions_are_remembered_and_take_turns() {
         let (mut sessions, a) = (Sessions::default(), member("a"));
-        let [p, q, r] = [0, 1, 2].map(|index| (Uuid([1; 16]), index));
         sessions.open(&a, ConnectionId(1), 1).unwrap();
-        assert_eq!(sessions.partitions(&a, &[p, q, r], &[]), Ok(vec![p, q, r]));
+        let all = [0, 1, 2].map(partition);
+        let [p, q, r] = sessions.partitions(&a, &all, &[]).unwrap()[..] else { panic!("three partitions") };
         sessions.advance(&a, 1).unwrap();
-        assert_eq!(sessions.partitions(&a, &[], &[q]), Ok(vec![r, p]));
+        assert_eq!(sessions.partitions(&a, &all, &[]), Ok(vec![p, q, r]), "nothing was delivered");
+        sessions.delivered(&a, &[p, q]);
+        assert_eq!(sessions.partitions(&a, &[], &[]), Ok(vec![q, r, p]));
+        sessions.delivered(&a, &[q]);
+        assert_eq!(sessions.partitions(&a, &[], &[p]), Ok(vec![r, q]));
         sessions.advance(&a, CLOSE_EPOCH).unwrap();
         assert_eq!((sessions.partitions(&a, &[p], &[]), sessions.partitions), (Ok(vec![]), 0));
+    }
+
+    /// One fetch of up to 500 records from partitions that offer so many each. Adds what they deliver to `sums`.
+    fn fetch(sessions: &mut Sessions, offers: &[usize], sums: &mut [usize]) {
+        let (all, mut left) = (Vec::from_iter((0..offers.len()).map(partition)), 500);
+        let mut order = sessions.partitions(&member("a"), &all, &[]).unwrap();
+        order.retain(|(_, index)| {
+            let count = offers[*index as usize].min(left);
+            left -= count;
+            sums[*index as usize] += count;
+            count > 0
+        });
+        sessions.delivered(&member("a"), &order);
+    }
+
+    #[test]
+    fn partitions_with_a_backlog_get_equal_shares_however_the_member_acknowledges() {
+        let backlogs: [&[usize]; 5] =
+            [&[500; 2], &[500; 12], &[500, 500, 0, 0, 0, 0, 0, 0], &[400; 3], &[499; 2]];
+        for (offers, requests) in backlogs.into_iter().flat_map(|it| (1..=4).map(move |count| (it, count))) {
+            let (mut sessions, mut sums) = (Sessions::default(), vec![0; offers.len()]);
+            sessions.open(&member("a"), ConnectionId(1), 1).unwrap();
+            for epoch in 1..=120 * requests {
+                if epoch % requests == 0 {
+                    fetch(&mut sessions, offers, &mut sums);
+                }
+                sessions.advance(&member("a"), epoch).unwrap();
+            }
+            let share = 120 * 500 / offers.iter().filter(|it| **it > 0).count();
+            let want: Vec<_> = offers.iter().map(|it| if *it > 0 { share } else { 0 }).collect();
+            assert_eq!(sums, want, "{offers:?}, {requests} requests for each fetch");
+        }
+    }
+
+    #[test]
+    fn members_that_fetch_once_in_a_session_begin_with_different_partitions() {
+        let (mut sessions, mut sums) = (Sessions::default(), [0; 6]);
+        for _ in 0..400 {
+            sessions.open(&member("a"), ConnectionId(1), 1).unwrap();
+            fetch(&mut sessions, &[500, 500, 500, 500, 0, 0], &mut sums);
+        }
+        assert!(sums[..4].iter().all(|it| (75..125).contains(&(it / 500))), "{sums:?}");
     }
 }

@@ -1,5 +1,7 @@
 //! A share consumer: it sends heartbeats, fetches its partitions, and says what became of each record.
 
+use std::collections::BTreeMap;
+
 use milena_group::{Event, JOIN_EPOCH, LEAVE_EPOCH, Refusal, Reply, RequestId, ShareHeartbeat};
 use milena_share::Verdict;
 
@@ -15,6 +17,10 @@ pub(super) struct Client {
     pub epoch: i32,
     pub partitions: Vec<usize>,
     pub hangs_until: u64,
+    /// The epoch of its next request in the share session.
+    pub session_epoch: i32,
+    /// For each partition of its session: the fetches that have passed over its records since it last delivered some.
+    pub passed_over: BTreeMap<usize, usize>,
     next_heartbeat_at: u64,
     waits_for: Option<RequestId>,
     /// When it last sent a heartbeat that was accepted.
@@ -63,17 +69,20 @@ impl SharesWorld {
             let heartbeat = client.heartbeat(request, client.epoch);
             self.step(heartbeat);
         }
+        let mut acknowledges = false;
         for delivery in std::mem::take(&mut self.clients[at].held) {
             let verdict = self.verdict();
+            acknowledges |= verdict.is_some();
             verdict.into_iter().for_each(|it| self.acknowledge(&member, &delivery, it));
             if verdict.is_none_or(|it| it == Verdict::Renew) {
                 self.clients[at].held.push(delivery);
             }
         }
-        let partitions = &self.clients[at].partitions;
-        if self.clients[at].held.is_empty() && !partitions.is_empty() {
-            let partition = partitions[self.random.below(partitions.len())];
-            self.clients[at].held = self.fetch(&member, partition);
+        if acknowledges {
+            self.count_request(at);
+        }
+        if self.clients[at].held.is_empty() && !self.clients[at].partitions.is_empty() {
+            self.clients[at].held = self.fetch(at);
         }
     }
 

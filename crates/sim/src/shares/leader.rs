@@ -68,27 +68,36 @@ impl SharesWorld {
     }
 
     /// Only the present leader delivers: the lease of a former one has ended.
-    pub(super) fn fetch(&mut self, member: &str, partition: usize) -> Vec<Delivery> {
-        let mut fetch = Acquisition::new(member.into(), self.random.per_mille(500));
-        let mut wanted = self.random.range(1, 12) as i64;
+    pub(super) fn acquire(
+        &mut self,
+        member: &str,
+        partition: usize,
+        mut fetch: Acquisition,
+        wanted: i64,
+    ) -> Vec<Delivery> {
         let Some(tenure) = self.current_tenure(partition) else { return Vec::new() };
         let (Some(LeaderState { window, .. }), log) =
             (&mut self.tenures[tenure].state, &self.logs[partition])
         else {
             return Vec::new();
         };
-        while wanted > 0
-            && let Some(from) = window.next_offset(&fetch, &self.limits)
-            && let Some(batch) = log.batches.iter().find(|it| from < it.offsets.end)
-        {
-            wanted -= window.acquire(&mut fetch, (from, batch), wanted, &self.limits, self.now.monotonic_ms);
-        }
+        log.offer(window, &mut fetch, wanted, &self.limits, self.now.monotonic_ms);
         let offsets = fetch.acquired().iter().flat_map(|it| it.offsets.clone());
         let record = |offset| log.records[offset as usize].expect("an offset without a record is delivered");
         let deliveries: Vec<_> =
             offsets.map(|offset| Delivery { tenure, offset, record: record(offset) }).collect();
         deliveries.iter().for_each(|it| self.check_delivery(member, it));
         deliveries
+    }
+
+    /// Whether a fetch would get records of the partition now.
+    pub(super) fn has_records(&mut self, partition: usize, mut fetch: Acquisition) -> bool {
+        let Some(tenure) = self.current_tenure(partition) else { return false };
+        let Some(mut window) = self.tenures[tenure].state.as_ref().map(|it| it.window.clone()) else {
+            return false;
+        };
+        self.logs[partition].offer(&mut window, &mut fetch, 1, &self.limits, self.now.monotonic_ms);
+        !fetch.acquired().is_empty()
     }
 
     /// The member tells the broker from which it has the record, also if that one leads no longer.

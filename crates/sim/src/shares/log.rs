@@ -1,6 +1,6 @@
 //! The log of a partition, as far as a share group sees it.
 
-use milena_share::Batch;
+use milena_share::{Acquisition, Batch, Limits, Window};
 
 use super::SharesWorld;
 
@@ -29,6 +29,23 @@ impl Log {
 
     pub fn end_of_epoch(&self, epoch: i32) -> i64 {
         self.epoch_ends.get(epoch as usize).copied().unwrap_or(self.end())
+    }
+
+    /// Offers its batches to the window until the fetch has `wanted` records.
+    pub fn offer(
+        &self,
+        window: &mut Window,
+        fetch: &mut Acquisition,
+        mut wanted: i64,
+        limits: &Limits,
+        now_ms: u64,
+    ) {
+        while wanted > 0
+            && let Some(from) = window.next_offset(fetch, limits)
+            && let Some(batch) = self.batches.iter().find(|it| from < it.offsets.end)
+        {
+            wanted -= window.acquire(fetch, (from, batch), wanted, limits, now_ms);
+        }
     }
 
     /// Another broker leads, which lacks the last `lost` batches.

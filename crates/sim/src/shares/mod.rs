@@ -9,6 +9,7 @@ mod faults;
 mod leader;
 mod log;
 mod oracle;
+mod session;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use milena_group::{
     Coordinator, Effect, Event, FixedCatalog, GroupTimings, Groups, Now, ProposalId, Settings, TopicId,
 };
-use milena_share::{Limits, ShareStates};
+use milena_share::{Limits, Sessions, ShareStates};
 use milena_state::Changes;
 
 use crate::Incidents;
@@ -85,6 +86,8 @@ struct SharesWorld {
     logs: Vec<Log>,
     /// Every window that a leader has had; its index is its name.
     tenures: Vec<Tenure>,
+    /// All leaders count as one broker, so a member has one session for all its partitions.
+    sessions: Sessions,
     clients: Vec<Client>,
     /// Numbers requests, members and records.
     counter: u64,
@@ -121,6 +124,7 @@ impl SharesWorld {
             index: 0,
             logs: vec![Log::default()],
             tenures: Vec::new(),
+            sessions: Sessions::default(),
             clients: Vec::new(),
             counter: 0,
             ledger: Ledger::default(),

@@ -55,6 +55,20 @@ impl SharesWorld {
         );
     }
 
+    /// Of n partitions, one with records is passed over by at most n - 1 fetches of a member.
+    pub(super) fn check_fairness(&mut self, client: usize, delivering: &[usize], passed_over: &[usize]) {
+        let counts = &mut self.clients[client].passed_over;
+        counts.retain(|it, _| !delivering.contains(it));
+        for partition in passed_over {
+            let count = counts.entry(*partition).or_default();
+            *count += 1;
+            assert!(
+                *count < self.logs.len(),
+                "{count} fetches pass over the records of partition {partition}"
+            );
+        }
+    }
+
     pub(super) fn check_verdict(
         &mut self,
         member: &str,

@@ -63,7 +63,7 @@ fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
 
 #[test]
 fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [Bug::S1, Bug::S2, Bug::S3, Bug::S4, Bug::S5, Bug::S6, Bug::S7, Bug::S8];
+    let noticed = [Bug::S1, Bug::S2, Bug::S3, Bug::S4, Bug::S5, Bug::S6, Bug::S7, Bug::S8, Bug::S9];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_shares(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);

@@ -87,8 +87,10 @@ impl Acquiring {
             member.shares().learn_starts().await;
         }
         while !self.acquire_or_wait(member).await {}
+        let delivering = self.slots.iter().filter(|it| !it.taken.batches.is_empty());
+        member.shares().sessions().delivered(&member.member, &Vec::from_iter(delivering.map(|it| it.id)));
         let throttle = self.count(member);
-        let results = self.slots.into_iter().filter_map(|Slot { id, state, taken }| match state {
+        let results = self.slots.into_iter().filter_map(|Slot { id, state, taken, .. }| match state {
             // Acquired records must reach the member, whatever happened afterwards.
             _ if !taken.batches.is_empty() => Some((id, Ok(taken))),
             SlotState::Failed(code) => Some((id, Err(code))),
