@@ -13,6 +13,15 @@ from harness import wire
 from harness.broker import KIND
 from harness.cluster import Cluster
 from harness.share_groups import ShareGroup
+from harness.share_sessions import (
+    ACCEPT,
+    REJECT,
+    ShareSession,
+    acquired,
+    fetch_fields,
+    partition_fields,
+    partitions_of,
+)
 from harness.subscribers import PATIENCE
 from harness.tools import Tools
 
@@ -212,6 +221,132 @@ def test_rejected_record_waits_until_the_dead_letter_queue_exists(
     letters = dead_letters(cluster, queue)
     assert [(it["offset"], it["key"], it["value"]) for it in letters] == [("0", "", "")]
     assert group.counts([(0, 0)]) == [[1]]
+
+
+def logged(cluster, *words):
+    """Whether a line of the broker's log has all these words."""
+    lines = cluster.brokers[1].log.read_text().splitlines()
+    return any(all(it in line for it in words) for line in lines)
+
+
+def reject_first_record(group):
+    """Accepts the others. Returns the session."""
+    session, [(first, last, _)] = group.acquire()
+    types = [REJECT] + [ACCEPT] * (last - first)
+    answer = session.ask("ShareAcknowledge", (first, last, *types))
+    assert [it["error_code"] for it in partitions_of(answer)] == [0], answer
+    return session
+
+
+@only_milena
+def test_compacted_dead_letter_queue_takes_a_record_without_a_key(
+    cluster, topic, group
+):
+    queue = f"dlq.{topic}"
+    takes = {"errors_deadletterqueue_group_enable": "true"}
+    cluster.create(queue, 1, 1, cleanup_policy="compact", **takes)
+    group.configure(
+        {
+            "errors.deadletterqueue.topic.name": queue,
+            "errors.deadletterqueue.copy.record.enable": "true",
+        }
+    )
+    cluster.produce(topic, wire.batch([(None, b"bad")]))
+    reject_first_record(group).disconnect()
+    group.wait_finished()
+    letters = [(it["key"], it["value"]) for it in dead_letters(cluster, queue)]
+    assert letters == [(f"{topic}:{topic}:0:0", "bad")]
+    assert not logged(cluster, "reads its own dead letter queue", topic)
+
+
+@only_milena
+def test_log_says_why_a_partition_has_stopped_and_when_it_goes_on(
+    cluster, topic, group
+):
+    queue = f"dlq.{topic}"
+    takes = {"errors_deadletterqueue_group_enable": "true"}
+    cluster.create(queue, 1, 1, max_message_bytes=100, **takes)
+    group.configure(
+        {
+            "errors.deadletterqueue.topic.name": queue,
+            "share.partition.max.record.locks": 100,
+        }
+    )
+    write(cluster, topic, *["a"] * 100)
+    reject_first_record(group).disconnect()
+    stop = ("has stopped in this partition", queue, "max.message.bytes; raise")
+    group.wait(lambda: logged(cluster, *stop))
+    group.configure({"errors.deadletterqueue.topic.name": ""})
+    group.wait(lambda: logged(cluster, "no longer waits", topic))
+    group.wait_finished()
+
+
+@only_milena
+def test_group_that_reads_its_own_dead_letter_queue_is_warned(cluster, topic):
+    queue = f"dlq.{topic}"
+    cluster.create(queue, 1, 1, errors_deadletterqueue_group_enable="true")
+    write(cluster, queue, "a")
+    with new_group(cluster, topic, queue) as group:
+        group.configure({"errors.deadletterqueue.topic.name": queue})
+        group.acquire()[0].disconnect()
+        group.wait(lambda: logged(cluster, "reads its own dead letter queue", queue))
+
+
+@only_milena
+def test_partitions_take_turns_when_fetches_and_acknowledgements_alternate(
+    cluster, topic
+):
+    cluster.create(topic, 2, 1)
+    with ShareGroup(cluster, topic, topic) as group:
+        group.configure({"share.auto.offset.reset": "earliest"})
+        for partition in (0, 1):
+            write(cluster, topic, *["a"] * 1000, partition=partition)
+        joined = {"member_id": "m", "member_epoch": 0, "subscribed_topic_names": [topic]}
+        group.ask("ShareGroupHeartbeat", 1, group_id=topic, **joined)
+        topic_id, order = group.topic_id(), []
+        session = ShareSession(cluster.brokers[1].address, topic, "m", topic_id)
+        both = [it for index in (0, 1) for it in partition_fields(topic_id, (), index)]
+
+        def fetch_and_accept():
+            one = {"max_records": 1, "share_acquire_mode": 1, "max_wait_ms": 1_000}
+            for it in partitions_of(session.ask("ShareFetch", topics=both, **one)):
+                for first, last, _ in acquired(it):
+                    order.append(it["partition_index"])
+                    accepted = [(first, last, ACCEPT)]
+                    topics = partition_fields(topic_id, accepted, order[-1])
+                    session.ask("ShareAcknowledge", topics=topics)
+
+        # The partitions are loaded one after the other.
+        group.wait(lambda: fetch_and_accept() or set(order) == {0, 1}, lambda: order)
+        order.clear()
+        for _ in range(6):
+            fetch_and_accept()
+        session.disconnect()
+        assert order in ([0, 1] * 3, [1, 0] * 3)
+
+
+def test_fetch_that_waits_for_more_bytes_holds_no_record(cluster, topic, group):
+    write(cluster, topic, "first")
+    waiting, _ = group.acquire()
+    write(cluster, topic, "small")
+    waiting.peer.send(
+        "ShareFetch",
+        2,
+        **waiting.names,
+        share_session_epoch=waiting.epoch,
+        topics=partition_fields(waiting.topic_id, [(0, 0, ACCEPT)]),
+        **fetch_fields(min_bytes=5_000, max_wait_ms=600_000),
+    )
+    group.wait(lambda: group.offsets()[0][0] == 1, group.offsets)
+    other = ShareSession(cluster.brokers[1].address, topic, "other", waiting.topic_id)
+    (taken,) = partitions_of(other.ask("ShareFetch", max_wait_ms=10_000))
+    assert acquired(taken) == [(1, 1, 1)]
+    for _ in range(2):
+        write(cluster, topic, "x" * 3_000)
+    (answer,) = partitions_of(waiting.peer.receive("ShareFetch", 2))
+    assert acquired(answer) == [(2, 3, 1)]
+    waiting.disconnect()
+    other.disconnect()
 
 
 @only_milena

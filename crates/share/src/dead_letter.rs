@@ -1,4 +1,6 @@
 //! The records of a dead letter queue (KIP-1191): one for each record that a share group has given up.
+//!
+//! A copy has the key and the value of its record. As in Kafka it lacks the headers, which often hold credentials.
 
 use bytes::Bytes;
 use milena_records::{BatchBuilder, BatchHeader, BatchRecords, Compression, Record, RecordHeader, batches};
@@ -42,9 +44,19 @@ impl DeadLetterFormat<'_> {
     /// The dead letters for as many of `given_up`, which ascend, as are in `log` and fit into one batch. `log` was read
     /// from the first of them.
     pub fn batch(&self, given_up: &[GivenUp], log: &Bytes) -> DeadLetters {
+        self.build(given_up, log, false)
+    }
+
+    /// The same for a compacted queue, which refuses a record without a key and takes one without a value for a deletion.
+    /// Such a dead letter gets the key `group:topic:partition:offset`, or an empty value.
+    pub fn batch_for_compaction(&self, given_up: &[GivenUp], log: &Bytes) -> DeadLetters {
+        self.build(given_up, log, true)
+    }
+
+    fn build(&self, given_up: &[GivenUp], log: &Bytes, is_compacted: bool) -> DeadLetters {
         let (mut letters, mut end) = (BatchBuilder::new(Compression::None), i64::MIN);
         for (header, bytes) in batches(log).map_while(Result::ok) {
-            match self.add_batch(&mut letters, given_up, &header, &bytes) {
+            match self.add_batch(&mut letters, given_up, (&header, &bytes), is_compacted) {
                 Ok(()) => end = header.next_offset().0,
                 Err(offset) => {
                     end = offset;
@@ -61,8 +73,8 @@ impl DeadLetterFormat<'_> {
         &self,
         letters: &mut BatchBuilder,
         given_up: &[GivenUp],
-        header: &BatchHeader,
-        bytes: &Bytes,
+        (header, bytes): (&BatchHeader, &Bytes),
+        is_compacted: bool,
     ) -> Result<(), i64> {
         let (first, end) = (header.base_offset.0, header.next_offset().0);
         let ranges = given_up.iter().filter(|it| it.offsets.start < end && first < it.offsets.end);
@@ -80,7 +92,7 @@ impl DeadLetterFormat<'_> {
                     },
                     None => None,
                 };
-                self.add(letters, range, offset, record).ok_or(offset)?;
+                self.add(letters, range, offset, record, is_compacted).ok_or(offset)?;
             }
         }
         Ok(())
@@ -93,13 +105,16 @@ impl DeadLetterFormat<'_> {
         range: &GivenUp,
         offset: i64,
         record: Option<&Record<'_>>,
+        is_compacted: bool,
     ) -> Option<()> {
         let origin = self.origin(range, offset);
         let origin = origin.iter().map(|(key, value)| header(key, value));
-        let copy = record.filter(|_| self.copies_records).map(|it| {
-            let headers: Vec<_> = it.headers.chain(origin.clone()).collect();
-            (it.key, it.value, headers)
-        });
+        let own_key =
+            is_compacted.then(|| format!("{}:{}:{}:{offset}", self.group, self.topic, self.partition));
+        let (own_key, own_value) = (own_key.as_deref().map(str::as_bytes), is_compacted.then_some(&[][..]));
+        let copy = record
+            .filter(|_| self.copies_records)
+            .map(|it| (it.key.or(own_key), it.value.or(own_value), origin.clone().collect()));
         let (key, value, headers) =
             copy.filter(|it| BatchHeader::SIZE + size(it) <= self.max_batch_bytes).unwrap_or_else(|| {
                 let why = if record.is_some() {
@@ -108,7 +123,7 @@ impl DeadLetterFormat<'_> {
                     "the record cannot be read"
                 };
                 let omitted = self.copies_records.then(|| header("__dlq.errors.copy.omitted", why));
-                (None, None, origin.clone().chain(omitted).collect())
+                (own_key, own_value, origin.clone().chain(omitted).collect())
             });
         let letter = (key, value, headers);
         let fits =
@@ -191,12 +206,37 @@ mod tests {
     }
 
     #[test]
-    fn letter_names_its_origin_and_has_the_record_only_on_request() {
+    fn letter_names_its_origin_and_has_the_value_only_on_request_and_never_the_headers() {
         let (log, given_up) = (log(&[5, 6, 7]), [rejected(1..2)]);
         let copied = FORMAT.batch(&given_up, &log);
-        assert_eq!((read(&copied), copied.end), (vec![(Some(6), format!("own=x {}", origin(1)))], 3));
+        assert_eq!((read(&copied), copied.end), (vec![(Some(6), origin(1))], 3));
         let bare = DeadLetterFormat { copies_records: false, ..FORMAT }.batch(&given_up, &log);
         assert_eq!(read(&bare), [(None, origin(1))]);
+    }
+
+    #[test]
+    fn letter_in_a_compacted_queue_has_a_key_and_a_value() {
+        let mut log = BatchBuilder::new(Compression::None);
+        log.push(1, Some(b"k"), Some(b"v"), &[]);
+        log.push(1, None, Some(b"v"), &[]);
+        log.push(1, Some(b"k"), None, &[]);
+        log.push(1, Some(b"k"), Some(&[0; 20_000]), &[]);
+        let (log, given_up) = (log.build().to_bytes(), [rejected(0..4)]);
+        let pairs = |letters: DeadLetters| {
+            let text =
+                |it: Option<&[u8]>| it.map_or("null".into(), |it| String::from_utf8_lossy(it).into_owned());
+            let records = BatchRecords::open(letters.batch.as_ref().unwrap(), 1 << 20).unwrap();
+            let records = records.iter().map(Result::unwrap);
+            records.map(|it| format!("{}={}", text(it.key), text(it.value))).collect::<Vec<_>>().join(" ")
+        };
+        let copying = DeadLetterFormat { max_batch_bytes: 10_000, ..FORMAT };
+        let naming = DeadLetterFormat { copies_records: false, ..copying };
+        assert_eq!(pairs(copying.batch(&given_up, &log)), "k=v null=v k=null null=null");
+        assert_eq!(pairs(copying.batch_for_compaction(&given_up, &log)), "k=v g:t:2:1=v k= g:t:2:3=");
+        assert_eq!(
+            pairs(naming.batch_for_compaction(&given_up, &log)),
+            "g:t:2:0= g:t:2:1= g:t:2:2= g:t:2:3="
+        );
     }
 
     #[test]

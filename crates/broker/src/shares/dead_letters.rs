@@ -10,10 +10,10 @@ use std::time::Duration;
 use milena_config::TopicConfig;
 use milena_metadata::decide::topics::{self, NewTopic};
 use milena_metadata::{Image, Resource};
-use milena_share::{DeadLetterFormat, GivenUp};
+use milena_share::{DeadLetterFormat, GivenUp, Window};
 use milena_wire::ErrorCode;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{error, info, warn};
 
 use super::Shares;
 use super::partition::SharePartition;
@@ -23,6 +23,8 @@ use crate::{clock, random};
 
 /// The pause after a failure doubles from the first to the last of these.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+/// A failure that lasts is logged again after this time.
+const REMINDER: Duration = Duration::from_secs(10 * 60);
 /// Most bytes read from the log for one batch.
 const READ_BYTES: usize = 1 << 20;
 /// The largest batch that nodes send each other.
@@ -39,25 +41,37 @@ pub(super) fn begins(partition: &Arc<SharePartition>) -> bool {
 
 /// Works until no record waits, or the partition is retired.
 pub(super) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
-    let (mut pause, mut logged) = (PAUSES[0], String::new());
+    let (mut pause, mut logged) = (PAUSES[0], None::<(Failure, Instant)>);
     let waiting = || partition.look(|it| (it.given_up().take(MAX_RANGES).collect::<Vec<_>>(), it.version()));
     while let Some((given_up, version)) = waiting().filter(|(given_up, _)| !given_up.is_empty()) {
         let settings = shares.settings(&partition.id.group);
-        if partition.confirmation(version).stored(Instant::now() + settings.write_timeout).await.is_err() {
-            continue;
-        }
-        match write(shares, &partition, &settings, &given_up).await {
+        let stored = partition.confirmation(version).stored(Instant::now() + settings.write_timeout).await;
+        let written = match stored {
+            Ok(()) => write(shares, &partition, &settings, &given_up).await,
+            Err(_) => {
+                Err("the state of the share group cannot be stored; check that most voters run".to_owned())
+            }
+        };
+        match written {
             Ok(end) => {
                 // Records between these may have been given up meanwhile.
                 let written = given_up.iter().map(|it| it.offsets.start..it.offsets.end.min(end));
                 partition.change(|window| written.for_each(|offsets| window.dead_lettered(offsets)));
                 pause = PAUSES[0];
+                if logged.take().is_some() {
+                    log_recovery(&partition);
+                }
             }
             Err(cause) => {
+                let is_full = |it: &Window| it.end() - it.start() >= settings.limits.window;
+                let Some(is_stopped) = partition.look(is_full) else { break };
+                let failure = Failure { cause, is_stopped };
+                let is_news =
+                    logged.as_ref().is_none_or(|(it, at)| *it != failure || at.elapsed() >= REMINDER);
                 // The first failure is often a change of leaders.
-                if pause > PAUSES[0] && cause != logged {
-                    log_failure(&partition, settings.config.dead_letter_queue(), &cause);
-                    logged = cause;
+                if pause > PAUSES[0] && is_news {
+                    failure.log(&partition, settings.config.dead_letter_queue());
+                    logged = Some((failure, Instant::now()));
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(PAUSES[1]);
@@ -67,18 +81,65 @@ pub(super) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
     partition.is_writing_dead_letters.store(false, Ordering::Release);
 }
 
-fn log_failure(partition: &SharePartition, queue: &str, cause: &str) {
-    let (group, queue) = (format!("{:.250}", partition.id.group), format!("{queue:.250}"));
-    let (topic, partition) = (&*partition.replica().topic, partition.id.partition);
+/// For a partition of the dead letter queue of the group that reads it.
+pub(super) fn warn_of_loop(partition: &SharePartition) {
+    let (group, topic, partition) = names(partition);
     warn!(
         event = "group",
         group,
         topic,
         partition,
-        queue,
-        cause,
-        "dead letters not written; the share group keeps them, and stops in this partition when its window is full"
+        "the share group reads its own dead letter queue, so a record that it gives up comes back without end; read the \
+         queue with another group, or change errors.deadletterqueue.topic.name"
     );
+}
+
+/// Why dead letters wait.
+#[derive(PartialEq)]
+struct Failure {
+    cause: String,
+    /// The window is full, so the partition delivers no new records.
+    is_stopped: bool,
+}
+
+impl Failure {
+    fn log(&self, partition: &SharePartition, queue: &str) {
+        let ((group, topic, partition), queue) = (names(partition), format!("{queue:.250}"));
+        let cause = self.cause.as_str();
+        match self.is_stopped {
+            true => error!(
+                event = "group",
+                group,
+                topic,
+                partition,
+                queue,
+                cause,
+                "dead letters not written; the share group has stopped in this partition until they are"
+            ),
+            false => warn!(
+                event = "group",
+                group,
+                topic,
+                partition,
+                queue,
+                cause,
+                "dead letters not written; the share group keeps them, and stops in this partition when its window is full"
+            ),
+        }
+    }
+}
+
+fn log_recovery(partition: &SharePartition) {
+    let (group, topic, partition) = names(partition);
+    info!(
+        event = "group",
+        group, topic, partition, "the share group no longer waits for its dead letter queue"
+    );
+}
+
+/// Group, topic and partition, for the log.
+fn names(partition: &SharePartition) -> (String, &str, i32) {
+    (format!("{:.250}", partition.id.group), &partition.replica().topic, partition.id.partition)
 }
 
 /// Writes one batch. Returns the offset below which `given_up` are done, or why none is.
@@ -115,23 +176,42 @@ async fn write(
         topic: &partition.replica().topic,
         partition: partition.id.partition,
         copies_records: settings.config.dead_letter_queue_copies_records(),
-        max_batch_bytes: (config.max_message_bytes() as usize).min(MAX_BATCH_BYTES),
+        max_batch_bytes: (config.max_message_bytes().min(config.segment_bytes()) as usize)
+            .min(MAX_BATCH_BYTES),
         now_ms: clock::unix_ms(),
     };
-    let letters = format.batch(given_up, &log.records);
+    let letters = match config.compacts() {
+        true => format.batch_for_compaction(given_up, &log.records),
+        false => format.batch(given_up, &log.records),
+    };
     if letters.end <= first {
         return Err("the record is not readable yet".into());
     }
     if let Some(batch) = letters.batch {
-        match shares
-            .append_dead_letters(queue.id, partition.id.partition % queue.partitions.len() as i32, batch)
-            .await
-        {
+        let index = partition.id.partition % queue.partitions.len() as i32;
+        match shares.append_dead_letters(queue.id, index, batch).await {
             ErrorCode::None => shares.meters.dead_letters.add(letters.count as u64),
-            code => return Err(code.message().to_owned()),
+            code => return Err(format!("partition {index} of the queue: {}", explanation(code))),
         }
     }
     Ok(letters.end)
+}
+
+/// Why the leader of the queue has refused a batch, and what to do.
+fn explanation(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::MessageTooLarge => "a dead letter exceeds its max.message.bytes; raise that",
+        ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
+            "it has fewer in-sync replicas than min.insync.replicas; start the brokers that are down"
+        }
+        ErrorCode::InvalidTimestamp => {
+            "it refuses the time of this broker; raise its message.timestamp.before.max.ms and \
+             message.timestamp.after.max.ms, or set the clocks"
+        }
+        ErrorCode::KafkaStorageError => "the disk of its leader is full or has failed; see milena doctor",
+        ErrorCode::LeaderNotAvailable => "it has no leader; see milena cluster health",
+        code => code.message(),
+    }
 }
 
 /// The metadata, after the queue was created if the settings ask for that.

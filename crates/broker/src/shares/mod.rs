@@ -27,7 +27,7 @@ use tokio::sync::{Notify, watch};
 
 pub(crate) use partition::{Confirmation, SharePartition, now_ms};
 pub(crate) use quorum::QuorumKeeper;
-pub(crate) use reading::{Budget, Taken};
+pub(crate) use reading::{Budget, Supply, Taken};
 pub(crate) use service::PartitionService;
 pub(crate) use settings::ShareSettings;
 

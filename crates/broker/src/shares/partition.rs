@@ -9,6 +9,8 @@ use milena_wire::ErrorCode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::dead_letters;
+use super::settings::ShareSettings;
 use crate::clock;
 use crate::replicas::replica::{OffsetQuery, Replica};
 use crate::replicas::waiters::Waiters;
@@ -28,6 +30,8 @@ pub(crate) struct SharePartition {
     /// Held while the log is read, so that members do not read the same batches. The value is the size of a record.
     pub(super) reading: tokio::sync::Mutex<usize>,
     pub(super) is_writing_dead_letters: AtomicBool,
+    /// The log says that this is a partition of the group's own dead letter queue.
+    has_warned_of_loop: AtomicBool,
     /// When a request last asked for it, in monotonic milliseconds.
     pub(super) used_ms: AtomicU64,
     /// Since when the record at the start offset has been the first unfinished one.
@@ -69,6 +73,7 @@ impl SharePartition {
             tenure,
             reading: tokio::sync::Mutex::default(),
             is_writing_dead_letters: AtomicBool::new(false),
+            has_warned_of_loop: AtomicBool::new(false),
             used_ms: AtomicU64::new(now_ms()),
             start_since_ms: AtomicU64::new(now_ms()),
             phase: Mutex::new(Phase::Loading),
@@ -139,6 +144,16 @@ impl SharePartition {
     /// Whether the Raft group `share` has refused this broker.
     pub(crate) fn is_fenced(&self) -> bool {
         self.is_retired() && matches!(*self.phase.lock().unwrap(), Phase::Fenced)
+    }
+
+    /// A member fetches from the partition.
+    pub(super) fn note_fetch(&self, settings: &ShareSettings) {
+        self.used_ms.store(now_ms(), Ordering::Relaxed);
+        if settings.config.dead_letter_queue() == &*self.replica().topic
+            && !self.has_warned_of_loop.swap(true, Ordering::Relaxed)
+        {
+            dead_letters::warn_of_loop(self);
+        }
     }
 
     pub(super) fn is_current(&self, now: &Tenure) -> bool {

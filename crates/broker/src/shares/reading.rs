@@ -1,7 +1,7 @@
 //! Reads the log for a share fetch, and offers its batches to the window.
 
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use milena_log::AbortedTransaction;
@@ -17,6 +17,8 @@ use crate::replicas::replica::{FetchFrom, FetchRefusal, Fetched};
 const MIN_READ_BYTES: usize = 4 << 10;
 /// Most reads of one partition before the fetch turns to its others. Aborted records may fill many.
 const MAX_READS: u32 = 10;
+/// Most bytes of a read that only measures.
+const MAX_MEASURED_BYTES: usize = 1 << 20;
 
 /// What a response may still take.
 pub(crate) struct Budget {
@@ -30,6 +32,15 @@ pub(crate) struct Budget {
 pub(crate) struct Taken {
     pub(crate) acquisition: Acquisition,
     pub(crate) batches: Vec<Bytes>,
+}
+
+/// The part of the log that a waiting fetch has measured, from the first offset that it could acquire. Like Kafka, it
+/// also counts batches that the fetch will not get, so a response may be smaller than `min_bytes`.
+#[derive(Default)]
+pub(crate) struct Supply {
+    offsets: Range<i64>,
+    pub(crate) bytes: usize,
+    pub(crate) records: i64,
 }
 
 impl Budget {
@@ -51,7 +62,7 @@ impl SharePartition {
         budget: &mut Budget,
         settings: &ShareSettings,
     ) -> Result<(), ErrorCode> {
-        self.used_ms.store(now_ms(), Ordering::Relaxed);
+        self.note_fetch(settings);
         let mut record_bytes = self.reading.lock().await;
         let mut before = None;
         for round in 0..MAX_READS {
@@ -62,13 +73,10 @@ impl SharePartition {
             let max_bytes = expected.max(MIN_READ_BYTES << round).min(budget.max_bytes);
             let fetched = match self.read(offset, max_bytes, settings.read_committed) {
                 Ok(fetched) => fetched,
-                // Beyond the end of the log the group waits: an operator has chosen that start.
-                Err(FetchRefusal::OutOfRange) => {
-                    self.follow_log_start();
+                Err(refusal) => {
+                    self.handle_refused_read(&refusal)?;
                     continue;
                 }
-                Err(refusal @ FetchRefusal::Storage) => return Err(refusal.code()),
-                Err(_) => return Err(ErrorCode::NotLeaderOrFollower),
             };
             let records =
                 self.change(|window| offer(window, offset, &fetched, taken, budget, &settings.limits));
@@ -76,6 +84,52 @@ impl SharePartition {
         }
         self.waiters.wake();
         tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Brings `supply` up to date without acquiring anything. Reads only what is new, and stops at so many bytes or
+    /// records.
+    pub(crate) fn measure(
+        self: &Arc<Self>,
+        supply: &mut Supply,
+        fetch: &Acquisition,
+        (bytes, records): (usize, i64),
+        settings: &ShareSettings,
+    ) -> Result<(), ErrorCode> {
+        self.note_fetch(settings);
+        let Some(first) = self.look(|window| window.next_offset(fetch, &settings.limits)).flatten() else {
+            *supply = Supply::default();
+            return Ok(());
+        };
+        if first != supply.offsets.start {
+            *supply = Supply { offsets: first..first, ..Supply::default() };
+        }
+        while supply.bytes < bytes && supply.records < records {
+            let (from, max_bytes) = (supply.offsets.end, (bytes - supply.bytes).min(MAX_MEASURED_BYTES));
+            let fetched = match self.read(from, max_bytes, settings.read_committed) {
+                Ok(fetched) => fetched,
+                Err(refusal) => return self.handle_refused_read(&refusal),
+            };
+            for (header, batch) in batches(&fetched.records).map_while(Result::ok) {
+                supply.bytes += batch.len();
+                supply.records += header.next_offset().0 - header.base_offset.0.max(first);
+                supply.offsets.end = header.next_offset().0;
+            }
+            if supply.offsets.end == from {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// An error is the partition's in the response.
+    fn handle_refused_read(self: &Arc<Self>, refusal: &FetchRefusal) -> Result<(), ErrorCode> {
+        match refusal {
+            // Beyond the end of the log the group waits: an operator has chosen that start.
+            FetchRefusal::OutOfRange => self.follow_log_start(),
+            FetchRefusal::Storage => return Err(refusal.code()),
+            _ => return Err(ErrorCode::NotLeaderOrFollower),
+        }
         Ok(())
     }
 

@@ -41,7 +41,7 @@ pub mod group {
             Resource(&[same("group.share.assignment.interval.ms")]), Now;
         /// The topic that gets the records which a share group gives up; empty for none.
         dead_letter_queue: "errors.deadletterqueue.topic.name", Text = "", Any, Resource(&[]), Now;
-        /// Whether dead letters have the key, value and headers of their records, or only name them.
+        /// Whether dead letters have the key and value of their records, or only name them.
         dead_letter_queue_copies_records: "errors.deadletterqueue.copy.record.enable", Boolean = false, Any,
             Resource(&[]), Now;
         /// Silence after which a member of a streams group is removed.

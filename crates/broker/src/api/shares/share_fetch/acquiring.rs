@@ -1,4 +1,6 @@
-//! The waiting half of a ShareFetch: it acquires records until there are enough, or its time is over.
+//! The waiting half of a ShareFetch: it waits until there are enough records or its time is over, and acquires them then.
+//!
+//! A fetch that waits holds nothing, so its locks begin with the response, and other members may take the records first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::api::parked::Parked;
 use crate::api::shares::session::{MemberRequest, PartitionId};
 use crate::quotas::Quota;
-use crate::shares::{Budget, SharePartition, Taken};
+use crate::shares::{Budget, SharePartition, Supply, Taken};
 
 /// The value of `share_acquire_mode` that makes `max_records` exact.
 const RECORD_LIMIT: i8 = 1;
@@ -31,6 +33,7 @@ pub(super) struct Acquiring {
 struct Slot {
     id: PartitionId,
     state: SlotState,
+    supply: Supply,
     taken: Taken,
 }
 
@@ -62,6 +65,7 @@ impl Acquiring {
         let slot = |id| Slot {
             id,
             state: member.readable(id).map_or_else(SlotState::Failed, SlotState::Unstarted),
+            supply: Supply::default(),
             taken: Taken { acquisition: acquisition.clone(), batches: Vec::new() },
         };
         Self {
@@ -130,16 +134,15 @@ impl Acquiring {
                 }
                 SlotState::Open(_) | SlotState::Failed(_) => continue,
             };
+            slot.supply = Supply::default();
             slot.state = match member.shares().partition(&id) {
-                // The locks on what was taken are gone with the former window.
-                Ok(_) if !slot.taken.batches.is_empty() => SlotState::Failed(ErrorCode::NotLeaderOrFollower),
                 Ok(partition) => partition.map_or(SlotState::Unstarted(id), SlotState::Open),
                 Err(code) => SlotState::Failed(code),
             };
         }
     }
 
-    /// Takes what is available now. Returns whether the response is due.
+    /// Returns whether the response is due, and has taken what is available then.
     async fn acquire(&mut self, member: &MemberRequest) -> bool {
         let shares = member.shares();
         // A leader that was replaced would deliver records that were accepted at its successor.
@@ -148,22 +151,48 @@ impl Acquiring {
         if !shares.sessions().contains(&member.member) {
             return true;
         }
-        let mut is_due = self.slots.is_empty();
-        for Slot { state, taken, .. } in &mut self.slots {
-            if let SlotState::Open(partition) = state {
-                let acquired = match may_lead && !partition.is_fenced() {
-                    true => partition.acquire(taken, &mut self.budget, &member.settings).await,
-                    false => Err(ErrorCode::NotLeaderOrFollower),
-                };
-                if let Err(code) = acquired {
-                    *state = SlotState::Failed(code);
-                }
+        for slot in &mut self.slots {
+            if slot.partition().is_some_and(|it| !may_lead || it.is_fenced()) {
+                slot.state = SlotState::Failed(ErrorCode::NotLeaderOrFollower);
             }
-            is_due |= matches!(state, SlotState::Failed(_)) || taken.acquisition.is_complete();
         }
-        let has_enough =
-            self.budget.bytes > 0 && (self.budget.bytes >= self.min_bytes || self.budget.is_spent());
-        is_due || has_enough || Instant::now() >= self.deadline
+        if !self.has_enough(member) && !self.cannot_wait() {
+            return false;
+        }
+        for Slot { state, taken, .. } in &mut self.slots {
+            if let SlotState::Open(partition) = state
+                && let Err(code) = partition.acquire(taken, &mut self.budget, &member.settings).await
+            {
+                *state = SlotState::Failed(code);
+            }
+        }
+        self.budget.bytes > 0 || self.cannot_wait()
+    }
+
+    fn cannot_wait(&self) -> bool {
+        let has_failed = |slot: &Slot| matches!(slot.state, SlotState::Failed(_));
+        self.slots.is_empty() || self.slots.iter().any(has_failed) || Instant::now() >= self.deadline
+    }
+
+    /// Whether the logs have `min_bytes` for the group, or as many records as the response may take.
+    fn has_enough(&mut self, member: &MemberRequest) -> bool {
+        if self.min_bytes <= 1 {
+            return true;
+        }
+        let (mut bytes, mut records) = (self.min_bytes, self.budget.records);
+        for Slot { state, supply, taken, .. } in &mut self.slots {
+            let SlotState::Open(partition) = state else { continue };
+            if let Err(code) =
+                partition.measure(supply, &taken.acquisition, (bytes, records), &member.settings)
+            {
+                *state = SlotState::Failed(code);
+            }
+            (bytes, records) = (bytes.saturating_sub(supply.bytes), records - supply.records);
+            if bytes == 0 || records <= 0 {
+                return true;
+            }
+        }
+        false
     }
 
     /// Counts the records in the metrics and for the client's quota, and returns its throttle time.
