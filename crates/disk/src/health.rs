@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
+use crate::anchor::Anchor;
 use crate::ballast::Ballast;
 use crate::space::SpaceLevel;
 
@@ -57,6 +58,8 @@ pub struct Health {
     reserve: AtomicU64,
     seen: Mutex<Option<Seen>>,
     ballast: Mutex<Option<Ballast>>,
+    anchors: Mutex<Vec<Anchor>>,
+    is_displaced: AtomicBool,
     failure: OnceLock<String>,
     closing: AtomicBool,
 }
@@ -73,6 +76,8 @@ impl Default for Health {
             reserve: AtomicU64::new(0),
             seen: Mutex::default(),
             ballast: Mutex::default(),
+            anchors: Mutex::default(),
+            is_displaced: AtomicBool::new(false),
             failure: OnceLock::new(),
             closing: AtomicBool::new(false),
         }
@@ -219,9 +224,33 @@ impl Health {
         *self.ballast.lock().unwrap() = Some(Ballast::in_directory(directory));
     }
 
+    /// From now on the data directory fails if `directory` vanishes or is replaced. A [`crate::SpaceKeeper`] checks that.
+    ///
+    /// # Errors
+    /// If it cannot be opened.
+    pub fn anchor(&self, directory: &Path) -> io::Result<()> {
+        let anchor = Anchor::at(directory)?;
+        self.anchors.lock().unwrap().push(anchor);
+        Ok(())
+    }
+
+    /// Whether the data directory has failed because it is no longer at its path. What is there now is not this
+    /// process's to write.
+    pub fn is_displaced(&self) -> bool {
+        self.is_displaced.load(Ordering::Acquire)
+    }
+
     /// Ends all waits for disk space, because the process is stopping.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
+    }
+
+    /// May wait for the disk.
+    pub(crate) fn check_anchors(&self) {
+        if let Some(what) = self.anchors.lock().unwrap().iter().find_map(Anchor::displacement) {
+            self.is_displaced.store(true, Ordering::Release);
+            self.condemn(&io::Error::other(what));
+        }
     }
 
     pub(crate) fn set_level(&self, level: SpaceLevel) {

@@ -5,6 +5,7 @@
 //! the device has stopped answering. What a broker does about it is not known here.
 #![warn(missing_docs)]
 
+mod anchor;
 mod ballast;
 mod device;
 mod health;

@@ -78,7 +78,7 @@ impl Margins {
     }
 }
 
-/// Checks a directory's free space, sets its level and maintains the ballast.
+/// Checks that a directory is in place and its free space, sets its level and maintains the ballast.
 #[derive(Debug)]
 pub struct SpaceKeeper {
     health: Arc<Health>,
@@ -95,7 +95,8 @@ impl SpaceKeeper {
 
     /// Checks once; returns the level and the bytes that producers may still use.
     pub fn look(&self) -> Option<(SpaceLevel, u64)> {
-        let volume = Volume::of(&self.directory)?;
+        self.health.check_anchors();
+        let volume = Volume::of(&self.directory).filter(|_| !self.health.is_displaced())?;
         let margins = self.margins.on(volume);
         self.health.set_reserve(margins.reserve);
         let failed = self.health.take_out_of_room();
@@ -186,6 +187,21 @@ mod tests {
         assert_eq!(on(1_600), Margins { reserve: 100, ballast: 64 });
         assert_eq!(on(160), Margins { reserve: 10, ballast: 10 });
         assert_eq!(on(1 << 40), margins);
+    }
+
+    #[test]
+    fn directory_that_is_replaced_fails_and_its_successor_gets_no_ballast() {
+        let home = tempfile::tempdir().unwrap();
+        let (dir, health) = (home.path().join("data"), Arc::<Health>::default());
+        std::fs::create_dir(&dir).unwrap();
+        health.anchor(&dir).unwrap();
+        let keeper = SpaceKeeper::new(Arc::clone(&health), &dir, Margins { reserve: 0, ballast: 1 << 20 });
+        assert_eq!((keeper.look().is_some(), health.failure()), (true, None));
+        health.throw_ballast();
+        std::fs::remove_dir(&dir).and(std::fs::create_dir(&dir)).unwrap();
+        assert_eq!((keeper.look(), health.is_displaced()), (None, true));
+        assert!(health.failure().is_some_and(|why| why.contains("was replaced")));
+        assert_eq!(dir.read_dir().unwrap().count(), 0);
     }
 
     #[test]

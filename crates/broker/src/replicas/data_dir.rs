@@ -81,6 +81,12 @@ impl DataDir {
         health.hold_ballast_in(root);
         let fs = Arc::new(WatchedFs::new(RealFs, Arc::clone(&health)));
         let root = LogDir::open(fs.clone(), root)?;
+        health.anchor(root.root()).map_err(|source| Error::Io {
+            action: "open",
+            path: root.root().to_owned(),
+            offset: None,
+            source,
+        })?;
         let last_run = root.begin()?;
         let existing = ExistingLogs::read(&root, last_run.shutdown)?;
         Ok(Self {
@@ -156,7 +162,12 @@ impl DataDir {
 
     /// Whether the directory has a Raft log. A voter that lost its log must not vote as if it had never voted.
     pub(crate) fn has_raft_log(&self) -> bool {
-        self.root().join("raft").exists()
+        self.raft_dir().exists()
+    }
+
+    /// Where the Raft groups keep their logs and states.
+    pub(crate) fn raft_dir(&self) -> PathBuf {
+        self.root().join("raft")
     }
 
     /// Formats the directory for a node of a cluster.

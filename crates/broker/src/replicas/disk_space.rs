@@ -40,6 +40,8 @@ impl DiskSpace {
             reserve: bytes(config.disk_reserve_bytes()),
             ballast: bytes(config.disk_ballast_bytes()),
         };
+        // The directory itself stays when a volume is emptied.
+        data_dir.health().anchor(&data_dir.raft_dir())?;
         let (reported, level) = watch::channel(SpaceLevel::Ample);
         let mut watches = vec![watch_space(data_dir, margins, move |level| {
             reported.send_replace(level);
@@ -82,9 +84,11 @@ impl DiskSpace {
     pub(crate) fn failure(&self) -> Option<String> {
         let why = self.health.failure()?;
         let dir = &self.dir;
-        Some(format!(
-            "data directory {dir} has failed: {why}; check the device before this broker is started again"
-        ))
+        let remedy = match self.health.is_displaced() {
+            true => "bring it back, or see \"A disk is gone\" in docs/operations.md,",
+            false => "check the device",
+        };
+        Some(format!("data directory {dir} has failed: {why}; {remedy} before this broker is started again"))
     }
 }
 

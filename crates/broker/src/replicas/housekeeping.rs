@@ -1,5 +1,5 @@
-//! Periodic work on partitions: flushes, retention, checkpoints, idle files. One task serves all partitions; the disk
-//! work runs on blocking threads.
+//! Periodic work on partitions: flushes, retention, checkpoints, idle files, files that are gone. One task serves all
+//! partitions; the disk work runs on blocking threads.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +22,8 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LOW_SPACE_PAUSE: Duration = Duration::from_secs(1);
 /// How often descriptors of idle files are closed.
 const IDLE_FILES: Duration = Duration::from_secs(60);
+/// Idle logs whose files are looked for in [`LONGEST_PAUSE`], so that an idle broker's work does not grow with them.
+const IDLE_LOGS_CHECKED: usize = 200;
 
 /// Runs the periodic work on the partitions of this broker.
 pub(crate) struct Housekeeping {
@@ -35,6 +37,9 @@ struct NextRuns {
     retention: Instant,
     checkpoint: Instant,
     idle_files: Instant,
+    idle_logs: Instant,
+    /// Position of the next idle log among all partitions.
+    next_idle_log: usize,
 }
 
 impl Housekeeping {
@@ -43,7 +48,13 @@ impl Housekeeping {
         let this = Arc::new(self);
         let now = Instant::now();
         let initial = Duration::from_millis(this.settings.broker().log_initial_task_delay_ms() as u64);
-        let mut due = NextRuns { retention: now + initial, checkpoint: now, idle_files: now + IDLE_FILES };
+        let mut due = NextRuns {
+            retention: now + initial,
+            checkpoint: now,
+            idle_files: now + IDLE_FILES,
+            idle_logs: now,
+            next_idle_log: 0,
+        };
         let mut pause = LONGEST_PAUSE;
         loop {
             tokio::select! {
@@ -61,6 +72,7 @@ impl Housekeeping {
         let all = self.partitions.all();
         let touched: Vec<_> = all.iter().filter(|replica| replica.take_touched()).collect();
         let pause = pause(&all);
+        check_files(&all, &touched, &mut due);
         self.flush(&all, &touched, clock::monotonic_ms() + pause.as_millis() as i64);
         let config = self.settings.broker();
         let millis = |value: i64| Duration::from_millis(value.max(1) as u64);
@@ -101,6 +113,21 @@ impl Housekeeping {
         for replica in all {
             replica.retain(now, producer_expiration_ms);
         }
+    }
+}
+
+/// Makes logs fail whose files are gone. Looks at those that have changed and at some others; at all if one is gone.
+fn check_files(all: &[Arc<Replica>], touched: &[&Arc<Replica>], due: &mut NextRuns) {
+    let mut idle: &[Arc<Replica>] = &[];
+    if Instant::now() >= due.idle_logs {
+        let first = if due.next_idle_log < all.len() { due.next_idle_log } else { 0 };
+        (due.idle_logs, due.next_idle_log) = (Instant::now() + LONGEST_PAUSE, first + IDLE_LOGS_CHECKED);
+        idle = &all[first..due.next_idle_log.min(all.len())];
+    }
+    // The replicas of a failed directory go offline anyway.
+    let is_gone = |replica: &Arc<Replica>| replica.disk.failure().is_none() && replica.fail_if_gone();
+    if touched.iter().copied().chain(idle).any(is_gone) {
+        all.iter().for_each(|replica| _ = is_gone(replica));
     }
 }
 

@@ -20,12 +20,20 @@ impl<F> WatchedFs<F> {
     pub fn new(inner: F, health: Arc<Health>) -> Self {
         Self { inner, health }
     }
+
+    /// A change that creates a name. None is made in a directory that has taken the place of the watched one.
+    fn create<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if self.health.is_displaced() {
+            return Err(io::Error::other("the data directory is no longer in its place"));
+        }
+        self.health.during(Kind::Change, act)
+    }
 }
 
 impl<F: FileSystem> FileSystem for WatchedFs<F> {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let open = || self.inner.open(path, how);
-        let file = if how == Open::Existing { open() } else { self.health.during(Kind::Change, open) }?;
+        let file = if how == Open::Existing { open() } else { self.create(open) }?;
         Ok(Arc::new(WatchedFile { file, health: Arc::clone(&self.health) }))
     }
 
@@ -38,11 +46,11 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.health.during(Kind::Change, || self.inner.create_dir(dir))
+        self.create(|| self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.health.during(Kind::Change, || self.inner.rename(from, to))
+        self.create(|| self.inner.rename(from, to))
     }
 
     /// Not counted: unlinking gigabytes is slow even on a healthy disk.

@@ -1,9 +1,10 @@
 //! Damaged batches on disk. A leader that finds one hands over the partition, since another replica may have the batch
-//! intact.
+//! intact. A log whose files are gone fails as a whole.
 
 use std::sync::atomic::Ordering;
 
 use milena_log::Error;
+use tracing::error;
 
 use super::Replica;
 
@@ -14,6 +15,21 @@ impl Replica {
         if self.with(|state| state.log.removals()) == Some(removals) {
             self.note_damage(error);
         }
+    }
+
+    /// Makes the log fail if its active segment is no longer on disk. Returns whether it did. May wait for the disk.
+    pub(crate) fn fail_if_gone(&self) -> bool {
+        if self.with(|state| state.log.presence()).flatten().and_then(|it| it.fault()).is_none() {
+            return false;
+        }
+        let confirmed =
+            self.with(|state| state.log.presence()?.fault().inspect(|_| state.log.take_offline()));
+        let Some(cause) = confirmed.flatten() else { return false };
+        error!(
+            topic = %self.topic, partition = self.index, cause, event = "disk",
+            "the files of a log are gone; restart the broker, which then copies the partition if another one has it"
+        );
+        true
     }
 
     /// Records damage, if that is the error.
