@@ -1,4 +1,4 @@
-# suite: disk, alone, 40 s
+# suite: disk, alone, 65 s
 """One broker with several data directories (`log.dirs`): what is kept where, one that fails below running clients, and one
 that is missing, new, moved or somebody else's at the start.
 
@@ -181,6 +181,104 @@ def test_broker_with_an_empty_directory_in_place_of_an_old_one_does_not_lead_wha
             judged(cluster, load)
         finally:
             load.kill()
+
+
+def delete(path):
+    shutil.rmtree(path, ignore_errors=True)
+
+
+def empty(path):
+    """As `rm -r DIR/*`, which leaves the lock."""
+    for it in path.glob("[!.]*"):
+        delete(it) if it.is_dir() else it.unlink(missing_ok=True)
+
+
+def replace(path):
+    """The path leads to another directory from one moment to the next."""
+    (path.parent / "other").mkdir()
+    (path.parent / "link").symlink_to(path.parent / "other")
+    (path.parent / "link").rename(path)
+
+
+@pytest.mark.parametrize("change", [delete, empty, replace])
+def test_broker_whose_first_directory_vanishes_stops_and_says_why(tmp_path, change):
+    broker = with_dirs(Broker(tmp_path), "a")
+    if change is replace:
+        (tmp_path / "volume").mkdir()
+        broker.dirs[0].symlink_to(tmp_path / "volume")
+    with broker:
+        with Peer(broker.address) as peer:
+            assert wire.create_topic(peer, "t")["error_code"] == 0
+            assert wire.produce(peer, "t", wire.batch())["error_code"] == 0
+        change(broker.dirs[0])
+        until(lambda: not broker.alive(), 30, lambda: "the broker goes on without its directory")
+    assert broker.process.returncode != 0
+    assert ("was replaced" if change is replace else "was deleted or moved away") in broker.log.read_text()
+    assert not list(tmp_path.glob("other/*checkpoint*")), "the other directory is not this broker's"
+
+
+def test_replicas_whose_files_vanish_go_offline_and_are_copied_after_a_restart(tmp_path):
+    cluster = Cluster(tmp_path)
+    broker = with_dirs(cluster.brokers[1], "data", "second")
+    with cluster:
+        cluster.create("t", assignment=[[1, 2, 3]] * 4)
+        for partition in range(4):
+            cluster.produce("t", wire.batch(), partition=partition)
+        sound, single = sorted(folders(broker.dirs[0]))
+        delete(broker.dirs[1])
+        delete(broker.dirs[0] / single)
+
+        def states():
+            now = cluster.partitions("t", to=2)
+            return {f"t-{index}": (it["leader_id"] == 1, it["offline_replicas"]) for index, it in now.items()}
+
+        wanted = {f"t-{index}": (False, [1]) for index in range(4)} | {sound: (True, [])}
+        until(lambda: states() == wanted, 30, states)
+        broker.stop()
+        broker.start()
+        cluster.wait_whole("t", 60)
+        copied = [it.stat().st_size for path in broker.dirs for it in path.glob("t-*/*.log")]
+        assert copied == [len(wire.batch())] * 4
+
+
+def test_returned_broker_deletes_its_stray_logs_except_the_last_copy_of_records(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        behind, away = cluster.brokers[1], cluster.brokers[3]
+        for topic in ("copied", "unclean", "deleted"):
+            cluster.create(topic, assignment=[[3, 2 if topic == "copied" else 1]], min_insync_replicas=1)
+            cluster.produce(topic, wire.batch())
+        behind.stop()
+        cluster.produce("unclean", wire.batch([(b"key", b"only on broker 3")]))
+        away.stop()
+        behind.start()
+
+        def elect():
+            asked = [{"topic": "unclean", "partitions": [0]}]
+            cluster.ask("ElectLeaders", 2, to=1, election_type=1, topic_partitions=asked, timeout_ms=10_000)
+            return cluster.partitions("unclean", to=1)[0]["leader_id"] == 1
+
+        until(elect, 30, lambda: "no unclean election")
+        # The new log is longer than the stray one.
+        for _ in range(3):
+            cluster.produce("unclean", wire.batch())
+        moves = [{"name": it, "partitions": [{"partition_index": 0, "replicas": [1, 2]}]} for it in ("copied", "unclean")]
+        cluster.ask("AlterPartitionReassignments", 0, to=1, timeout_ms=10_000, topics=moves)
+        cluster.ask("DeleteTopics", 4, to=1, topic_names=["deleted"], timeout_ms=10_000)
+
+        def replicas():
+            return [cluster.partitions(it, to=1)[0]["replica_nodes"] for it in ("copied", "unclean")]
+
+        until(lambda: replicas() == [[1, 2]] * 2, 30, replicas)
+        away.start()
+
+        def said(*words):
+            return any(all(it in line for it in words) for line in away.log.read_text().splitlines())
+
+        until(lambda: said("stray logs deleted") and said("lacks some of its records"), 30, away.log.read_text)
+        (deleted,), (unclean,) = (away.data.glob(f"{it}-0.*-stray") for it in ("deleted", "unclean"))
+        assert not list(away.data.glob("copied*"))
+        for path, cause in ((deleted, "no topic with its id"), (unclean, "lacks some of its records")):
+            assert said(f"rm -r '{path}'", f"bytes={sum(it.stat().st_size for it in path.iterdir())}", cause)
 
 
 @pytest.fixture

@@ -41,6 +41,7 @@ mod scan;
 mod segment;
 mod snapshot;
 mod storage;
+mod stray;
 mod times;
 mod truncate;
 
@@ -66,4 +67,5 @@ pub use replay::ReplayEvent;
 pub use retention::{Expired, Removed};
 pub use segment::TimestampOffset;
 pub use storage::Storage;
+pub use stray::{Stray, StrayLog};
 pub use times::{RecordTime, TimeSearch};

@@ -21,8 +21,8 @@ const FOUNDING: &str = "founding";
 const FIRST_USERS: &str = "first-users";
 /// Exists while the node requires protection of other nodes. Releases up to 0.5.0 ignore it.
 const PEERS_PROTECTED: &str = "peers-protected";
-const DELETE_SUFFIX: &str = "-delete";
-const STRAY_SUFFIX: &str = "-stray";
+pub(crate) const DELETE_SUFFIX: &str = "-delete";
+pub(crate) const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
 const DAMAGED_SUFFIX: &str = "-damaged";
 /// Key of the lines that [`LogDir::mark_registering`] adds.
@@ -30,7 +30,7 @@ const REGISTERING: &str = "registering";
 /// Maximum number of those lines, so that a crash loop cannot grow the file without bound.
 const MAX_REGISTERING: usize = 16;
 /// Longest name that file systems take.
-const MAX_NAME: usize = 255;
+pub(crate) const MAX_NAME: usize = 255;
 
 /// A data directory, held exclusively from opening until it is dropped.
 pub struct LogDir {
@@ -136,7 +136,7 @@ pub enum DirEntryKind {
     },
     /// `….<unique>-delete`: to be removed.
     Deleted,
-    /// `….<unique>-stray`: no topic claims it; an operator decides.
+    /// `….<unique>-stray`: no topic claims it.
     Stray,
     /// `….<unique>-future`: a copy that was being moved here.
     Future,
@@ -369,7 +369,7 @@ impl LogDir {
         self.rename_away(&format!("{topic}-{partition}"), unique, DELETE_SUFFIX)
     }
 
-    /// Sets a directory aside that no topic claims. Nothing removes it but an operator.
+    /// Sets a directory aside that no topic claims. It stays until [`LogDir::remove_stray`] or an operator removes it.
     pub fn rename_stray(&self, topic: &str, partition: i32, unique: u128) -> Result<PathBuf, Error> {
         self.rename_away(&format!("{topic}-{partition}"), unique, STRAY_SUFFIX)
     }

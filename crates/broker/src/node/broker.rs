@@ -47,6 +47,7 @@ use crate::replicas::cleaner::{LogCleaner, RunningCleaner};
 use crate::replicas::housekeeping::Housekeeping;
 use crate::replicas::lost_dirs::LostDirs;
 use crate::replicas::partitions::Partitions;
+use crate::replicas::strays::StrayReview;
 use crate::shares::{PartitionService, Shares};
 use crate::task;
 
@@ -227,6 +228,13 @@ impl Broker {
             Arc::clone(&settings),
             Arc::clone(&services.cleaner),
         );
+        let strays = StrayReview {
+            data_dirs: Arc::clone(&data_dirs),
+            partitions: Arc::clone(&partitions),
+            peers: member.members.peers.clone(),
+            broker,
+        };
+        tasks.spawn(task::until(&shutdown, strays.run()));
         tasks.spawn(task::of(Housekeeping { partitions, data_dirs, settings }.run(stop())));
         member.view.applied(unfenced).await;
         match first_users::create(&controller, member.data_dirs.first(), &users).await? {

@@ -6,6 +6,7 @@ use milena_config::BrokerConfig;
 use milena_metadata::{BrokerEpoch, BrokerId};
 use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::controller::{Committed, Controller};
@@ -18,6 +19,7 @@ use crate::replicas::partitions::Partitions;
 use crate::replicas::replication::{
     Feeder, FetcherContext, Fetchers, IsrKeeper, IsrQueue, ReplicationQuota, Side,
 };
+use crate::replicas::strays::StrayService;
 use crate::settings::Settings;
 use crate::view::View;
 
@@ -59,6 +61,8 @@ impl Replicas {
             && let Some(identity) = peering.identity()
         {
             let feeder = Feeder::new(Arc::clone(&partitions), Arc::clone(&isr), quota(Side::Leader));
+            let strays = StrayService { partitions: Arc::clone(&partitions), runtime: Handle::current() };
+            peering.routes.add_strays(identity.clone(), Arc::new(strays));
             peering.routes.add(replica_service(identity, feeder, peering.closing.clone()));
         }
         let fetchers = FetcherContext {

@@ -4,6 +4,7 @@
 mod across_dirs;
 mod checkpoints;
 mod existing_logs;
+mod strays;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ use crate::replicas::replica::{Replica, log_config};
 use crate::{clock, random};
 
 use existing_logs::{ExistingLog, ExistingLogs, Name, OpenState};
+use strays::Strays;
 
 /// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
 /// producer may repeat five; the bounds stand for three and a hundred producers.
@@ -57,6 +59,7 @@ pub(crate) struct DataDir {
     cleaned: Mutex<Vec<CheckpointEntry>>,
     /// Damaged logs that were set aside since the start.
     damaged: Counter,
+    strays: Mutex<Strays>,
 }
 
 /// What to do with a damaged log.
@@ -99,6 +102,7 @@ impl DataDir {
             checkpoints: Mutex::default(),
             cleaned: Mutex::new(root.read_checkpoint(Checkpoint::Cleaner)?),
             damaged: Counter::default(),
+            strays: Mutex::default(),
             root,
         })
     }
@@ -456,7 +460,8 @@ impl DataDir {
     fn rename_stray(&self, topic: &str, index: i32) -> Result<(), Error> {
         let path = self.root.rename_stray(topic, index, u128::from_be_bytes(random::bytes()))?;
         self.partitions.fetch_sub(1, Ordering::Relaxed);
-        warn!(topic, partition = index, path = %path.display(), "directory set aside: it belongs to no topic");
+        self.note_new_stray();
+        warn!(topic, partition = index, path = %path.display(), "directory set aside: it is no replica of this broker");
         Ok(())
     }
 }

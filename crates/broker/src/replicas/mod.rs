@@ -12,5 +12,6 @@ pub(crate) mod opened_log;
 pub(crate) mod partitions;
 pub(crate) mod replica;
 pub(crate) mod replication;
+pub(crate) mod strays;
 pub(crate) mod txn_verification;
 pub(crate) mod waiters;

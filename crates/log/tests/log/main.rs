@@ -11,6 +11,7 @@ mod data_dir;
 mod kafka_files;
 mod model;
 mod real_files;
+mod strays;
 mod support;
 mod transactions;
 mod truncation;

@@ -7,16 +7,19 @@
 mod client;
 mod encode;
 mod server;
+mod strays;
 
-/// The messages of the stream.
+/// The messages of `proto/replica.proto`.
 pub mod message {
     pub use crate::generated::replica::{
-        Batches, Diverging, Key, PartitionBatches, Position, Positions, Refusal,
+        Batches, CompareRequest, CompareResponse, Coverage, Diverging, Key, PartitionBatches, Position,
+        Positions, Refusal, StrayEnd,
     };
 }
 
 pub use client::fetch;
 pub use server::{Leader, ReplicaService, replica_service};
+pub use strays::Comparing;
 
 /// Longest accepted message. Leaders send much shorter ones unless a single batch is longer.
 const LONGEST_MESSAGE: usize = 1 << 30;

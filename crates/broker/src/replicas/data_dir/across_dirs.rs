@@ -50,11 +50,12 @@ impl DataDir {
         self.clear_checkpoints(&name)
     }
 
-    /// Sets this copy aside because another directory has a better one. Only an operator deletes it.
+    /// Sets this copy aside because another directory has a better one.
     pub(crate) fn set_copy_aside(&self, topic: &str, index: i32) -> Result<(), Error> {
         let path = self.root.rename_stray(topic, index, u128::from_be_bytes(random::bytes()))?;
         self.partitions.fetch_sub(1, Ordering::Relaxed);
         self.forget(topic, index);
+        self.note_new_stray();
         warn!(topic, partition = index, aside = %path.display(), "copy of a partition set aside: another data directory has a better one");
         Ok(())
     }
