@@ -3,8 +3,9 @@
 
 use super::lab::{Lab, Trace};
 use crate::{
-    BareHeartbeat, CommitOffsets, ConsumerHeartbeat, Event, Failure, FixedCatalog, GroupState, MemberUpdate,
-    OffsetToCommit, PartitionSet, Refusal, Reply, RequestId, Settings, TopicId, TopicPattern,
+    BareHeartbeat, CommitOffsets, ConsumerHeartbeat, Event, Failure, FixedCatalog, GroupState, Heartbeat,
+    Join, MemberUpdate, OffsetToCommit, PartitionSet, Protocol, Refusal, Reply, RequestId, Settings, Sync,
+    TopicId, TopicPattern, write_assignment,
 };
 
 const TOPIC: TopicId = TopicId([1; 16]);
@@ -17,18 +18,23 @@ struct Consumers {
 
 impl Consumers {
     fn new(partitions: i32) -> Self {
-        let mut lab = Lab::new(Settings {
+        let lab = Lab::new(Settings {
             offsets_retention_ms: 20_000,
             offsets_retention_check_interval_ms: 1_000,
             ..Settings::default()
         });
+        let mut group = Self { lab, requests: 0 };
+        group.pass_catalog(partitions);
+        group
+    }
+
+    fn pass_catalog(&mut self, partitions: i32) {
         let catalog = FixedCatalog {
             index: 1,
             topics: vec![("t".to_owned(), TOPIC, partitions)],
             ..Default::default()
         };
-        lab.step(Event::CatalogChanged(catalog.into()));
-        Self { lab, requests: 0 }
+        self.lab.step(Event::CatalogChanged(catalog.into()));
     }
 
     /// `None` if the answer waits.
@@ -65,6 +71,60 @@ impl Consumers {
                 ..beat(&member.member_id, update.member_epoch)
             });
         }
+    }
+
+    /// A stable classic group of static members with these partitions. Returns their member ids.
+    fn start_classic(&mut self, members: &[(&str, &[i32])]) -> Vec<String> {
+        // Version 0, topic `t`, no user data.
+        let metadata = bytes::Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff");
+        let mut assignments = Vec::new();
+        for (instance, partitions) in members {
+            let join = Join {
+                group: "g".to_owned(),
+                member_id: String::new(),
+                instance_id: Some((*instance).to_owned()),
+                client_id: String::new(),
+                client_host: String::new(),
+                session_timeout_ms: 45_000,
+                rebalance_timeout_ms: Some(60_000),
+                protocol_type: "consumer".to_owned(),
+                protocols: vec![Protocol { name: "range".to_owned(), metadata: metadata.clone() }],
+                requires_known_member_id: true,
+                supports_skip_assignment: true,
+                fresh_uuid: "1".to_owned(),
+            };
+            let assignment = write_assignment(0, &vec![("t", partitions.to_vec())]);
+            assignments.push((join.fresh_member_id(), assignment.into()));
+            self.requests += 1;
+            self.lab.step(Event::Join(RequestId(self.requests), join));
+        }
+        self.pass(7_000);
+        for (member_id, _) in &assignments {
+            let sync = Sync {
+                group: "g".to_owned(),
+                member_id: member_id.clone(),
+                instance_id: None,
+                generation: 1,
+                protocol_type: None,
+                protocol_name: None,
+                assignments: assignments.clone(),
+            };
+            self.requests += 1;
+            self.lab.step(Event::Sync(RequestId(self.requests), sync));
+        }
+        assignments.into_iter().map(|(member_id, _)| member_id).collect()
+    }
+
+    fn classic_heartbeat(&mut self, member_id: &str) -> Option<Trace> {
+        let heartbeat = Heartbeat {
+            group: "g".to_owned(),
+            member_id: member_id.to_owned(),
+            instance_id: None,
+            generation: 1,
+        };
+        self.requests += 1;
+        self.lab.step(Event::Heartbeat(RequestId(self.requests), heartbeat));
+        self.lab.trace.pop()
     }
 
     fn pass(&mut self, ms: u64) {
@@ -176,6 +236,37 @@ fn absent_static_member_keeps_only_its_target_and_only_for_a_session() {
     assert_eq!(group.accepted(join("b")).assignment, Some([(TOPIC, 1)].into()));
     group.pass(5_000);
     assert_eq!(group.accepted(beat("b", 3)).assignment, Some([(TOPIC, 0), (TOPIC, 1)].into()));
+}
+
+#[test]
+fn static_member_that_changes_its_protocol_disturbs_the_others_only_if_partitions_must_move() {
+    let rebalance = Err(Refusal::RebalanceInProgress);
+    for (what, partitions, instance, topic, want) in [
+        ("it takes its own place", 4, "b", "t", Ok(())),
+        ("the topic has grown", 6, "b", "t", rebalance),
+        ("it is another member", 4, "c", "t", rebalance),
+        ("it subscribes to another topic", 4, "b", "u", rebalance),
+    ] {
+        let mut group = Consumers::new(partitions);
+        let ids = group.start_classic(&[("a", &[0, 1]), ("b", &[2, 3])]);
+        let (instance_id, topics) = (Some(instance.to_owned()), Some(vec![topic.to_owned()]));
+        let joined = group.accepted(ConsumerHeartbeat { instance_id, topics, ..join("new") });
+        if want.is_ok() {
+            assert_eq!((joined.member_epoch, joined.assignment), (1, Some([(TOPIC, 2), (TOPIC, 3)].into())));
+        }
+        group.pass(2_000);
+        for _ in 0..2 {
+            let answer = group.classic_heartbeat(&ids[0]);
+            assert_eq!(
+                answer,
+                Some(Trace::Replied(RequestId(group.requests), Reply::Heartbeat(want))),
+                "{what}"
+            );
+            group.lab.fail_over(0);
+            group.pass_catalog(partitions);
+        }
+        group.lab.check_state();
+    }
 }
 
 #[test]

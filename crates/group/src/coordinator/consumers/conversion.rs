@@ -21,7 +21,8 @@ use crate::effect::GroupChange;
 use crate::event::Join;
 use crate::refusal::Refusal;
 use crate::stored::{self, Phase};
-use crate::{CONSUMER_PROTOCOL_TYPE, GroupType};
+use crate::topic::PartitionSet;
+use crate::{CONSUMER_PROTOCOL_TYPE, ClassicState, GroupType};
 
 impl Turn<'_> {
     /// The consumer group that this heartbeat would join, where there is no group or a classic one.
@@ -89,6 +90,9 @@ impl Turn<'_> {
             assignments.push((&member.id, existing(assigned, catalog)));
             reports.push((&member.id, reported));
         }
+        if classic.state == ClassicState::Stable {
+            self.keep_as_target(group, &assignments);
+        }
         // A cooperative member may still read a partition that it has reported and that is assigned to no member.
         for (id, partitions) in assignments.into_iter().chain(reports).filter(|_| !is_on(Bug::C9)) {
             let mut ownership = group.state.member(id).map(|it| it.ownership.clone()).unwrap_or_default();
@@ -104,6 +108,27 @@ impl Turn<'_> {
             Err("their subscriptions are too large")
         } else {
             Ok(())
+        }
+    }
+
+    /// Lets the assignments of a classic group count as the current target, if they are exactly the subscribed partitions.
+    /// A static member can then change its protocol without a new epoch, for which all classic members would join again.
+    fn keep_as_target(&self, group: &mut LiveConsumerGroup, assignments: &[(&Arc<str>, PartitionSet)]) {
+        let resolved = self.resolve(group);
+        // Both lists are in the order of the member ids.
+        let are_subscribed = assignments.iter().zip(&resolved.of_members).all(|((_, partitions), at)| {
+            let topics = &resolved.distinct[*at];
+            partitions
+                .iter()
+                .all(|(topic, index)| topics.get(topic).is_some_and(|count| (0..*count).contains(index)))
+        });
+        let assigned: PartitionSet = assignments.iter().flat_map(|(_, it)| it).copied().collect();
+        let mut topics = resolved.distinct.iter().flatten();
+        if are_subscribed
+            && topics.all(|(topic, count)| (0..*count).all(|index| assigned.contains(&(*topic, index))))
+        {
+            let header = &mut group.state.header;
+            (header.topics_hash, header.metadata_index) = (resolved.hash, self.desk.catalog.index());
         }
     }
 

@@ -52,7 +52,7 @@ impl Turn<'_> {
             && !is_on(Bug::C7)
     }
 
-    fn resolve(&self, group: &mut LiveConsumerGroup) -> ResolvedSubscriptions {
+    pub(super) fn resolve(&self, group: &mut LiveConsumerGroup) -> ResolvedSubscriptions {
         let profiles = || group.state.members().map(|(_, it)| &*it.profile);
         let used: BTreeSet<&String> = profiles().map(|it| &it.regex).collect();
         group.patterns.retain(|text, _| used.contains(text));
