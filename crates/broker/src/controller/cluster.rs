@@ -7,6 +7,7 @@ use arc_swap::Guard;
 use milena_config::BrokerConfig;
 use milena_disk::{Health, SpaceLevel};
 use milena_metadata::decide::{Decision, topics};
+use milena_metadata::names::OFFSETS;
 use milena_metadata::{BrokerId, Image, Refusal};
 use milena_quorum::GroupHandle;
 use milena_wire::ErrorCode;
@@ -142,5 +143,15 @@ impl Cluster {
                 .collect(),
             Err(error) => names.into_iter().map(|name| (name, error.code)).collect(),
         }
+    }
+
+    /// Whether `__consumer_offsets` is among these topics and does not exist yet.
+    pub(crate) fn lacks_offsets_topic<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> bool {
+        topics.any(|name| name == OFFSETS) && self.view.image().topic(OFFSETS).is_none()
+    }
+
+    /// Creates `__consumer_offsets`. After a failure the topic stays unknown, and clients ask again.
+    pub(crate) async fn create_offsets_topic(&self) {
+        self.auto_create(vec![OFFSETS.to_owned()]).await;
     }
 }

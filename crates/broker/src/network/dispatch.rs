@@ -262,7 +262,7 @@ impl Dispatcher {
                 respond.now(cluster::describe_cluster::answer(context.with(s), it))
             }
             AnyRequest::DescribeTopicPartitions(it) => {
-                respond.now(topics::describe_topic_partitions::answer(context.with(s), it))
+                topics::describe_topic_partitions::start(context.with(s), it)
             }
             AnyRequest::InitProducerId(it) => self.later(context, it, transactions::init_producer_id::answer),
             AnyRequest::DescribeProducers(it) => self.now(context, it, records::describe_producers::answer),
@@ -297,6 +297,9 @@ impl Dispatcher {
             AnyRequest::DeleteTopics(it) => self.later(context, it, topics::delete_topics::answer),
             AnyRequest::CreatePartitions(it) => self.later(context, it, topics::create_partitions::answer),
             AnyRequest::DeleteRecords(it) => self.later(context, it, records::delete_records::answer),
+            AnyRequest::DescribeConfigs(it) if cluster::describe_configs::creates_topic(&s.cluster, &it) => {
+                self.later(context, it, cluster::describe_configs::create_and_answer)
+            }
             AnyRequest::DescribeConfigs(it) => self.now(context, it, cluster::describe_configs::answer),
             AnyRequest::AlterConfigs(it) => self.later(context, it, cluster::alter_configs::answer),
             AnyRequest::IncrementalAlterConfigs(it) => {

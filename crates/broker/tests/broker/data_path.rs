@@ -345,3 +345,34 @@ fn committed_offsets_can_be_read_in_the_topic_where_kafka_keeps_them() {
     assert_eq!(offsets, [3, 4, 5]);
     assert_eq!(connection.produce(TOPIC, bytes(batch(&["x"]))).error_code, 17, "clients only read it");
 }
+
+#[test]
+fn topic_of_committed_offsets_is_created_by_each_request_that_describes_it_by_name() {
+    use milena_wire::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+    use milena_wire::describe_topic_partitions::{DescribeTopicPartitionsRequest, TopicRequest};
+
+    fn partitions(connection: &mut Connection, names: &[&str]) -> Vec<i16> {
+        let topics = names.iter().map(|name| TopicRequest { name: (*name).into() }).collect();
+        let request = DescribeTopicPartitionsRequest { topics, response_partition_limit: 100, cursor: None };
+        connection.call(&request, 0).topics.iter().map(|it| it.error_code).collect()
+    }
+    fn settings(connection: &mut Connection, names: &[&str]) -> Vec<i16> {
+        let topic = |name: &&str| DescribeConfigsResource {
+            resource_type: 2,
+            resource_name: (*name).into(),
+            ..Default::default()
+        };
+        let request =
+            DescribeConfigsRequest { resources: names.iter().map(topic).collect(), ..Default::default() };
+        connection.call(&request, 4).results.iter().map(|it| it.error_code).collect()
+    }
+    for describe in [partitions, settings] {
+        let dir = tempfile::tempdir().unwrap();
+        let broker = Broker::start(dir.path(), &["offsets.topic.num.partitions=1"]);
+        let mut connection = broker.connect();
+        assert_eq!(describe(&mut connection, &["other"]), [3]);
+        assert_eq!(partitions(&mut connection, &[]), [0; 0], "nothing is created");
+        assert_eq!(describe(&mut connection, &["__consumer_offsets", "other"]), [0, 3]);
+        assert_eq!(partitions(&mut connection, &[]), [0]);
+    }
+}

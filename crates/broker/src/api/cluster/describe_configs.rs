@@ -18,6 +18,25 @@ use crate::error::Explained;
 /// Resource type of a broker's loggers, which have no settings in the metadata.
 const BROKER_LOGGER: i8 = 8;
 
+/// Whether the request names `__consumer_offsets`, which must be created first.
+pub(crate) fn creates_topic(cluster: &Cluster, request: &DescribeConfigsRequest) -> bool {
+    let is_topic = |it: &&DescribeConfigsResource| {
+        matches!(Resource::from_code(it.resource_type, String::new()), Some(Resource::Topic(_)))
+    };
+    cluster.lacks_offsets_topic(request.resources.iter().filter(is_topic).map(|it| &*it.resource_name))
+}
+
+/// The request has only the resources that the client may describe.
+pub(crate) async fn create_and_answer(
+    context: Context<Arc<Cluster>>,
+    request: DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    if creates_topic(&context.parts, &request) {
+        context.parts.create_offsets_topic().await;
+    }
+    answer(context, request)
+}
+
 /// Describes each resource separately.
 pub(crate) fn answer(
     context: Context<Arc<Cluster>>,

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_metadata::{Image, Partition, Topic};
+use milena_metadata::{Image, Partition, Topic, names};
 use milena_security::{Operation, ResourceType};
 use milena_wire::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -12,9 +12,24 @@ use milena_wire::describe_topic_partitions::{
 use milena_wire::{ErrorCode, Text};
 
 use crate::api::context::{Caller, Context};
+use crate::api::response::Started;
 use crate::controller::cluster::Cluster;
 
-pub(crate) fn answer(
+/// Responds at once, unless `__consumer_offsets` is requested by name and must be created.
+pub(crate) fn start(context: Context<Arc<Cluster>>, request: DescribeTopicPartitionsRequest) -> Started {
+    let (respond, session) = (context.respond, &context.session);
+    let creates = context.parts.lacks_offsets_topic(request.topics.iter().map(|it| &*it.name))
+        && session.access.shows(&session.client, Operation::Describe, ResourceType::Topic, names::OFFSETS);
+    if !creates {
+        return respond.now(answer(context, request));
+    }
+    respond.later(async move {
+        context.parts.create_offsets_topic().await;
+        answer(context, request)
+    })
+}
+
+fn answer(
     context: Context<Arc<Cluster>>,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
