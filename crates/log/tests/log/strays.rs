@@ -25,10 +25,12 @@ fn written(rig: &Rig) -> Log {
 }
 
 type Change = fn(&Rig, &Path);
+/// Leader epoch and offset.
+type End = (i32, i64);
 
 #[test]
 fn stray_log_ends_with_its_last_whole_batch_unless_more_may_follow() {
-    let table: [(&str, Change, Option<(i32, i64)>); 7] = [
+    let table: [(&str, Change, Option<End>); 7] = [
         ("intact", |_, _| (), Some((4, 5))),
         (
             "torn",
@@ -56,7 +58,7 @@ fn stray_log_ends_with_its_last_whole_batch_unless_more_may_follow() {
         let rig = Rig::new(small());
         drop(written(&rig));
         let root = LogDir::open(Arc::new(rig.fs.clone()), Path::new("/")).unwrap();
-        assert_eq!(root.stray_paths().unwrap(), [PathBuf::new(); 0]);
+        assert_eq!(root.stray_paths().unwrap(), Vec::<PathBuf>::new());
         let path = root.rename_stray("orders", 0, 1).unwrap();
         change(&rig, &path);
         let stray = root.stray(&path).unwrap();
