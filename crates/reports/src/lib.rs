@@ -299,4 +299,6 @@ pub struct DirReport {
     pub standstill_ms: u64,
     /// Whether it cannot be used.
     pub failed: bool,
+    /// Size of each log that is no replica of the broker any more, and that only an operator may delete.
+    pub stray_bytes: Vec<u64>,
 }

@@ -5,7 +5,7 @@ use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, TimelineEvent};
 use super::examination::{Examination, value_of};
 use super::findings::Area::{Disk, Host, Network};
 use super::findings::Diagnosis;
-use crate::time;
+use crate::{counted, time};
 
 /// Fewest open files that leave room for connections beside the segments.
 const OPEN_FILES: u64 = 4_096;
@@ -87,6 +87,20 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
         let problem =
             format!("{name} has {} of {} MiB free; a full disk refuses producers", free >> 20, total >> 20);
         out.add(Disk, "disk-space", problem, MORE_SPACE);
+    }
+    if !dir.stray_bytes.is_empty() {
+        let (logs, bytes) =
+            (counted(dir.stray_bytes.len(), "stray log"), dir.stray_bytes.iter().sum::<u64>());
+        let problem = format!(
+            "{name} keeps {logs} of {} MiB, perhaps with the last copy of records",
+            bytes.div_ceil(1 << 20)
+        );
+        out.add(
+            Disk,
+            "stray-logs",
+            problem,
+            "the broker's log has the cause and the rm command for each: stray log kept",
+        );
     }
     if dir.standstill_ms > STANDSTILL_MS {
         let problem = format!("{name} has finished no write for {} s", dir.standstill_ms / 1000);

@@ -80,6 +80,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("failed-directory", |it| host(it).dirs[0].failed = true),
         ("disk-space", |it| host(it).dirs[0].free_bytes = Some(9)),
         ("disk-space", |it| host(it).dirs[0].level = 1),
+        ("stray-logs", |it| host(it).dirs[0].stray_bytes = vec![5]),
         ("disk-standstill", |it| host(it).dirs[0].standstill_ms = 6_000),
         ("file-system", |it| host(it).dirs[0].file_system = Some("tmpfs".to_owned())),
         ("connections", |it| host(it).connections = 10),

@@ -54,6 +54,12 @@ fn dirs(services: &Services) -> Vec<DirReport> {
             level: dir.health().level() as u8,
             standstill_ms: dir.health().seen().map_or(0, |seen| seen.standstill.as_millis() as u64),
             failed: dir.has_failed(),
+            stray_bytes: dir
+                .kept_strays()
+                .iter()
+                .filter(|it| !it.reason.is_temporary())
+                .map(|it| it.stray.bytes)
+                .collect(),
         }
     });
     let unusable = services.data_dirs.unusable().iter();
