@@ -1,17 +1,15 @@
 # suite: aarch64, needs aarch64, needs packaging, alone, full only, 60 s
 """The binary for Linux on aarch64 (tests/lib/cross.sh), run under qemu-user, and its packages."""
 
-import contextlib
 import os
 import re
-import shlex
-import signal
 import subprocess
 
 import pytest
 from confluent_kafka import Producer
 from harness.broker import CACHE, REPO, Broker
-from harness.cluster import MILENA, Cluster
+from harness.cluster import Cluster, Load, judged
+from harness.drivers import BY_NAME
 
 BINARY = CACHE / "aarch64/milena"
 EMULATED = CACHE / "aarch64/emulated/milena"
@@ -20,8 +18,8 @@ PATIENT = {
     "broker.heartbeat.interval.ms": "2000",
     "broker.session.timeout.ms": "20000",
     "controller.quorum.election.timeout.ms": "10000",
+    "auto.leader.rebalance.enable": "false",
 }
-LIGHT_LOAD = ("--every", "200ms", "--request-timeout", "15s", "--patience", "120s")
 
 
 def run(*command, text="", **environment):
@@ -57,27 +55,27 @@ def test_checksums_and_codecs_agree_with_a_client_on_another_processor(broker, c
     assert read.splitlines() == values
 
 
-def test_drill_that_kills_a_leader_loses_nothing(tmp_path, monkeypatch):
+def test_drill_that_kills_leaders_loses_nothing(tmp_path, monkeypatch):
+    """The emulated broker takes over from a killed leader, and is then killed as the leader. The other two run natively:
+    three emulated ones starve each other on two cores."""
     monkeypatch.setattr("harness.broker.START_PATIENCE", 180.0)
-    # The drill itself runs natively: emulated, its probes would take the CPU from the brokers.
-    with Cluster(tmp_path, PATIENT, kind="milena", binary=EMULATED) as cluster:
-        for broker in cluster.brokers.values():
-            pid_file = broker.directory / "pid"
-            pid_file.write_text(str(broker.pid))
-            command = f"{shlex.join(broker.milena_command())} >>{shlex.quote(str(broker.log))} 2>&1"
-            (broker.directory / "start").write_text(f"{command} &\necho $! >{shlex.quote(str(pid_file))}\n")
-        home = f"{tmp_path}/broker-{{id}}"
+    cluster = Cluster(tmp_path, PATIENT)
+    cluster.brokers[1].binary = EMULATED
+    with cluster:
+        cluster.create("t", assignment=[[2, 1, 3]], min_insync_replicas=2)
+        load = Load(BY_NAME["confluent-kafka"], cluster, "t", 1, every_ms=200)
         try:
-            brokers = ("-b", cluster.bootstrap, "--pid-file", f"{home}/pid", "--start-command", f"sh '{home}/start'")
-            report = run(MILENA, "drill", "kill-leader", *LIGHT_LOAD, *brokers)
+            for leader in 2, 1:
+                load.wait_acked(10, 120)
+                cluster.wait_whole("t", 180)
+                assert cluster.leader("t") == leader
+                cluster.brokers[leader].kill()
+                load.wait_acked(10, 120)
+                cluster.make_whole()
+            cluster.wait_whole("t", 180)
+            assert judged(cluster, load) == []
         finally:
-            restarted = {int((it.directory / "pid").read_text()) for it in cluster.brokers.values()}
-            restarted -= {it.pid for it in cluster.brokers.values()}
-            for pid in restarted:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-    print(report)
-    assert len(restarted) == 1
+            load.kill()
 
 
 def test_packages_name_the_processor_and_hold_the_tools(tmp_path):
