@@ -7,7 +7,6 @@ from typing import Any, TypeVar
 
 from confluent_kafka import (
     Consumer,
-    ConsumerGroupTopicPartitions,
     KafkaError,
     KafkaException,
     Message,
@@ -19,6 +18,8 @@ from confluent_kafka.admin import (
     ConsumerGroupListing,
     ResourceType,
 )
+
+from harness.wire import Peer, Refused
 
 # Numbers that DescribeConfigs gives to the origin of a setting.
 TOPIC_CONFIG = 1
@@ -66,12 +67,8 @@ def committed_offsets(admin: AdminClient) -> dict[str, list[list[Any]]]:
     offsets = {}
     groups = insist(all_groups, admin)
     for group in sorted(each.group_id for each in groups):
-        answer = insist(offsets_of, admin, group)
-        committed = [it for it in answer.topic_partitions if it.offset >= 0]
-        if committed:
-            offsets[group] = sorted(
-                [it.topic, it.partition, it.offset, it.metadata] for it in committed
-            )
+        if committed := insist(offsets_of, admin, group):
+            offsets[group] = committed
     return offsets
 
 
@@ -83,9 +80,23 @@ def all_groups(admin: AdminClient) -> list[ConsumerGroupListing]:
     return listed.valid
 
 
-def offsets_of(admin: AdminClient, group: str) -> ConsumerGroupTopicPartitions:
-    answers = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])
-    return next(iter(answers.values())).result(30)
+def offsets_of(admin: AdminClient, group: str) -> list[list[Any]]:
+    """Not by librdkafka's admin client, which crashes on NOT_COORDINATOR (its issue 5040). Every broker is asked."""
+    for broker in admin.list_topics(timeout=30).brokers.values():
+        try:
+            with Peer(f"{broker.host}:{broker.port}") as peer:
+                answer = peer.ask("OffsetFetch", 5, group_id=group, topics=None)
+        except (OSError, Refused):
+            continue
+        found = [(topic["name"], it) for topic in answer["topics"] for it in topic["partitions"]]
+        if answer["error_code"] == 0 and not any(it["error_code"] for _, it in found):
+            # confluent-kafka stores the zero byte at the end of a text, and does not show it.
+            return sorted(
+                [name, it["partition_index"], it["committed_offset"], it["metadata"].removesuffix("\0") or None]
+                for name, it in found
+                if it["committed_offset"] >= 0
+            )
+    raise KafkaException(KafkaError(KafkaError.NOT_COORDINATOR))
 
 
 def partitions(bootstrap: str, isolation: str, patience_s: float = 60) -> dict:
