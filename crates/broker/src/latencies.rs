@@ -91,7 +91,10 @@ impl RequestLatency {
     pub(crate) fn add(&self, times: &RequestTimes) {
         let histograms = self.0.get_or_init(|| {
             let rows = std::array::from_fn(|_| std::array::from_fn(|_| Counter::default()));
-            Box::new(Histograms { rows, total_us: Counter::default(), earlier: Mutex::default() })
+            // The first window begins here, and not when a scraper or the balancer first looks.
+            let mut earlier = Samples::default();
+            earlier.before(Instant::now(), &[0; 6 * BUCKETS]);
+            Box::new(Histograms { rows, total_us: Counter::default(), earlier: Mutex::new(earlier) })
         });
         let total = times.total();
         histograms.rows[0][bucket(total)].add(1);
