@@ -85,7 +85,7 @@ fn take_all_descriptors() {
 /// Writes log lines to standard output from now on. Those that are events reach the timeline whatever the filter is.
 pub fn start_logging(format: LogFormat) {
     let filter = ["MILENA_LOG", "RUST_LOG"].iter().find_map(|name| std::env::var(name).ok());
-    let filter = EnvFilter::new(filter.unwrap_or_else(default_log));
+    let filter = EnvFilter::new(milena_broker::with_moved_targets(&filter.unwrap_or_else(default_log)));
     let lines = tracing_subscriber::fmt::layer();
     let lines = match format {
         LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).boxed(),

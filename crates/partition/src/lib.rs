@@ -3,7 +3,7 @@
 //! what a follower gets ([`fetch`]) and how it processes that ([`follow`]).
 //!
 //! This crate has no I/O and no clock: the caller appends to the log and then reports it, and passes the time with each
-//! call. Other crates store the log (`milena-log`), hold waiting requests (`milena-broker`) and elect leaders
+//! call. Other crates store the log (`milena-log`), hold waiting requests (`milena-replica-manager`) and elect leaders
 //! (`milena-metadata`).
 
 #[cfg(test)]

@@ -4,32 +4,43 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::AppliedEverywhere;
+use milena_cluster::Cluster;
+use milena_cluster::liveness::Liveness;
 use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
+use milena_controller::failure_detection;
+use milena_listeners::sasl::ListenerSasl;
+use milena_listeners::sockets::{self, Bound};
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint};
+use milena_operations::monitor::BrokerMonitor;
+use milena_operations::traffic;
 use milena_peer::liveness::Lease;
+use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
+use milena_replica_manager::housekeeping::Housekeeping;
+use milena_replica_manager::lost_dirs::LostDirs;
+use milena_replica_manager::partitions::Partitions;
+use milena_replica_manager::strays::StrayReview;
+use milena_requests::api::services::Services;
+use milena_requests::network::accepting::{self, ClientListener};
+use milena_requests::network::alternatives::Alternatives;
+use milena_requests::network::connection::Limits;
+use milena_requests::network::limits::connection_gate::{self, ConnectionGate};
+use milena_requests::network::limits::connection_limit::ConnectionLimit;
+use milena_requests::network::limits::sending_away::send_away;
+use milena_requests::quotas::ClientQuotas;
+use milena_server_common::access::Access;
+use milena_server_common::memory;
+use milena_server_common::memory_budget::MemoryBudget;
+use milena_server_common::meters::Meters;
+use milena_server_common::task;
+use milena_share_manager::{PartitionService, Shares};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::access::Access;
-use crate::api::services::Services;
-use crate::controller::AppliedEverywhere;
-use crate::controller::cluster::Cluster;
-use crate::controller::liveness::Liveness;
-use crate::memory;
-use crate::memory_budget::MemoryBudget;
-use crate::meters::Meters;
-use crate::network::accepting::{self, Entrance};
-use crate::network::alternatives::Alternatives;
-use crate::network::connection::Limits;
-use crate::network::connection_gate::{self, ConnectionGate};
-use crate::network::connection_limit::ConnectionLimit;
-use crate::network::listener_sasl::ListenerSasl;
-use crate::network::listeners::{self, Bound};
-use crate::network::sending_away::send_away;
 use crate::node::controlled_shutdown::{ControlledShutdown, DISCONNECT_DELAY};
 use crate::node::coordinators::{CoordinatorParts, Coordinators};
 use crate::node::first_topics::FirstTopics;
@@ -41,16 +52,6 @@ use crate::node::registration::{self, BrokerRegistration};
 use crate::node::replicas::{ReplicaParts, Replicas};
 use crate::node::start::StartError;
 use crate::node::unfit_leader::resign_while_fenced;
-use crate::operations::group_lag::GroupLags;
-use crate::operations::traffic;
-use crate::quotas::ClientQuotas;
-use crate::replicas::cleaner::{LogCleaner, RunningCleaner};
-use crate::replicas::housekeeping::Housekeeping;
-use crate::replicas::lost_dirs::LostDirs;
-use crate::replicas::partitions::Partitions;
-use crate::replicas::strays::StrayReview;
-use crate::shares::{PartitionService, Shares};
-use crate::task;
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -125,7 +126,7 @@ impl Broker {
             },
             &shutdown,
         );
-        let Replicas { partitions, applier, isr_keeper } = replicas;
+        let Replicas { partitions, applier, isr_updater } = replicas;
         member.startup.enter("opening logs");
         let opening = Arc::clone(&applier);
         let opening = tokio::task::spawn_blocking(move || opening.start());
@@ -140,7 +141,13 @@ impl Broker {
         let watches = member.watch(control)?;
         let connection_gate = Arc::new(ConnectionGate::new(member.liveness.is_some()));
         if let (Some(liveness), Some(stall)) = (&member.liveness, &watches.stall) {
-            liveness.request_unfencing(epoch, Arc::clone(&everywhere), &shutdown, control);
+            liveness.request_unfencing(epoch);
+            let reporting = failure_detection::report_applied(
+                liveness.clone(),
+                Arc::clone(&everywhere),
+                shutdown.clone(),
+            );
+            control.spawn(task::of(reporting));
             let cluster = member.quorum.cluster.handle();
             let sending = send_away(liveness.clone(), cluster, stall.stalled(), Arc::clone(&connection_gate));
             control.spawn(task::until(&shutdown, sending));
@@ -167,7 +174,6 @@ impl Broker {
             controller: controller.clone(),
             committed,
             everywhere,
-            balancer: Arc::clone(&member.balancer),
             members: member.members.clone(),
             liveness: member.liveness.clone(),
             cluster_raft: member.quorum.cluster.handle(),
@@ -183,25 +189,24 @@ impl Broker {
             coordination: coordinators.groups,
             shares,
             transactions: coordinators.transactions,
-            enlister: Arc::new(coordinators.enlister),
+            verifier: Arc::new(coordinators.verifier),
             producer_ids: coordinators.producer_ids,
             data_dirs: Arc::clone(&data_dirs),
             meters: Meters::default(),
             client_traffic: Default::default(),
-            traffic_history: Default::default(),
             latencies: Arc::default(),
             certificates: certificates.clone(),
             tokens: bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()).collect(),
-            group_lags: Arc::new(GroupLags::new(broker, groups.clone(), Arc::clone(&partitions))),
-            timeline: Arc::clone(&member.timeline),
             cleaner: Arc::default(),
         });
+        let (balancer, timeline) = (Arc::clone(&member.balancer), Arc::clone(&member.timeline));
+        let monitor = Arc::new(BrokerMonitor::new(Arc::clone(&services), balancer, timeline));
         member.balancer.sampler.get_or_init(|| load_samples::sampler(&services));
         let lost_dirs = watch::Sender::new(None);
         let tasks = &mut member.tasks;
         let stop = || shutdown.clone();
-        tasks.spawn(task::of(Arc::clone(&services.group_lags).run(stop())));
-        tasks.spawn(task::until(&stop(), traffic::record(Arc::clone(&services))));
+        tasks.spawn(task::of(Arc::clone(&monitor.group_lags).run(stop())));
+        tasks.spawn(task::until(&stop(), traffic::record(Arc::clone(&monitor))));
         // A single broker with one directory can neither hand over its partitions nor run without the directory.
         if data_dirs.all().len() > 1 || member.liveness.is_some() {
             let losing = LostDirs {
@@ -216,8 +221,15 @@ impl Broker {
             };
             tasks.spawn(task::of(losing.run(stop())));
         }
-        tasks.spawn(task::of(isr_keeper.run(stop())));
-        tasks.spawn(task::of(applier.run(groups, transactions, stop())));
+        tasks.spawn(task::of(isr_updater.run(stop())));
+        let topics_deleted = move |deleted: Vec<_>| {
+            let (groups, transactions) = (groups.clone(), transactions.clone());
+            task::of(async move {
+                transactions.topics_deleted(&deleted).await;
+                groups.topics_deleted(deleted);
+            })
+        };
+        tasks.spawn(task::of(applier.run(topics_deleted, stop())));
         coordinating.spawn(tasks, &shutdown);
         for certificate in certificates {
             tasks.spawn(task::until(&shutdown, certificate.watch()));
@@ -256,7 +268,7 @@ impl Broker {
             member.view.applied(topics.create().await?).await;
             tasks.spawn(task::until(&shutdown, topics.await_brokers()));
         }
-        listeners::open_all(&bound)?;
+        sockets::open_all(&bound)?;
         let mut broker = Self {
             services,
             endpoints,
@@ -268,9 +280,9 @@ impl Broker {
             lost_dirs,
             closing: CancellationToken::new(),
         };
-        broker.accept(bound, &config, control, &shutdown);
+        broker.accept(bound, &monitor, &config, control, &shutdown);
         broker.cleaner = Some(cleaner.start());
-        member.startup.end(broker.services.clone());
+        member.startup.end(monitor);
         Ok(broker)
     }
 
@@ -325,6 +337,7 @@ impl Broker {
     fn accept(
         &mut self,
         bound: Vec<Bound>,
+        monitor: &Arc<BrokerMonitor>,
         config: &BrokerConfig,
         control: &Handle,
         shutdown: &CancellationToken,
@@ -351,7 +364,7 @@ impl Broker {
         };
         for listener in bound {
             let committed = &self.services.cluster.committed;
-            let entrance = Arc::new(Entrance {
+            let client_listener = Arc::new(ClientListener {
                 name: listener.name,
                 tls: listener.tls,
                 principals: Default::default(),
@@ -359,6 +372,7 @@ impl Broker {
                 names: listener.names,
                 connection_limit: Arc::new(ConnectionLimit::of_listener()),
                 max_connections: listener.max_connections,
+                private_requests: monitor.clone(),
             });
             for socket in listener.sockets {
                 match socket.try_clone() {
@@ -374,7 +388,7 @@ impl Broker {
                 }
                 let accepting = accepting::accept(
                     socket,
-                    Arc::clone(&entrance),
+                    Arc::clone(&client_listener),
                     Arc::clone(&self.services),
                     limits.clone(),
                     self.closing.clone(),

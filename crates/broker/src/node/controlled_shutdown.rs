@@ -3,16 +3,15 @@
 
 use std::time::Duration;
 
+use milena_cluster::raft_leadership::{is_followed, transfer};
+use milena_cluster::{AppliedEverywhere, ChangeError, Committed, Controller};
 use milena_config::BrokerConfig;
+use milena_coordinators::groups::Coordination;
 use milena_metadata::decide::brokers;
 use milena_metadata::{BrokerEpoch, BrokerId};
 use milena_quorum::{GroupHandle, NodeId};
 use tokio::time::timeout;
 use tracing::{info, warn};
-
-use crate::controller::raft_leadership::{is_followed, transfer};
-use crate::controller::{AppliedEverywhere, ChangeError, Committed, Controller};
-use crate::coordinators::groups::Coordination;
 
 /// Longest wait until other brokers lead this broker's partitions and know it.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +54,7 @@ impl ControlledShutdown<'_> {
             if group.leader().borrow().leader == Some(group.node_id()) {
                 // Controllers do not coordinate groups. If all other voters are controllers, one of them leads until a
                 // broker returns.
-                let is_broker = |id: NodeId| image.broker(crate::controller::liveness::broker(id)).is_some();
+                let is_broker = |id: NodeId| image.broker(milena_cluster::liveness::broker(id)).is_some();
                 let has_broker =
                     group.status().voters.iter().any(|id| *id != group.node_id() && is_broker(*id));
                 transfer(group, |id| is_broker(id) || !has_broker).await;

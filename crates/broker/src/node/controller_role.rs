@@ -4,20 +4,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::Explained;
+use milena_cluster::{ChangeError, Committed, raft_leadership};
+use milena_controller::levels;
 use milena_metadata::decide::controllers;
 use milena_metadata::{BrokerId, DedicatedController, Refusal};
+use milena_operations::http::ControllerProbe;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::time::Instant as Deadline;
 use tracing::warn;
 
-use crate::controller::{ChangeError, Committed, levels, raft_leadership};
-use crate::error::Explained;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
-use crate::operations::http::ControllerProbe;
-use crate::replicas::data_dirs::DataDirs;
-use crate::settings::Settings;
-use crate::task;
 
 /// Pause before a registration that found no quorum is tried again.
 const PAUSE: Duration = Duration::from_millis(200);

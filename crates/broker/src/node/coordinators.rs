@@ -3,31 +3,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::{Committed, Controller};
 use milena_config::BrokerConfig;
+use milena_coordinators::groups::{
+    self, Applied, Calls, Catalogs, Coordination, CoordinationState, OffsetsTopic,
+};
+use milena_coordinators::producer_ids::ProducerIds;
+use milena_coordinators::transactions::{
+    self, Queue, Retries, TermTasks, TransactionCoordinator, TransactionService, TxnVerifier,
+};
 use milena_group::{Assignor, Migration};
 use milena_metadata::{BrokerEpoch, BrokerId};
 use milena_peer::transactions::Transactional;
 use milena_quorum::Proposer;
+use milena_replica_manager::partitions::Partitions;
+use milena_server_common::access::Access;
+use milena_server_common::settings::Settings;
+use milena_server_common::task;
+use milena_server_common::view::View;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::access::Access;
-use crate::controller::{Committed, Controller};
-use crate::coordinators::groups::{
-    self, Applied, Calls, Catalogs, Coordination, CoordinationState, OffsetsTopic,
-};
-use crate::coordinators::producer_ids::ProducerIds;
-use crate::coordinators::transactions::{
-    self, Enlister, Queue, Reattempts, TermTasks, TransactionCoordinator, TransactionService,
-};
 use crate::node::formation::Peering;
 use crate::node::quorum::Quorum;
-use crate::replicas::partitions::Partitions;
-use crate::settings::Settings;
-use crate::task;
-use crate::view::View;
 
 /// Most bytes of a group's members, of their assignments, or of one commit: each of them is stored with one command.
 /// The rest of a command is for the names of the group, its leader, type and protocol, of up to 32 KiB each, as in
@@ -54,7 +54,7 @@ pub(crate) struct Coordinators {
     pub(crate) groups: Coordination,
     pub(crate) transactions: TransactionCoordinator,
     /// Sends the requests of partition leaders to the transaction coordinator.
-    pub(crate) enlister: Enlister,
+    pub(crate) verifier: TxnVerifier,
     pub(crate) producer_ids: ProducerIds,
 }
 
@@ -99,8 +99,8 @@ impl Coordinators {
         {
             peering.routes.add_transactions(identity, Arc::clone(&service));
         }
-        let reattempts = Reattempts::of(config);
-        let enlister = Enlister::new(raft.handle(), quorum.peers.clone(), Arc::clone(&service), reattempts);
+        let retries = Retries::of(config);
+        let verifier = TxnVerifier::new(raft.handle(), quorum.peers.clone(), Arc::clone(&service), retries);
         let terms = TermTasks {
             raft: raft.handle(),
             transactions: Arc::clone(&state.transactions),
@@ -139,7 +139,7 @@ impl Coordinators {
             terms,
             offsets_topic,
         };
-        (Self { groups, transactions, enlister, producer_ids }, work)
+        (Self { groups, transactions, verifier, producer_ids }, work)
     }
 }
 

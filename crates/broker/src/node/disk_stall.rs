@@ -9,20 +9,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use milena_cluster::liveness::Liveness;
+use milena_cluster::raft_leadership;
 use milena_config::BrokerConfig;
+use milena_controller::fencing::disk_stall_limit;
 use milena_disk::Watch;
 use milena_peer::liveness::Verdict;
 use milena_quorum::{GroupHandle, NodeId};
+use milena_replica_manager::data_dir::DataDir;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
-
-use crate::controller::fencing::disk_stall_limit;
-use crate::controller::liveness::Liveness;
-use crate::controller::raft_leadership;
-use crate::replicas::data_dir::DataDir;
-use crate::task;
 
 /// How long a disk of this broker has finished no write: zero below the limit. With several disks the longest time
 /// counts, because threads that wait for one disk are soon missing for all.

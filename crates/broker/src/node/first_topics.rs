@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use milena_cluster::Controller;
+use milena_cluster::Explained;
 use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
 use milena_metadata::decide::topics;
 use milena_metadata::{Image, Refusal};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
-
-use crate::controller::Controller;
-use crate::error::Explained;
-use crate::random;
 
 /// Interval between checks for enough brokers.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -33,7 +31,7 @@ impl FirstTopics {
             // Another broker of the new cluster may have created them.
             let absent: Vec<_> =
                 self.wanted.iter().filter(|topic| image.topic(&topic.name).is_none()).map(new).collect();
-            topics::create(image, &self.config, &absent, false, &mut random::word)
+            topics::create(image, &self.config, &absent, false, &mut milena_random::word)
         };
         let changed = self.controller.change(decide).await?;
         let mut early = Vec::new();

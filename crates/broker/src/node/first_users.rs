@@ -4,26 +4,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use milena_cluster::Explained;
+use milena_cluster::{ChangeError, Controller};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
+use milena_formatting::stored_users;
+use milena_listeners::sockets::Bound;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
-use milena_metadata::{Command, Image, Record, Refusal};
+use milena_metadata::{Image, Refusal};
+use milena_replica_manager::data_dir::DataDir;
+use milena_replica_manager::data_dirs::DataDirs;
 use milena_security::{
     Acl, DEFAULT_ITERATIONS, Principal, ResourceType, ScramCredential, ScramHash, Secret, WILDCARD,
     random_text,
 };
 use tracing::{info, warn};
 
-use crate::controller::{ChangeError, Controller};
-use crate::error::Explained;
-use crate::network::listeners::Bound;
 use crate::node::start::StartError;
-use crate::random;
-use crate::replicas::data_dir::DataDir;
-use crate::replicas::data_dirs::DataDirs;
 
 /// Interval at which the cluster's level is looked at.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -33,19 +31,6 @@ pub(crate) struct FirstUsers {
     pub(crate) administrator: Option<FirstUser>,
     /// They get no permissions.
     pub(crate) others: Vec<FirstUser>,
-}
-
-/// What a data directory keeps of users until the cluster exists: a command as in the metadata log.
-pub(crate) fn encode(users: &[ScramCredentialSet]) -> String {
-    let records = users.iter().cloned().map(Record::from).collect();
-    BASE64_STANDARD.encode(Command { decided_at: 0, records }.encode())
-}
-
-/// Reads [`encode`]'s text.
-fn decode(text: &str) -> Option<Vec<ScramCredentialSet>> {
-    let command = Command::decode(&BASE64_STANDARD.decode(text.trim()).ok()?).ok()?;
-    let user = |record| if let Record::ScramCredentialSet(it) = record { Some(it) } else { None };
-    command.records.into_iter().map(user).collect()
 }
 
 /// Creates the users once the cluster's level allows it: in a new cluster as soon as every founder is there.
@@ -76,10 +61,10 @@ pub(crate) async fn create(
     let mut index = 0;
     let mut is_first = controller.image().secret().is_none();
     if is_first {
-        let mut credentials = left.as_deref().and_then(decode).unwrap_or_default();
+        let mut credentials = left.as_deref().and_then(stored_users::decode).unwrap_or_default();
         credentials.extend(users.others.iter().chain(administrator).flat_map(credentials_of));
         let entries = administrator.map(|user| Acl::for_everything(&Principal::user(&user.name)));
-        let (entries, secret) = (entries.unwrap_or_default(), random::bytes::<32>().to_vec().into());
+        let (entries, secret) = (entries.unwrap_or_default(), milena_random::bytes::<32>().to_vec().into());
         let decide =
             |image: &Image| Ok::<_, Refusal>(users::create_first(image, &credentials, &entries, &secret));
         match controller.change(decide).await {
@@ -125,7 +110,7 @@ pub(crate) fn warn_of_dead_ends(config: &BrokerConfig, listeners: &[Bound], imag
 fn credentials_of(user: &FirstUser) -> impl Iterator<Item = ScramCredentialSet> {
     let password = Secret::from(user.password.as_str());
     ScramHash::ALL.into_iter().map(move |hash| {
-        let salt = random_text(random::bytes()).into_bytes();
+        let salt = random_text(milena_random::bytes()).into_bytes();
         let credential = ScramCredential::from_password(hash, &password, salt, DEFAULT_ITERATIONS);
         let credential = Some(credential.expect("the default number of iterations is accepted"));
         ScramCredentialSet { user: user.name.clone(), hash, credential }
@@ -155,6 +140,7 @@ fn explain(image: &Image, has_left: bool, administrator: Option<&FirstUser>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use milena_formatting::stored_users::{decode, encode};
 
     #[test]
     fn users_are_read_as_they_were_left() {

@@ -3,26 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_cluster::{Controller, Members};
 use milena_config::BrokerConfig;
+use milena_controller::{levels, peer_addresses, peer_mode};
 use milena_log::MetaProperties;
+use milena_operations::http::Startup;
 use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;
 use milena_peer::security::Mode;
+use milena_replica_manager::data_dir::DataDir;
+use milena_server_common::clock;
+use milena_server_common::task;
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-use crate::clock;
-use crate::controller::{Controller, Members, levels, peer_addresses, peer_mode};
 use crate::node::formation::{self, Peering};
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, check_meta, restore_meta};
-use crate::operations::http::Startup;
-use crate::random;
-use crate::replicas::data_dir::DataDir;
-use crate::task;
 
 /// Pause before the leader is asked again to confirm the membership.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -61,9 +61,9 @@ impl Joined {
         restore_meta(data_dir, config, control).await?;
         let before = check_meta(data_dir, config, cluster_id)?;
         let directory = before.as_ref().and_then(|meta| meta.directory_id.parse().ok());
-        let directory: Uuid = directory.unwrap_or_else(random::uuid);
+        let directory: Uuid = directory.unwrap_or_else(milena_random::uuid);
         let earlier = super::start::earlier_run(config);
-        let peering = Peering::open(config, directory, random::uuid(), earlier, control).await?;
+        let peering = Peering::open(config, directory, milena_random::uuid(), earlier, control).await?;
         let membership = match &peering {
             Some(peering) => {
                 formation::with_peers(data_dirs, config, cluster_id, peering, &startup.progress).await?
@@ -92,7 +92,8 @@ impl Joined {
             let (committed, node) = (quorum.committed.clone(), peering.join_service.node);
             peering.authorize_by(&committed);
             let (configured, data_dir) = (config.peer_security().parse().ok(), Arc::clone(&data_dirs[0]));
-            let following = peer_mode::follow(committed, node, peers.clone(), configured, data_dir);
+            let store = move |is_required| data_dir.write_peers_protected(is_required);
+            let following = peer_mode::follow(committed, node, peers.clone(), configured, store);
             control.spawn(task::until(&peering.closing, following));
         }
         if let Some(peering) = &peering

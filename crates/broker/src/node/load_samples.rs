@@ -6,15 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use milena_controller::balancer::Sampler;
 use milena_disk::Volume;
 use milena_peer::balance::{SampleRequest, SampleResponse, SampledReplica};
+use milena_replica_manager::data_dir::DataDir;
+use milena_replica_manager::replica::Replica;
+use milena_requests::api::services::Services;
+use milena_server_common::latencies::{Latencies, quantile};
 use milena_wire::ApiKey;
-
-use crate::api::services::Services;
-use crate::controller::balancer::Sampler;
-use crate::latencies::{Latencies, quantile};
-use crate::replicas::data_dir::DataDir;
-use crate::replicas::replica::Replica;
 
 /// A disk that has finished no write for so long slows the copies down.
 const STANDSTILL: Duration = Duration::from_secs(1);

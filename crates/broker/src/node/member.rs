@@ -4,31 +4,32 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use milena_cluster::liveness::{Liveness, broker};
+use milena_cluster::{Controller, Members};
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
+use milena_controller::balancer::Balancer;
+use milena_controller::failure_detection;
+use milena_controller::{ControllerTasks, coordination_voters, expired_tokens, levels, peer_mode};
 use milena_log::MetaProperties;
+use milena_operations::http::{self, Startup};
+use milena_peer::liveness::{Incarnation, Lease, Standing};
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::disk_space::DiskSpace;
+use milena_server_common::events::timeline::Timeline;
+use milena_server_common::settings::Settings;
+use milena_server_common::task;
+use milena_server_common::view::View;
+use milena_share_manager::ShareQuorumTask;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::controller::balancer::Balancer;
-use crate::controller::liveness::Liveness;
-use crate::controller::{
-    Controller, ControllerTasks, Members, coordination_voters, expired_tokens, levels, peer_mode,
-};
-use crate::events::timeline::Timeline;
 use crate::node::disk_stall::DiskStall;
 use crate::node::formation::Peering;
 use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, open_data_dirs};
-use crate::operations::http::{self, Startup};
-use crate::replicas::data_dirs::DataDirs;
-use crate::replicas::disk_space::DiskSpace;
-use crate::settings::Settings;
-use crate::shares::QuorumKeeper;
-use crate::task;
-use crate::view::View;
 
 /// A node that belongs to a cluster.
 pub(crate) struct Member {
@@ -73,7 +74,7 @@ impl Member {
         let view = Arc::new(View::new(Arc::default()));
         let liveness = match &peering {
             Some(peering) => {
-                let liveness = Liveness::join(peering, &quorum, &config, &view, &shutdown, control);
+                let liveness = start_liveness(peering, &quorum, &config, &view, &shutdown, control);
                 Some(liveness.map_err(StartError::Liveness)?)
             }
             None => None,
@@ -141,7 +142,7 @@ impl Member {
             Arc::clone(&self.settings),
         );
         control.spawn(task::until(shutdown, removing));
-        let keeper = QuorumKeeper {
+        let keeper = ShareQuorumTask {
             store: quorum.shares.clone(),
             coordination: quorum.coordination.clone(),
             coordinated: quorum.coordinated.clone(),
@@ -191,4 +192,32 @@ impl Member {
 pub(crate) struct DiskWatches {
     pub(crate) space: DiskSpace,
     pub(crate) stall: Option<DiskStall>,
+}
+
+/// Starts heartbeats, on `control` and a thread of their own, until `shutdown`. The broker asks to stay fenced until
+/// [`Liveness::request_unfencing`].
+fn start_liveness(
+    peering: &Peering,
+    quorum: &Quorum,
+    config: &BrokerConfig,
+    view: &Arc<View>,
+    shutdown: &CancellationToken,
+    control: &Handle,
+) -> std::io::Result<Liveness> {
+    let identity = peering.identity().ok_or_else(|| std::io::Error::other("no cluster is known"))?;
+    let (me, incarnation) = (peering.join_service.node, Incarnation(peering.join_service.incarnation.0));
+    let groups = quorum.groups();
+    let peers = milena_peer::liveness::Liveness::start(
+        identity,
+        incarnation,
+        peering.join_service.addresses.clone(),
+        Lease::none(),
+        failure_detection::expectations(config),
+        Box::new(move || Standing::of(&groups)),
+    )?;
+    peering.routes.add_liveness(&peers, peering.closing.clone());
+    let liveness = Liveness::new(peers, broker(me), incarnation);
+    let cluster = quorum.cluster.handle();
+    failure_detection::start(&liveness, &quorum.committed, view, cluster, quorum.groups(), shutdown, control);
+    Ok(liveness)
 }

@@ -8,7 +8,6 @@ pub(crate) mod disk_stall;
 pub(crate) mod first_topics;
 mod first_users;
 pub(crate) mod formation;
-pub mod formatting;
 pub(crate) mod joined;
 mod load_samples;
 pub(crate) mod member;

@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use milena_cluster::{ClusterMachine, Committed, peer_security};
 use milena_config::BrokerConfig;
+use milena_coordinators::groups::{Applied, CoordinationMachine, CoordinationState};
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
 use milena_quorum::{GroupHandle, GroupId, Network, Node, NodeConfig, NodeId, Proposer, Timers};
+use milena_replica_manager::data_dir::DataDir;
+use milena_share_manager::machine::{ShareMachine, StoredShares};
+use milena_share_manager::store::ShareStore;
 use tokio::runtime::Handle;
 
-use crate::controller::{ClusterMachine, Committed, peer_mode};
-use crate::coordinators::groups::{Applied, CoordinationMachine, CoordinationState};
 use crate::node::formation::join_service::Groups;
 use crate::node::formation::{Membership, Peering};
-use crate::replicas::data_dir::DataDir;
-use crate::shares::machine::{ShareMachine, StoredShares};
-use crate::shares::store::ShareStore;
 
 /// Shortest configurable election time-out: a shorter one has no time for heartbeats.
 const SHORTEST_ELECTION_MS: u64 = 20;
@@ -91,7 +91,7 @@ impl Quorum {
         if let Some(peering) = peering {
             // Before the first request of another node is served.
             if let (Some(peers), Some(mode)) =
-                (&quorum.peers, peer_mode::of_cluster(&quorum.committed.image(), node_id))
+                (&quorum.peers, peer_security::of_cluster(&quorum.committed.image(), node_id))
             {
                 peers.protect(mode);
             }

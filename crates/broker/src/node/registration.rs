@@ -3,20 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use milena_cluster::Explained;
+use milena_cluster::liveness::Liveness;
+use milena_cluster::{ChangeError, Controller, Members};
 use milena_config::BrokerConfig;
+use milena_controller::levels;
 use milena_log::MetaProperties;
 use milena_metadata::decide::brokers::{self, Kept, Registration};
 use milena_metadata::decide::directories;
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal};
+use milena_replica_manager::data_dirs::DataDirs;
 use milena_wire::Uuid;
 use tokio::time::Instant;
 use tracing::warn;
-
-use crate::controller::liveness::Liveness;
-use crate::controller::{ChangeError, Controller, Members, levels};
-use crate::error::Explained;
-use crate::random;
-use crate::replicas::data_dirs::DataDirs;
 
 /// Pause before the registration is repeated if a live predecessor prevents it.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -52,7 +51,7 @@ impl<'a> BrokerRegistration<'a> {
         Self {
             config,
             meta,
-            incarnation: random::uuid(),
+            incarnation: milena_random::uuid(),
             endpoints,
             peer_address,
             data_dirs,

@@ -2,26 +2,26 @@
 
 use std::sync::{Arc, Mutex};
 
+use milena_cluster::{Committed, Controller};
 use milena_config::BrokerConfig;
 use milena_metadata::{BrokerEpoch, BrokerId};
 use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
+use milena_replica_manager::applier::Applier;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::partitions::Partitions;
+use milena_replica_manager::replication::{
+    Feeder, FetcherContext, Fetchers, IsrQueue, IsrUpdater, ReplicationQuota, Side,
+};
+use milena_replica_manager::strays::StrayService;
+use milena_server_common::memory;
+use milena_server_common::memory_budget::MemoryBudget;
+use milena_server_common::settings::Settings;
+use milena_server_common::view::View;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::controller::{Committed, Controller};
-use crate::memory;
-use crate::memory_budget::MemoryBudget;
 use crate::node::formation::Peering;
-use crate::replicas::applier::Applier;
-use crate::replicas::data_dirs::DataDirs;
-use crate::replicas::partitions::Partitions;
-use crate::replicas::replication::{
-    Feeder, FetcherContext, Fetchers, IsrKeeper, IsrQueue, ReplicationQuota, Side,
-};
-use crate::replicas::strays::StrayService;
-use crate::settings::Settings;
-use crate::view::View;
 
 /// What the replicas need.
 pub(crate) struct ReplicaParts<'a> {
@@ -44,7 +44,7 @@ pub(crate) struct Replicas {
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) applier: Arc<Applier>,
     /// Requests changes of the ISR.
-    pub(crate) isr_keeper: IsrKeeper,
+    pub(crate) isr_updater: IsrUpdater,
 }
 
 impl Replicas {
@@ -86,7 +86,7 @@ impl Replicas {
             unopened: Mutex::default(),
             damaged: Mutex::default(),
         });
-        let isr_keeper = IsrKeeper {
+        let isr_updater = IsrUpdater {
             queue: isr,
             // A queue of its own, because producers wait for these changes.
             controller: parts.controller.with_own_queue(),
@@ -94,6 +94,6 @@ impl Replicas {
             broker,
             broker_epoch: epoch,
         };
-        Self { partitions, applier, isr_keeper }
+        Self { partitions, applier, isr_updater }
     }
 }

@@ -7,18 +7,18 @@ use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use milena_config::load::Loaded;
+use milena_listeners::sockets;
 use milena_metadata::Endpoint;
+use milena_operations::http::pages::HttpPages;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 use tracing::{debug, info};
 
-use crate::network::listeners;
 use crate::node::broker::Broker;
 use crate::node::controller_role;
 use crate::node::first_users::{self, FirstUsers};
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
-use crate::operations::http::pages::HttpPages;
-use crate::task;
 
 /// A running node.
 pub struct Server {
@@ -48,7 +48,7 @@ impl Server {
         let began = Instant::now();
         let is_broker = loaded.broker.roles().broker;
         // Bound first, so that a port that is in use is reported at once.
-        let bound = if is_broker { listeners::bind(&loaded.broker)? } else { Vec::new() };
+        let bound = if is_broker { sockets::bind(&loaded.broker)? } else { Vec::new() };
         let mut member = Member::join(&loaded, control).await?;
         let users = FirstUsers { administrator: loaded.first_user, others: loaded.other_users };
         let role = match is_broker {

@@ -3,21 +3,22 @@
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
+use milena_listeners::peer::credentials::Proving;
+use milena_listeners::peer::node_port::NodePort;
+use milena_listeners::sockets::{self, ListenError};
+use milena_operations::http;
 use milena_peer::Addresses;
+use milena_server_common::access::Access;
+use milena_server_common::view::View;
 
-use super::formation::{NodePort, Proving};
 use super::start;
-use crate::access::Access;
-use crate::network::listeners::{self, ListenError};
-use crate::operations::http;
-use crate::view::View;
 
 /// How the port for other nodes is protected at the next start; `None` if the node opens none.
 ///
 /// # Errors
 /// The one with which the node would refuse to start.
 pub fn check_security(config: &BrokerConfig) -> Result<Option<NodePort>, ListenError> {
-    listeners::check(config)?;
+    sockets::check(config)?;
     http::check(config)?;
     Access::new(config, Arc::new(View::new(Arc::default())))?;
     if config.quorum().listen.is_none() {

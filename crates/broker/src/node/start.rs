@@ -7,20 +7,19 @@ use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use milena_cluster::Explained;
+use milena_cluster::MembersError;
 use milena_config::BrokerConfig;
+use milena_listeners::peer::node_port::EarlierRun;
+use milena_listeners::sockets::ListenError;
 use milena_log::{LastShutdown, MetaProperties};
+use milena_replica_manager::data_dir::DataDir;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_server_common::access::AccessError;
+use milena_server_common::clock;
 use tracing::{error, info, warn};
 
-use crate::access::AccessError;
-use crate::clock;
-use crate::controller::MembersError;
-use crate::error::Explained;
-use crate::network::listeners::ListenError;
-use crate::node::formation::EarlierRun;
 use crate::node::formation::FormingError;
-use crate::random;
-use crate::replicas::data_dir::DataDir;
-use crate::replicas::data_dirs::DataDirs;
 
 pub(crate) use identity::restore_meta;
 
@@ -273,7 +272,7 @@ fn check_others(first: &DataDir, others: &[DataDir], config: &BrokerConfig) -> R
     // id.
     match own {
         Some(own) if own.directory_id.is_empty() && !others.is_empty() => {
-            let named = MetaProperties { directory_id: random::uuid().to_string(), ..own };
+            let named = MetaProperties { directory_id: milena_random::uuid().to_string(), ..own };
             first.format(&named).map_err(StartError::data_dir(first.root()))
         }
         _ => Ok(()),

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
+use milena_cluster::Committed;
+use milena_cluster::liveness::{Liveness, broker};
+use milena_cluster::raft_leadership::transfer;
 use milena_metadata::{BrokerId, Image};
 use milena_quorum::{GroupHandle, GroupId, NodeId};
 use tokio_util::sync::CancellationToken;
-
-use crate::controller::Committed;
-use crate::controller::liveness::{Liveness, broker};
-use crate::controller::raft_leadership::transfer;
 
 /// How long such a broker may lead. Most starts are finished by then, and an extra election costs clients as much.
 const GRACE_TIME: Duration = Duration::from_millis(200);
@@ -63,7 +62,7 @@ mod tests {
     use milena_metadata::records::BrokerChanged;
 
     use super::*;
-    use crate::testing::registered;
+    use milena_server_common::testing::registered;
 
     #[test]
     fn unregistered_and_fenced_brokers_must_not_lead() {

@@ -158,7 +158,17 @@ fn a_setting_said_to_be_obeyed_is_read_somewhere() {
 #[test]
 fn a_setting_that_the_broker_reads_is_not_said_to_come_later() {
     let mut code = String::new();
-    read_sources(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker/src"), &mut code);
+    let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let manifest = std::fs::read_to_string(crates.join("broker/Cargo.toml")).unwrap();
+    // The broker, and those of its parts that run on its runtime.
+    let parts =
+        manifest.lines().filter_map(|line| line.strip_prefix("milena-")?.strip_suffix(".workspace = true"));
+    let is_shell = |part: &&str| {
+        std::fs::read_to_string(crates.join(part).join("Cargo.toml")).unwrap().contains("tokio")
+    };
+    for part in parts.filter(is_shell).chain(["broker", "formatting"]) {
+        read_sources(&crates.join(part).join("src"), &mut code);
+    }
     let read: Vec<_> = all_rows()
         .filter(|row| row.effect == Effect::Later && code.contains(&format!(".{}()", row.accessor)))
         // The page of metrics has that name, too.

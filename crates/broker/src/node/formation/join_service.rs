@@ -4,6 +4,8 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_cluster::answer_of;
+use milena_cluster::{Committed, members, raft_status, releases};
 use milena_metadata::{BrokerId, Command};
 use milena_peer::message::{
     Applied, ChangeMembersRequest, ChangeMembersResponse, HelloRequest, HelloResponse, NotLeader, Peer,
@@ -15,8 +17,6 @@ use milena_quorum::{GroupHandle, NodeId, ProposeError, Proposer, ReadError};
 use milena_wire::Uuid;
 
 use super::Newcomer;
-use crate::controller::answer_of;
-use crate::controller::{Committed, levels, members, raft_status};
 
 /// Longest wait for a Raft group on behalf of another node, which then asks again.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -172,7 +172,7 @@ impl JoinService {
 #[async_trait]
 impl Controlled for JoinService {
     async fn hello(&self, request: HelloRequest) -> Option<HelloResponse> {
-        let own = levels::own();
+        let own = releases::own();
         let mut answer = HelloResponse {
             node: self.node.0,
             incarnation: self.incarnation.0.to_vec().into(),

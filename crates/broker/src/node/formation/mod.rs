@@ -3,12 +3,8 @@
 //!
 //! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
 
-mod credentials;
-mod credentials_error;
 mod duplicate_node;
 pub(crate) mod join_service;
-mod node_certificates;
-mod node_port;
 mod own_port;
 mod peering;
 mod verdict;
@@ -24,19 +20,12 @@ use futures_util::future::join_all;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_log::MetaProperties;
+use milena_operations::http::progress::Progress;
 use milena_peer::message::{Peer, Stage};
+use milena_replica_manager::data_dir::DataDir;
 use tracing::{info, warn};
 
-use crate::operations::http::progress::Progress;
-use crate::random;
-use crate::replicas::data_dir::DataDir;
-
-pub use credentials::NodeProof;
-pub(crate) use credentials::Proving;
-pub use credentials_error::CredentialsError;
 pub(crate) use join_service::{JoinService, StartState};
-pub(crate) use node_port::listeners_ask_for_protection;
-pub use node_port::{EarlierRun, NodePort};
 pub(crate) use peering::Peering;
 pub use verdict::Refusal;
 pub(crate) use verdict::{Answer, Newcomer, Verdict, judge, list};
@@ -88,8 +77,8 @@ pub(crate) fn alone(
     let meta = match data_dir.meta()? {
         Some(meta) => meta,
         None => {
-            let cluster_id = cluster_id.map_or_else(|| random::uuid().to_string(), str::to_owned);
-            format(data_dir, &cluster_id, node_id, &random::uuid().to_string())?
+            let cluster_id = cluster_id.map_or_else(|| milena_random::uuid().to_string(), str::to_owned);
+            format(data_dir, &cluster_id, node_id, &milena_random::uuid().to_string())?
         }
     };
     Ok(Membership { meta, founders: Vec::new() })
@@ -124,7 +113,7 @@ pub(crate) async fn with_peers(
         node: node_id as u64,
         incarnation: peering.join_service.incarnation,
         wanted,
-        proposal: random::uuid().to_string(),
+        proposal: milena_random::uuid().to_string(),
         voters,
         address: peering.join_service.address.clone(),
         may_vote: config.roles().controller,

@@ -8,9 +8,8 @@ use std::time::Duration;
 use milena_config::BrokerConfig;
 use milena_config::listeners::is_any;
 use milena_config::quorum::split_address;
+use milena_listeners::sockets::{self, ListenError};
 use tracing::info;
-
-use crate::network::listeners::{self, ListenError};
 
 /// Longest wait for the name resolution of a controller.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -22,7 +21,7 @@ pub(super) async fn open(
     host: &str,
     port: u16,
 ) -> Result<(Vec<TcpListener>, u16), ListenError> {
-    let open = |port| listeners::open_for_peers(host, port, listeners::wildcard(config, port));
+    let open = |port| sockets::open_for_peers(host, port, sockets::wildcard(config, port));
     if config.roles().controller {
         return open(port);
     }

@@ -4,22 +4,24 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use milena_cluster::Committed;
 use milena_config::BrokerConfig;
 use milena_config::quorum::join_address;
+use milena_listeners::peer::credentials::Proving;
+use milena_listeners::peer::node_certificates::Certificates;
+use milena_listeners::peer::node_port::{EarlierRun, NodePort};
+use milena_listeners::sockets::{self, ListenError};
 use milena_peer::security::{Credentials, Mode};
 use milena_peer::{Addresses, Identity, PeerConfig, PeerSecurity, Peers, Routes, serve_on};
 use milena_quorum::{Inbound, NodeId};
+use milena_server_common::task;
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use super::node_certificates::Certificates;
-use super::{EarlierRun, JoinService, NodePort, Proving, own_port};
-use crate::controller::Committed;
-use crate::network::listeners::{self, ListenError};
-use crate::task;
+use crate::node::formation::{JoinService, own_port};
 
 /// Longest wait for connections of other nodes to close when this one stops.
 const CLOSING: Duration = Duration::from_millis(200);
@@ -145,7 +147,7 @@ fn own_address(host: &str, known_as: Option<&str>, sockets: &[std::net::TcpListe
     let is_any = |address: SocketAddr| address.ip().is_unspecified();
     let everywhere = sockets.iter().any(|socket| socket.local_addr().is_ok_and(is_any));
     match everywhere {
-        true => join_address(known_as.unwrap_or(&listeners::machine_name()), port),
+        true => join_address(known_as.unwrap_or(&sockets::machine_name()), port),
         false => join_address(host, port),
     }
 }

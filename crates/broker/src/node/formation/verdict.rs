@@ -265,5 +265,5 @@ pub(crate) fn list(voters: &[Peer]) -> String {
     if voters.is_empty() {
         return "empty".to_owned();
     }
-    voters.iter().map(|voter| format!("{}@{}", voter.node, voter.address)).collect::<Vec<_>>().join(",")
+    milena_formatting::voter_list(voters.iter().map(|voter| (voter.node, voter.address.as_str())))
 }

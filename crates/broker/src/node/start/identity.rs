@@ -6,12 +6,12 @@ use milena_config::BrokerConfig;
 use milena_log::MetaProperties;
 use milena_metadata::{BrokerId, Image};
 use milena_quorum::OpenError;
+use milena_replica_manager::data_dir::DataDir;
 use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::StartError;
 use crate::node::quorum;
-use crate::replicas::data_dir::DataDir;
 
 /// Restores `meta.properties` in the directory with the metadata log, if it is missing.
 pub(crate) async fn restore_meta(

@@ -1,0 +1,67 @@
+//! Tracks how far each broker has applied the metadata. A change is answered only when every live broker knows it, so that
+//! no broker answers with an "unknown topic" error for a new topic.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::{BrokerEpoch, BrokerId, Image};
+use tokio::sync::watch;
+
+/// The applied index of each broker, from its latest heartbeat.
+#[derive(Debug, Default)]
+pub struct AppliedEverywhere {
+    reported: watch::Sender<BTreeMap<BrokerId, (BrokerEpoch, u64)>>,
+}
+
+impl AppliedEverywhere {
+    /// Records that a broker has applied everything up to `index` in this broker epoch.
+    pub fn report(&self, id: BrokerId, epoch: BrokerEpoch, index: u64) {
+        self.reported.send_if_modified(|reported| {
+            let newer = (epoch, index);
+            let known = reported.entry(id).or_insert(newer);
+            let is_news = *known < newer;
+            if is_news {
+                *known = newer;
+            }
+            is_news
+        });
+    }
+
+    /// Waits until every live broker except `me` has applied `index`, ignoring brokers that are fenced in the meantime.
+    /// `image` returns the latest metadata, and `changes` reports newer versions.
+    pub async fn wait(
+        &self,
+        me: BrokerId,
+        index: u64,
+        image: impl Fn() -> std::sync::Arc<Image>,
+        mut changes: watch::Receiver<u64>,
+    ) {
+        let mut reported = self.reported.subscribe();
+        loop {
+            changes.borrow_and_update();
+            let all = is_everywhere(&reported.borrow_and_update(), &image(), me, index);
+            if all {
+                return;
+            }
+            let changed = tokio::select! {
+                changed = reported.changed() => changed,
+                changed = changes.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether every live broker has applied `index`. Brokers without any heartbeat so far are ignored.
+fn is_everywhere(
+    reported: &BTreeMap<BrokerId, (BrokerEpoch, u64)>,
+    image: &Image,
+    me: BrokerId,
+    index: u64,
+) -> bool {
+    image.live_brokers().filter(|broker| broker.id != me).all(|broker| match reported.get(&broker.id) {
+        Some((epoch, applied)) => *epoch < broker.epoch || *applied >= index,
+        None => true,
+    })
+}

@@ -1,0 +1,25 @@
+//! A node's handle on its cluster: the committed metadata and changes of it, the members and leaders of the Raft groups,
+//! and which other nodes are alive.
+//!
+//! Any node uses these. The tasks of the active controller are in `milena-controller`, and `milena-metadata` decides.
+
+mod applied_everywhere;
+pub mod client_service;
+mod cluster;
+mod explained;
+pub mod liveness;
+mod machine;
+pub mod members;
+mod metadata_changes;
+pub mod peer_security;
+pub mod raft_leadership;
+pub mod raft_status;
+pub mod releases;
+
+pub use applied_everywhere::AppliedEverywhere;
+pub use cluster::Cluster;
+pub use explained::Explained;
+pub use machine::{ClusterMachine, Committed, unreadable};
+pub use members::Members;
+pub use members::MembersError;
+pub use metadata_changes::{ChangeError, Controller, answer_of};

@@ -1,0 +1,162 @@
+//! Failure detection for the rest of the broker: whether other brokers are alive, the leader lease, and how far each
+//! broker has applied the metadata.
+//!
+//! `milena_peer::liveness` sends heartbeats and judges peers. `milena-controller` starts it, and connects it with the
+//! metadata and with Raft.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_config::BrokerConfig;
+use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image};
+use milena_peer::liveness::{Health, Incarnation, Lease, PeerHealth, Saying, Verdict, Wants};
+use milena_quorum::NodeId;
+use milena_wire::Uuid;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// How long Metadata responses that name a dead broker are held back until the controller has fenced it.
+const FENCING_DELAY: Duration = Duration::from_secs(1);
+
+/// Heartbeats and verdicts on peers. Clones share the same state.
+#[derive(Clone)]
+pub struct Liveness {
+    peers: milena_peer::liveness::Liveness,
+    me: BrokerId,
+    incarnation: Incarnation,
+}
+
+impl Liveness {
+    /// The handle of node `me`, whose heartbeats `peers` sends.
+    pub fn new(peers: milena_peer::liveness::Liveness, me: BrokerId, incarnation: Incarnation) -> Self {
+        Self { peers, me, incarnation }
+    }
+
+    /// Asks to be unfenced from now on. The broker is registered with `epoch` and ready.
+    pub fn request_unfencing(&self, epoch: BrokerEpoch) {
+        self.peers.say(|saying| {
+            saying.broker_epoch = epoch.0;
+            saying.wants = Wants::Unfenced;
+        });
+    }
+
+    /// The state of all other brokers, with notifications of changes, by node id.
+    pub fn peers(&self) -> watch::Receiver<Health> {
+        self.peers.health()
+    }
+
+    /// The state of all nodes, including this one as its peers would see it.
+    pub fn all(&self) -> BTreeMap<BrokerId, PeerHealth> {
+        let peers = self.peers();
+        let mut health: BTreeMap<_, _> =
+            peers.borrow().iter().map(|(id, peer)| (broker(*id), peer.clone())).collect();
+        let me = PeerHealth {
+            incarnation: Some(self.incarnation),
+            saying: self.peers.saying(),
+            verdict: Verdict::Alive,
+            ..PeerHealth::default()
+        };
+        health.insert(self.me, me);
+        health
+    }
+
+    /// Brokers that probably are dead but not fenced yet: found dead a moment ago, or without heartbeats or connections
+    /// while this is being verified. If the controller does not fence such a broker, it is left out after [`FENCING_DELAY`].
+    pub fn dying(&self) -> Vec<BrokerId> {
+        let health = self.peers.health();
+        let health = health.borrow();
+        let is_dying = |(id, peer): &(&NodeId, &PeerHealth)| {
+            let (silence, session) = self.peers.silence(**id);
+            let is_suspect = peer.verdict.is_dead() || peer.doubted || silence > session / 2;
+            is_suspect && silence < session + FENCING_DELAY
+        };
+        health.iter().filter(is_dying).map(|(id, _)| broker(*id)).collect()
+    }
+
+    /// Live brokers of `image` whose registered processes are not alive, or were replaced by others. Waits until the
+    /// state of all is known, at most for `patience`; brokers that are unknown by then count as gone.
+    pub async fn gone(&self, image: &Image, patience: Duration) -> Vec<(BrokerId, Uuid)> {
+        let others: Vec<_> = image.live_brokers().filter(|broker| broker.id != self.me).collect();
+        let verdict =
+            |health: &Health, id| health.get(&node(id)).map_or(Verdict::Unknown, |peer| peer.verdict);
+        let mut peers = self.peers.health();
+        let all_known = peers
+            .wait_for(|health| others.iter().all(|broker| verdict(health, broker.id) != Verdict::Unknown));
+        let _ = timeout(patience, all_known).await.map(drop);
+        let health = self.peers.health().borrow().clone();
+        let lives = |broker: &Broker| {
+            verdict(&health, broker.id) == Verdict::Alive
+                && health[&node(broker.id)].incarnation == Some(Incarnation(broker.incarnation.0))
+        };
+        others.iter().filter(|broker| !lives(broker)).map(|broker| (broker.id, broker.incarnation)).collect()
+    }
+
+    /// Contacts brokers in parallel to check whether they are alive.
+    pub async fn look(&self, brokers: impl IntoIterator<Item = BrokerId>) {
+        let others = brokers.into_iter().filter(|id| *id != self.me);
+        join_all(others.map(|id| self.peers.look(node(id)))).await;
+    }
+
+    /// Whether another node is alive.
+    pub fn lives(&self, id: BrokerId) -> bool {
+        let health = self.peers.health();
+        health.borrow().get(&node(id)).is_some_and(|peer| peer.verdict == Verdict::Alive)
+    }
+
+    /// Whether another broker is alive and has started.
+    pub fn serves(&self, id: BrokerId) -> bool {
+        let health = self.peers.health();
+        let health = health.borrow();
+        let peer = health.get(&node(id));
+        peer.is_some_and(|peer| peer.verdict == Verdict::Alive && peer.saying.wants == Wants::Unfenced)
+    }
+
+    /// The leader lease of this broker: check it before every append and every acknowledgement.
+    pub fn lease(&self) -> Arc<Lease> {
+        self.peers.lease()
+    }
+
+    /// Reports how long the disk has finished no write; zero if that is within the limit.
+    pub fn disk_stalled(&self, stalled: Duration) {
+        let ms = u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX);
+        self.peers.say(|saying| saying.disk_still_ms = ms);
+    }
+
+    /// Reports whether the disk is full.
+    pub fn is_full(&self, full: bool) {
+        self.peers.say(|saying| saying.disk_full = full);
+    }
+
+    /// Reports that the broker is shutting down and should not be unfenced.
+    pub fn leave(&self) {
+        self.peers.say(|saying| saying.wants = Wants::Shutdown);
+    }
+
+    /// The heartbeats, for the controller's tasks.
+    pub fn beats(&self) -> &milena_peer::liveness::Liveness {
+        &self.peers
+    }
+
+    /// The state that this broker reports in its heartbeats.
+    pub fn saying(&self) -> Saying {
+        self.peers.saying()
+    }
+}
+
+/// The configured session time-out, if there is one; it replaces the time-out derived from measured delays.
+pub fn configured_session(config: &BrokerConfig) -> Option<Duration> {
+    let ms = config.broker_session_timeout_ms().max(0) as u64;
+    config.is_set("broker.session.timeout.ms").then(|| Duration::from_millis(ms))
+}
+
+/// A broker's id in Raft and between peers.
+pub fn node(id: BrokerId) -> NodeId {
+    NodeId(u64::try_from(id.0).unwrap_or(u64::MAX))
+}
+
+/// A node's id in Kafka's protocol.
+pub fn broker(node: NodeId) -> BrokerId {
+    BrokerId(i32::try_from(node.0).unwrap_or(-1))
+}

@@ -1,0 +1,71 @@
+//! Says what each broker does, from the metadata and the heartbeats by which the controller fences. Pure. The balancer,
+//! `cluster health`, the doctor and the console all go by it.
+
+use std::collections::BTreeMap;
+
+use milena_metadata::decide::broker_lists::BrokerList;
+use milena_metadata::{Broker, BrokerId, Image};
+use milena_peer::liveness::{PeerHealth, Verdict, Wants};
+use milena_reports::{BrokerCondition, BrokerReport};
+
+/// All registered brokers. `health` is empty on a single node.
+pub fn of_all(image: &Image, health: &BTreeMap<BrokerId, PeerHealth>) -> Vec<BrokerReport> {
+    let drained = BrokerList::Drain.read(image);
+    let holds_replicas =
+        |id| image.topics().flat_map(|topic| &topic.partitions).any(|it| it.replicas.contains(&id));
+    let report = |broker: &Broker| BrokerReport {
+        id: broker.id.0,
+        condition: condition(broker.fenced, broker.in_controlled_shutdown, health.get(&broker.id)),
+        drained: drained.contains(&broker.id) && !holds_replicas(broker.id),
+    };
+    image.brokers().map(|broker| report(broker)).collect()
+}
+
+fn condition(is_fenced: bool, in_controlled_shutdown: bool, peer: Option<&PeerHealth>) -> BrokerCondition {
+    let (verdict, saying) = peer.map(|it| (it.verdict, it.saying)).unwrap_or_default();
+    let is_leaving = saying.wants == Wants::Shutdown;
+    match verdict {
+        Verdict::Dead(_) if is_leaving || in_controlled_shutdown => BrokerCondition::Stopped,
+        Verdict::Dead(_) => BrokerCondition::Down,
+        _ if is_leaving || (in_controlled_shutdown && !is_fenced) => BrokerCondition::ShuttingDown,
+        _ if !is_fenced => BrokerCondition::Up,
+        Verdict::Unknown => BrokerCondition::Unknown,
+        Verdict::Alive if saying.disk_full => BrokerCondition::DiskFull,
+        Verdict::Alive if saying.disk_still_ms > 0 => BrokerCondition::DiskStandsStill,
+        Verdict::Alive => BrokerCondition::Starting,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_peer::liveness::{Cause, Saying};
+
+    use super::*;
+
+    #[test]
+    fn fenced_broker_is_down_only_if_its_process_is() {
+        use BrokerCondition::{
+            DiskFull, DiskStandsStill, Down, ShuttingDown, Starting, Stopped, Unknown, Up,
+        };
+        let usual = Saying { wants: Wants::Unfenced, ..Saying::default() };
+        let (full, leaving) =
+            (Saying { disk_full: true, ..usual }, Saying { wants: Wants::Shutdown, ..usual });
+        let (alive, dead) = (Verdict::Alive, Verdict::Dead(Cause::Refused));
+        for (is_fenced, verdict, saying, want) in [
+            (false, alive, usual, Up),
+            (true, alive, full, DiskFull),
+            (true, dead, full, Down),
+            (true, alive, Saying { disk_still_ms: 20_000, ..usual }, DiskStandsStill),
+            (true, alive, Saying::default(), Starting),
+            (false, alive, leaving, ShuttingDown),
+            (true, dead, leaving, Stopped),
+            // Without a majority of voters no broker is fenced.
+            (false, dead, usual, Down),
+            (true, Verdict::Unknown, Saying::default(), Unknown),
+        ] {
+            let peer = PeerHealth { verdict, saying, ..PeerHealth::default() };
+            assert_eq!(condition(is_fenced, false, Some(&peer)), want, "{peer:?}");
+        }
+        assert_eq!(condition(false, false, None), Up);
+    }
+}

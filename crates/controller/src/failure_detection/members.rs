@@ -1,0 +1,74 @@
+//! Keeps failure detection in step with the metadata.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_cluster::liveness::{Liveness, broker, node};
+use milena_cluster::{AppliedEverywhere, Committed};
+use milena_metadata::BrokerEpoch;
+use milena_quorum::GroupHandle;
+use milena_server_common::view::View;
+use tokio_util::sync::CancellationToken;
+
+/// Monitors every registered broker and every voter, until `shutdown`. Ends the lease when this broker is fenced.
+pub(super) async fn follow(
+    liveness: Liveness,
+    committed: Committed,
+    cluster: GroupHandle,
+    shutdown: CancellationToken,
+) {
+    let mut images = committed.changes();
+    let mut leader = cluster.leader();
+    loop {
+        images.borrow_and_update();
+        leader.borrow_and_update();
+        let image = committed.image();
+        let status = cluster.status();
+        let mut peers: BTreeSet<_> = image.brokers().map(|broker| node(broker.id)).collect();
+        peers.extend(status.voters);
+        peers.extend(status.learners);
+        liveness.beats().watch(peers);
+        if image
+            .broker(broker(cluster.node_id()))
+            .is_some_and(|me| me.fenced && me.epoch.0 == liveness.saying().broker_epoch)
+        {
+            liveness.lease().end();
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            changed = images.changed() => if changed.is_err() { return },
+            changed = leader.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Reports in heartbeats which metadata this broker has applied.
+pub(super) async fn say_applied(liveness: Liveness, view: Arc<View>, shutdown: CancellationToken) {
+    let mut indexes = view.indexes();
+    loop {
+        let index = *indexes.borrow_and_update();
+        liveness.beats().say(|saying| saying.applied = index);
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            changed = indexes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Records how far the other brokers have applied the metadata.
+pub async fn report_applied(
+    liveness: Liveness,
+    everywhere: Arc<AppliedEverywhere>,
+    shutdown: CancellationToken,
+) {
+    let mut health = liveness.peers();
+    loop {
+        for (id, peer) in health.borrow_and_update().iter() {
+            everywhere.report(broker(*id), BrokerEpoch(peer.saying.broker_epoch), peer.saying.applied);
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            changed = health.changed() => if changed.is_err() { return },
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The cluster's level: sets the first one, raises it automatically, and refuses nodes that do not know it.
+//!
+//! `milena_metadata::decide::upgrade` decides when the level can rise.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_cluster::releases::{ask, ask_one, own};
+use milena_cluster::{ChangeError, Committed, Controller, Members};
+use milena_config::BrokerConfig;
+use milena_levels::{FEATURE, Level};
+use milena_metadata::decide::features::{self, FeatureUpdate, UpgradeType};
+use milena_metadata::decide::upgrade;
+use milena_metadata::{BrokerId, Image, Refusal};
+use milena_peer::Identity;
+use milena_quorum::GroupStatus;
+use milena_server_common::settings::Settings;
+use tracing::{info, warn};
+
+/// Longest wait for all founders of a cluster, which start at about the same time.
+const FOUNDERS: Duration = Duration::from_secs(1);
+/// Before a founder that did not answer is asked again.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Interval at which the controller checks whether to raise the level.
+const LOOK: Duration = Duration::from_secs(10);
+
+/// Gives a new cluster its id and its level. Every node calls this before it registers, so a late founder has raised the
+/// level by the time it is ready: clients take the refusal of a group protocol as final.
+pub async fn format(
+    members: &Members,
+    controller: &Controller,
+    config: &BrokerConfig,
+    cluster_id: &str,
+) -> Result<(), ChangeError<Refusal>> {
+    let level = of_new_cluster(members, &controller.image()).await;
+    controller.change(|image| Ok(features::format(image, cluster_id, level))).await?;
+    if upgrade::awaits_founder(&controller.image()) && config.upgrade_finalize() == "auto" {
+        raise(members, controller, Duration::ZERO).await;
+    }
+    Ok(())
+}
+
+/// The first level of a new cluster: the newest that all founders know, or [`Level::FIRST`] for the time being if one does
+/// not answer. `None` if one is of the first release, which knows no levels.
+async fn of_new_cluster(members: &Members, image: &Image) -> Option<Level> {
+    if image.cluster_id().is_some() {
+        return None;
+    }
+    let asking = async {
+        loop {
+            // `coordination` has no other members, and its first election may take longer than this wait.
+            let GroupStatus { voters, learners, .. } = members.groups[0].status();
+            let founders = join_all(voters.union(&learners).map(|node| ask_one(members, *node))).await;
+            // The status of a node that has just joined may not name any member yet.
+            if !founders.is_empty() && founders.iter().all(|founder| founder.said.is_some()) {
+                return founders;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    let Ok(founders) = tokio::time::timeout(FOUNDERS, asking).await else { return Some(Level::FIRST) };
+    let known = founders.iter().filter_map(|it| Some(it.said.as_ref()?.newest)).min();
+    known.map(|known| known.min(Level::NEWEST)).filter(|known| *known > Level::FIRST)
+}
+
+/// Keeps `identity` up to date, by which calls from nodes that do not know the cluster's level are refused.
+pub async fn guard(committed: Committed, identity: Identity) {
+    let mut changes = committed.changes();
+    loop {
+        changes.borrow_and_update();
+        identity.write_at(committed.image().level());
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Raises the level while this node is the controller, unless `milena.upgrade.finalize` is `manual`. Each node tells how
+/// long its process has run, so no timer has to survive a change of the controller.
+pub async fn raise_when_due(
+    members: Members,
+    committed: Committed,
+    controller: Controller,
+    settings: Arc<Settings>,
+) {
+    let mut changes = committed.changes();
+    loop {
+        // An idle node does nothing.
+        if committed.image().level() >= Level::NEWEST {
+            if changes.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        tokio::time::sleep(LOOK).await;
+        let after = Duration::from_millis(settings.broker().upgrade_finalize_after_ms().max(0) as u64);
+        let after = upgrade::patience(&committed.image(), after);
+        let leads = members.groups[0].leader().borrow().is_self;
+        if !leads || settings.broker().upgrade_finalize() != "auto" || own().up_for < after {
+            continue;
+        }
+        raise(&members, &controller, after).await;
+    }
+}
+
+/// Raises the level if every node knows the next one and has run for `after`.
+async fn raise(members: &Members, controller: &Controller, after: Duration) {
+    let image = controller.image();
+    let asked = ask(members, &image).await;
+    let Some(level) = upgrade::due(&image, &asked, after) else { return };
+    let update = [FeatureUpdate { name: FEATURE.to_owned(), level: level.0, upgrade: UpgradeType::Upgrade }];
+    let node = BrokerId(members.groups[0].node_id().0 as i32);
+    match controller.change(|image| features::update(image, node, &update, &asked, false)).await {
+        Ok(_) => info!(%level, "every node knows the next level; the cluster writes at it from now on"),
+        Err(error) => warn!(%level, %error, "the cluster's level was not raised"),
+    }
+}

@@ -1,0 +1,17 @@
+//! The tasks of the active controller (fencing, leader elections, the balancer, levels), and failure detection.
+//!
+//! `milena-metadata` decides, and `milena-cluster` commits. No crate on the path of a request depends on this one.
+
+pub mod balancer;
+pub mod conditions;
+pub mod coordination_voters;
+pub mod expired_tokens;
+pub mod failure_detection;
+pub mod fencing;
+pub mod levels;
+pub mod peer_addresses;
+pub mod peer_mode;
+mod preferred_leaders;
+mod tasks;
+
+pub use tasks::ControllerTasks;

@@ -1,0 +1,133 @@
+//! The cluster's metadata, permissions and group settings, in the form in which the coordinator reads them.
+
+use std::sync::Arc;
+
+use milena_config::{BrokerConfig, GroupConfig};
+use milena_group::{Catalog, CatalogTopic, GroupTimings, GroupType, SharedCatalog, TopicId};
+use milena_metadata::{Image, Resource, Topic};
+use milena_security::{Acls, Client, Operation, ResourceType};
+use milena_server_common::access::Access;
+use milena_server_common::settings::Settings;
+use milena_server_common::view::View;
+use milena_wire::Uuid;
+
+/// Makes a [`Catalog`] of each image. Nothing is copied, so a cluster without consumer groups pays nothing.
+pub struct Catalogs {
+    pub(super) view: Arc<View>,
+    settings: Arc<Settings>,
+    access: Arc<Access>,
+    /// The lists of the last catalog, and how often they have changed.
+    acls: Acls,
+    acl_changes: u64,
+}
+
+impl Catalogs {
+    /// Catalogs of the topics in `view`.
+    pub fn new(view: Arc<View>, settings: Arc<Settings>, access: Arc<Access>) -> Self {
+        Self { view, settings, access, acls: Acls::default(), acl_changes: 0 }
+    }
+
+    /// Of a cluster without topics.
+    #[cfg(test)]
+    pub(super) fn empty(level: milena_levels::Level) -> Self {
+        use milena_metadata::records::FeatureSet;
+        use milena_metadata::{Command, Record, State};
+
+        let feature = FeatureSet { name: milena_levels::FEATURE.to_owned(), level: level.0 };
+        let command = Command { decided_at: 0, records: vec![Record::FeatureSet(feature)] };
+        let mut state = State::default();
+        state.apply(1, &command.encode(), &mut Default::default()).unwrap();
+        let view = Arc::new(View::new(Arc::new(state.image().clone())));
+        let settings = Settings::new(BrokerConfig::new(Default::default()).unwrap());
+        Self::new(Arc::clone(&view), Arc::new(settings), Arc::new(Access::without_rules(view)))
+    }
+
+    pub(super) fn current(&mut self) -> SharedCatalog {
+        let image = Arc::clone(&self.view.image());
+        self.acl_changes += u64::from(self.acls != *image.acls());
+        self.acls = image.acls().clone();
+        let (config, access) = (Arc::clone(&self.settings.broker()), Arc::clone(&self.access));
+        SharedCatalog(Arc::new(ImageCatalog { image, config, access, acl_changes: self.acl_changes }))
+    }
+}
+
+struct ImageCatalog {
+    image: Arc<Image>,
+    config: Arc<BrokerConfig>,
+    access: Arc<Access>,
+    acl_changes: u64,
+}
+
+impl Catalog for ImageCatalog {
+    fn index(&self) -> u64 {
+        self.image.index()
+    }
+
+    fn topics(&self) -> Box<dyn Iterator<Item = CatalogTopic<'_>> + '_> {
+        Box::new(self.image.topics().map(listed))
+    }
+
+    fn topic(&self, name: &str) -> Option<CatalogTopic<'_>> {
+        self.image.topic(name).map(listed)
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<&str> {
+        self.image.topic_by_id(Uuid(id.0)).map(|topic| &*topic.name)
+    }
+
+    fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool {
+        if !self.access.has_rules() {
+            return true;
+        }
+        let (Ok(principal), Ok(host)) = (principal.parse(), client_host.trim_start_matches('/').parse())
+        else {
+            return false;
+        };
+        self.access.shows_by(
+            &self.image,
+            &Client { principal, host },
+            Operation::Describe,
+            ResourceType::Topic,
+            topic,
+        )
+    }
+
+    fn permissions_version(&self) -> u64 {
+        self.acl_changes
+    }
+
+    fn timings(&self, group: &str, group_type: GroupType) -> GroupTimings {
+        let overrides = self.image.overrides(&Resource::Group(group.to_owned()));
+        let config = GroupConfig::resolve(&overrides, &self.config);
+        let (session_timeout_ms, interval_ms, assignment_interval_ms) = match group_type {
+            GroupType::Share => (
+                config.share_session_timeout_ms(),
+                config.share_heartbeat_interval_ms(),
+                config.share_assignment_interval_ms(),
+            ),
+            GroupType::Classic | GroupType::Consumer => (
+                config.consumer_session_timeout_ms(),
+                config.consumer_heartbeat_interval_ms(),
+                config.consumer_assignment_interval_ms(),
+            ),
+        };
+        GroupTimings {
+            session_timeout_ms,
+            heartbeat_interval_ms: match interval_ms {
+                interval_ms if interval_ms < session_timeout_ms => interval_ms,
+                // Earlier releases start with such settings, so this one does too.
+                _ => (session_timeout_ms / 3).max(1),
+            },
+            is_interval_set: GroupConfig::sets_heartbeat_interval(
+                group_type.name(),
+                &overrides,
+                &self.config,
+            ),
+            assignment_interval_ms,
+        }
+    }
+}
+
+fn listed(topic: &Topic) -> CatalogTopic<'_> {
+    CatalogTopic { name: &topic.name, id: TopicId(topic.id.0), partitions: topic.partitions.len() as i32 }
+}

@@ -1,0 +1,403 @@
+//! The state machine of the Raft group `coordination`: consumer groups and transactions in one log.
+//!
+//! They share a log so that one entry decides a transaction and the offsets committed in it. A command that begins with
+//! [`TRANSACTION`] is about transactions; all others are about groups. The keys of stored pairs show which of the two
+//! they belong to.
+
+use std::sync::{Arc, RwLock};
+
+use bytes::Bytes;
+use milena_cluster::{Committed, unreadable};
+use milena_group::Groups;
+use milena_levels::LaterRelease;
+use milena_quorum::{Changes, StateMachine, Unreadable};
+use milena_txn::{Command, KEY_PREFIX, MarkersOutcome, Settled, Transactions};
+use tokio::sync::watch;
+use tracing::error;
+
+use super::ChangedGroups;
+use crate::transactions::{Completions, DueMarkers};
+
+/// First byte of a command about transactions. No Protobuf tag begins with it, so no command about groups does.
+pub(crate) const TRANSACTION: u8 = 0;
+
+/// Result of applying a command.
+pub enum Applied {
+    /// A command about groups.
+    Group(milena_group::Answer),
+    /// A command about transactions.
+    Transaction(Decided),
+}
+
+/// Result of a command about transactions.
+pub struct Decided {
+    /// Answer of the transaction state.
+    pub(crate) answer: milena_txn::Answer,
+    /// Answer of the group state, if the command commits offsets and the transaction state has accepted it.
+    pub(crate) offsets: Option<Result<(), milena_group::Refusal>>,
+}
+
+/// The replicated state, and the notifications sent when it changes. Clones share the same state.
+#[derive(Clone, Default)]
+pub struct CoordinationState {
+    /// The replicated state of all groups.
+    pub groups: Arc<RwLock<Groups>>,
+    /// The replicated state of all transactions.
+    pub transactions: Arc<RwLock<Transactions>>,
+    /// Transactions whose markers must be sent.
+    pub due: Arc<DueMarkers>,
+    /// Requests that wait for a transaction to complete.
+    pub completions: Completions,
+    /// Groups whose committed offsets have changed.
+    pub moved: Arc<ChangedGroups>,
+    /// Signals that a share group starts elsewhere, or that the Raft group `share` is further in its formation.
+    pub share_starts: watch::Sender<()>,
+}
+
+/// Applies the log of the Raft group to [`CoordinationState`].
+pub struct CoordinationMachine {
+    state: CoordinationState,
+    /// Has the level at which the cluster writes.
+    metadata: Committed,
+}
+
+/// A decoded command of either kind.
+enum Read {
+    Group(milena_group::Command),
+    Transaction {
+        command: Command,
+        /// The offsets, where the command commits some.
+        offsets: Option<milena_group::Command>,
+    },
+}
+
+impl Read {
+    /// Decodes all of a command, so that none of it is applied if a part cannot be read.
+    fn new(command: &Bytes) -> Result<Self, String> {
+        let group =
+            |bytes: &Bytes| milena_group::Command::decode(bytes.clone()).map_err(|error| error.to_string());
+        if command.first() != Some(&TRANSACTION) {
+            return group(command).map(Self::Group);
+        }
+        let command = Command::decode(command.slice(1..)).map_err(|error| error.to_string())?;
+        let offsets = match &command {
+            Command::CommitOffsets(commit) => Some(group(&commit.group_command)?),
+            _ => None,
+        };
+        Ok(Self::Transaction { command, offsets })
+    }
+}
+
+impl CoordinationMachine {
+    /// A state machine that keeps `state` up to date.
+    pub fn new(state: CoordinationState, metadata: Committed) -> Self {
+        Self { state, metadata }
+    }
+
+    /// The error for something that a later release wrote.
+    fn unreadable(&self, found: String) -> Unreadable {
+        unreadable(LaterRelease { cluster: self.metadata.image().level(), found })
+    }
+
+    fn apply_transaction(
+        &mut self,
+        index: u64,
+        command: &Command,
+        offsets: Option<&milena_group::Command>,
+        changes: &mut Changes,
+    ) -> Applied {
+        let applied = self.state.transactions.write().unwrap().apply(index, command, changes);
+        // The same log entry decides whether the offsets are committed.
+        if let Some(Settled { producer, groups: names, commit }) = &applied.settled {
+            let mut groups = self.state.groups.write().unwrap();
+            let names = names.iter().map(String::as_str);
+            groups.settle(names, producer.producer_id, producer.epoch, *commit, changes);
+        }
+        let offsets = match (offsets, &applied.answer) {
+            (Some(offsets), milena_txn::Answer::OffsetsAdmitted(Ok(()))) => {
+                Some(self.store_offsets(index, offsets, changes))
+            }
+            _ => None,
+        };
+        self.signal(command, &applied.answer);
+        Applied::Transaction(Decided { answer: applied.answer, offsets })
+    }
+
+    /// Stores the offsets of a commit that the transaction state has accepted.
+    fn store_offsets(
+        &mut self,
+        index: u64,
+        offsets: &milena_group::Command,
+        changes: &mut Changes,
+    ) -> Result<(), milena_group::Refusal> {
+        match self.state.groups.write().unwrap().apply(index, offsets, changes) {
+            milena_group::Answer::OffsetsPending(outcome) => outcome,
+            other => {
+                error!(index, ?other, "unexpected group command in a transactional offset commit");
+                Err(milena_group::Refusal::CoordinatorNotAvailable)
+            }
+        }
+    }
+
+    /// Notifies the tasks that act on the change.
+    fn signal(&self, command: &Command, answer: &milena_txn::Answer) {
+        match command {
+            Command::InitProducerId(milena_txn::InitProducerId { transactional_id, .. })
+            | Command::EndTransaction(milena_txn::EndTransaction { transactional_id, .. })
+            | Command::TimeOut(milena_txn::TimeOut { transactional_id, .. }) => {
+                let is_due =
+                    self.state.transactions.read().unwrap().markers_due_of(transactional_id).is_some();
+                if is_due {
+                    self.state.due.push(transactional_id);
+                }
+            }
+            Command::MarkersWritten(it) => {
+                if *answer == milena_txn::Answer::Markers(MarkersOutcome::Complete) {
+                    self.state.completions.completed(&it.transactional_id);
+                }
+            }
+            Command::DeleteTopics { .. } => self.state.completions.all_completed(),
+            Command::AddPartitions(_)
+            | Command::AddOffsets(_)
+            | Command::CommitOffsets(_)
+            | Command::Expire(_) => {}
+        }
+    }
+}
+
+impl StateMachine for CoordinationMachine {
+    type Answer = Applied;
+
+    fn restore(&mut self, pairs: &mut dyn Iterator<Item = (Bytes, Bytes)>) -> Result<(), Unreadable> {
+        let mut of_transactions = Vec::new();
+        let of_groups = pairs.filter_map(|pair| match pair.0.starts_with(KEY_PREFIX) {
+            true => {
+                of_transactions.push(pair);
+                None
+            }
+            false => Some(pair),
+        });
+        // Continuing would lose committed offsets or transactions.
+        let groups = Groups::restore(of_groups)
+            .map_err(|error| self.unreadable(format!("stored consumer groups: {error}")))?;
+        let transactions = Transactions::restore(of_transactions)
+            .map_err(|error| self.unreadable(format!("stored transactions: {error}")))?;
+        *self.state.groups.write().unwrap() = groups;
+        *self.state.transactions.write().unwrap() = transactions;
+        self.state.moved.replaced();
+        self.state.share_starts.send_replace(());
+        Ok(())
+    }
+
+    fn apply(&mut self, index: u64, command: &Bytes, changes: &mut Changes) -> Result<Applied, Unreadable> {
+        let read = Read::new(command).map_err(|error| {
+            self.unreadable(format!("entry {index} of the log of groups and transactions: {error}"))
+        })?;
+        let unchanged = changes.as_slice().len();
+        let answer = match read {
+            Read::Group(command) => {
+                let mut groups = self.state.groups.write().unwrap();
+                Applied::Group(groups.apply(index, &command, changes))
+            }
+            Read::Transaction { command, offsets } => {
+                self.apply_transaction(index, &command, offsets.as_ref(), changes)
+            }
+        };
+        let changed = &changes.as_slice()[unchanged..];
+        changed.iter().for_each(|(key, _)| self.state.moved.changed(key));
+        if changed.iter().any(|(key, _)| milena_group::is_about_share_starts(key)) {
+            self.state.share_starts.send_replace(());
+        }
+        Ok(answer)
+    }
+
+    fn applied(&mut self, _index: u64) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use milena_group::{CommitInTransaction, OffsetToCommit, TopicId};
+    use milena_txn::{CommitOffsets, EndTransaction, InitProducerId, Partitions, ProducerIdAndEpoch, State};
+
+    use super::*;
+
+    const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: 7, epoch: 0 };
+    const TOPIC: TopicId = TopicId([1; 16]);
+
+    /// A state machine with the pairs that its store holds.
+    #[derive(Default)]
+    struct TestMachine {
+        state: CoordinationState,
+        pairs: BTreeMap<Bytes, Bytes>,
+        index: u64,
+    }
+
+    impl TestMachine {
+        fn apply(&mut self, command: &Command) -> Decided {
+            let mut bytes = vec![TRANSACTION];
+            bytes.extend(command.encode());
+            self.index += 1;
+            let mut changes = Changes::default();
+            let mut machine = CoordinationMachine::new(self.state.clone(), Committed::new());
+            let applied = machine.apply(self.index, &bytes.into(), &mut changes).unwrap();
+            for (key, value) in changes.take() {
+                match value {
+                    Some(value) => self.pairs.insert(key, value),
+                    None => self.pairs.remove(&key),
+                };
+            }
+            match applied {
+                Applied::Transaction(decided) => decided,
+                Applied::Group(_) => panic!("answer of a group to {command:?}"),
+            }
+        }
+
+        fn restored(&self) -> CoordinationState {
+            let state = CoordinationState::default();
+            let mut pairs = self.pairs.clone().into_iter();
+            CoordinationMachine::new(state.clone(), Committed::new()).restore(&mut pairs).unwrap();
+            state
+        }
+    }
+
+    fn init() -> Command {
+        Command::InitProducerId(InitProducerId {
+            transactional_id: "x".into(),
+            now_ms: 1,
+            timeout_ms: 60_000,
+            expected: None,
+            fresh_producer_id: PRODUCER.producer_id,
+        })
+    }
+
+    fn commit_offset(offset: i64) -> Command {
+        let commit = CommitInTransaction {
+            group: "g".into(),
+            member_id: String::new(),
+            instance_id: None,
+            generation: -1,
+            producer_id: PRODUCER.producer_id,
+            producer_epoch: PRODUCER.epoch,
+            offsets: vec![OffsetToCommit {
+                topic_id: TOPIC,
+                topic: "t".into(),
+                partition: 0,
+                offset,
+                leader_epoch: -1,
+                metadata: String::new(),
+            }],
+        };
+        let (command, _) = milena_group::Command::commit_in_transaction(commit, 2, 4096);
+        Command::CommitOffsets(CommitOffsets {
+            transactional_id: "x".into(),
+            now_ms: 2,
+            producer: PRODUCER,
+            group: "g".into(),
+            adds_group: true,
+            group_command: command.encode().into(),
+        })
+    }
+
+    fn end(commit: bool) -> Command {
+        Command::EndTransaction(EndTransaction {
+            transactional_id: "x".into(),
+            now_ms: 3,
+            producer: PRODUCER,
+            commit,
+            bumps: true,
+            fresh_producer_id: None,
+        })
+    }
+
+    fn offset(state: &CoordinationState) -> Option<i64> {
+        state.groups.read().unwrap().offset("g", TOPIC, 0).map(|it| it.offset)
+    }
+
+    #[test]
+    fn command_of_a_later_release_is_an_error_and_changes_nothing() {
+        let mut machine = TestMachine::default();
+        machine.apply(&init());
+        let before = (
+            machine.state.groups.read().unwrap().clone(),
+            machine.state.transactions.read().unwrap().clone(),
+        );
+        let Command::CommitOffsets(mut commit) = commit_offset(42) else { unreachable!() };
+        // Field 15, as a later release may add it.
+        let unknown = [0x7a, 0x00];
+        commit.group_command = Bytes::copy_from_slice(&unknown);
+        let of_groups = Bytes::copy_from_slice(&unknown);
+        let of_transactions = [&[TRANSACTION][..], &unknown].concat().into();
+        let in_both = [&[TRANSACTION][..], &Command::CommitOffsets(commit).encode()].concat().into();
+        for command in [of_groups, of_transactions, in_both] {
+            let mut changes = Changes::default();
+            let mut later = CoordinationMachine::new(machine.state.clone(), Committed::new());
+            let why = later.apply(9, &command, &mut changes).err().unwrap().0;
+            assert!(why.starts_with("entry 9 of the log of groups and transactions: "), "{why}");
+            assert!(why.contains("the cluster writes at level 1, "), "{why}");
+            let after = (
+                machine.state.groups.read().unwrap().clone(),
+                machine.state.transactions.read().unwrap().clone(),
+            );
+            assert!(after == before && changes.as_slice().is_empty(), "{command:?}");
+        }
+    }
+
+    #[test]
+    fn offsets_of_a_transaction_are_settled_by_the_entry_that_decides_it() {
+        for (commit, expected) in [(true, Some(42)), (false, None)] {
+            let mut machine = TestMachine::default();
+            machine.apply(&init());
+            assert_eq!(machine.apply(&commit_offset(42)).offsets, Some(Ok(())));
+            assert_eq!(offset(&machine.state), None);
+            assert!(machine.state.groups.read().unwrap().has_pending("g", TOPIC, 0));
+            machine.apply(&end(commit));
+            assert_eq!(offset(&machine.state), expected, "commit={commit}");
+            assert!(!machine.state.groups.read().unwrap().has_pending("g", TOPIC, 0));
+        }
+    }
+
+    #[test]
+    fn offsets_of_a_fenced_producer_reach_no_group() {
+        let mut machine = TestMachine::default();
+        machine.apply(&init());
+        // The same transactional id again: its epoch is now 1.
+        machine.apply(&init());
+        let decided = machine.apply(&commit_offset(42));
+        let refused = milena_txn::Answer::OffsetsAdmitted(Err(milena_txn::Refusal::ProducerFenced));
+        assert_eq!((decided.answer, decided.offsets), (refused, None));
+        assert!(!machine.state.groups.read().unwrap().contains("g"));
+    }
+
+    #[test]
+    fn both_machines_come_back_from_the_same_pairs() {
+        let mut machine = TestMachine::default();
+        machine.apply(&init());
+        machine.apply(&commit_offset(42));
+        let restored = machine.restored();
+        assert!(restored.groups.read().unwrap().has_pending("g", TOPIC, 0));
+        assert_eq!(*restored.transactions.read().unwrap(), *machine.state.transactions.read().unwrap());
+        machine.apply(&end(true));
+        assert_eq!(offset(&machine.restored()), Some(42));
+        let state =
+            |state: CoordinationState| state.transactions.read().unwrap().find("x").map(|it| it.state());
+        assert_eq!(state(machine.restored()), Some(State::CompleteCommit));
+    }
+
+    #[tokio::test]
+    async fn a_decision_with_partitions_makes_markers_due() {
+        let mut machine = TestMachine::default();
+        machine.state.due.open();
+        machine.apply(&init());
+        let partitions: Partitions = [(milena_txn::TopicId([1; 16]), "t", 0)].into_iter().collect();
+        machine.apply(&Command::AddPartitions(milena_txn::AddPartitions {
+            transactional_id: "x".into(),
+            now_ms: 2,
+            producer: PRODUCER,
+            partitions,
+        }));
+        machine.apply(&end(true));
+        assert_eq!(machine.state.due.take().await, ["x".to_owned()].into());
+    }
+}

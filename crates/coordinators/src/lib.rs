@@ -1,0 +1,6 @@
+//! The coordinators of consumer groups and of transactions. Both keep their state in the Raft group `coordination`.
+
+pub mod error_codes;
+pub mod groups;
+pub mod producer_ids;
+pub mod transactions;

@@ -1,0 +1,73 @@
+//! Collects facts about this process and its machine. `milena doctor` judges them.
+
+use milena_cluster::peer_security;
+use milena_listeners::peer::node_port::listeners_ask_for_protection;
+use milena_peer::security::Mode;
+use milena_reports::{DirReport, HostReport};
+use milena_requests::api::services::Services;
+use milena_server_common::{clock, platform};
+use rustix::process::{Resource, getrlimit};
+
+use super::http::readiness::Readiness;
+
+pub(crate) fn report(services: &Services) -> HostReport {
+    let certificates = services.certificates.iter().map(|it| (it.listener.to_string(), it.seconds_left()));
+    HostReport {
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
+        time_ms: clock::unix_ms(),
+        up_ms: clock::monotonic_ms(),
+        binary_replaced: platform::is_binary_replaced(),
+        open_files: platform::open_descriptors().map(|open| open as u64),
+        open_files_limit: getrlimit(Resource::Nofile).current,
+        resident_bytes: platform::resident_bytes(),
+        swapped_bytes: platform::swapped_bytes(),
+        memory_limit_bytes: platform::memory_limit(),
+        connections: services.meters.connections(),
+        certificate_seconds: certificates.collect(),
+        node_port_open: is_node_port_open(services),
+        stop: Some(Readiness::of(services).into_report()),
+        dirs: dirs(services),
+    }
+}
+
+/// An operator who has set `milena.peer.security` has chosen what the port does.
+fn is_node_port_open(services: &Services) -> bool {
+    let cluster = &services.cluster;
+    let Some(peers) = &cluster.members.peers else { return false };
+    let (config, node) = (cluster.settings(), cluster.cluster_raft.node_id());
+    let chosen =
+        peer_security::of_cluster(&cluster.view.image(), node).or(config.peer_security().parse().ok());
+    peers.security().mode() != Mode::Require
+        && chosen.is_none_or(|mode| mode == Mode::Require)
+        && listeners_ask_for_protection(&config)
+}
+
+fn dirs(services: &Services) -> Vec<DirReport> {
+    let open = services.data_dirs.all().iter().map(|dir| {
+        let (total_bytes, free_bytes) =
+            dir.volume_bytes().map(|(total, free)| (total as u64, free as u64)).unzip();
+        DirReport {
+            path: dir.root().display().to_string(),
+            file_system: platform::file_system_of(dir.root()),
+            total_bytes,
+            free_bytes,
+            level: dir.health().level() as u8,
+            standstill_ms: dir.health().seen().map_or(0, |seen| seen.standstill.as_millis() as u64),
+            failed: dir.has_failed(),
+            stray_bytes: dir
+                .kept_strays()
+                .iter()
+                .filter(|it| !it.reason.is_temporary())
+                .map(|it| it.stray.bytes)
+                .collect(),
+        }
+    });
+    let unusable = services.data_dirs.unusable().iter();
+    open.chain(unusable.map(|path| DirReport {
+        path: path.display().to_string(),
+        failed: true,
+        ..DirReport::default()
+    }))
+    .collect()
+}

@@ -1,0 +1,184 @@
+//! Metrics of consumer groups, under the names of each exporter that dashboards were made for.
+
+use std::collections::BTreeMap;
+
+use milena_cluster::raft_leadership::is_followed;
+use milena_group::{GroupState, GroupType};
+use milena_requests::api::services::Services;
+
+use super::exposition::{Kind, Page};
+use crate::group_lag::{LagReport, LagSum, PartitionLag};
+use crate::monitor::BrokerMonitor;
+
+/// Partitions of groups that are repeated under other exporters' names. Their dashboards show the highest few.
+const REPEATED: usize = 500;
+
+type OfPartition = fn(&PartitionLag) -> f64;
+type OfSum = fn(&LagSum) -> f64;
+
+pub(super) fn render(page: &mut Page, monitor: &BrokerMonitor) {
+    let services = &monitor.services;
+    let (report, image) = (monitor.group_lags.newest(), services.cluster.view.image());
+    let cluster = image.cluster_id().unwrap_or_default();
+    let highest = &report.partitions[..report.partitions.len().min(REPEATED)];
+    partitions(page, &report);
+    lag_exporter(page, highest, cluster);
+    groups(page, &report, cluster);
+    if page.scrape.confluent {
+        mixin_and_open_telemetry(page, &report, highest);
+    }
+    members(page, services, &report);
+}
+
+/// As `kafka_exporter` reports them.
+fn partitions(page: &mut Page, report: &LagReport) {
+    let families: [(&str, &str, OfPartition); 3] = [
+        ("kafka_consumergroup_current_offset", "Committed offset.", |it| it.committed as f64),
+        ("kafka_consumergroup_lag", "Records that the group has not consumed.", |it| it.records as f64),
+        (
+            "milena_consumergroup_lag_seconds",
+            "Age of the first record that the group has not consumed.",
+            |it| it.seconds,
+        ),
+    ];
+    for (name, help, of) in families {
+        let mut family = page.family(name, Kind::Gauge, help);
+        for it in &report.partitions {
+            let labels: [(&str, &dyn std::fmt::Display); 3] =
+                [("consumergroup", &it.group), ("topic", &it.topic), ("partition", &it.partition)];
+            family.sample(&labels, of(it));
+        }
+    }
+    let help = "Partitions of groups left out above; those with the highest lag are there.";
+    page.gauge("milena_consumergroup_omitted_partitions", help, report.omitted);
+}
+
+/// Partitions as `kafka-lag-exporter` reports them.
+fn lag_exporter(page: &mut Page, partitions: &[PartitionLag], cluster: &str) {
+    let families: [(&str, &str, OfPartition); 3] = [
+        ("kafka_consumergroup_group_offset", "Committed offset.", |it| it.committed as f64),
+        ("kafka_consumergroup_group_lag", "Lag in records.", |it| it.records as f64),
+        ("kafka_consumergroup_group_lag_seconds", "Lag in seconds.", |it| it.seconds),
+    ];
+    for (name, help, of) in families {
+        let mut family = page.family(name, Kind::Gauge, help);
+        for it in partitions {
+            family.sample(
+                &[
+                    ("cluster_name", &cluster),
+                    ("group", &it.group),
+                    ("topic", &it.topic),
+                    ("partition", &it.partition),
+                ],
+                of(it),
+            );
+        }
+    }
+    let ends: BTreeMap<_, _> = partitions.iter().map(|it| ((&it.topic, it.partition), it.end)).collect();
+    let mut family =
+        page.family("kafka_partition_latest_offset", Kind::Gauge, "High watermark of these partitions.");
+    for ((topic, partition), end) in ends {
+        family.sample(&[("cluster_name", &cluster), ("topic", topic), ("partition", &partition)], end);
+    }
+}
+
+/// For Grafana's mixin, and for Confluent's dashboard of OpenTelemetry's metrics.
+fn mixin_and_open_telemetry(page: &mut Page, report: &LagReport, partitions: &[PartitionLag]) {
+    let families: [(&str, &str, OfSum); 3] = [
+        ("kafka_consumergroup_uncommitted_offsets", "consumergroup", |it| it.records as f64),
+        ("kafka_consumer_lag_millis", "consumergroup", |it| (it.max_seconds * 1000.0).round()),
+        ("kafka_consumer_group_lag_sum_ratio", "group", |it| it.records as f64),
+    ];
+    for (name, label, of) in families {
+        let mut family =
+            page.family(name, Kind::Gauge, "Lag of a group in the partitions of a topic that are led here.");
+        for ([group, topic], sum) in &report.topics {
+            family.sample(&[(label, group), ("topic", topic)], of(sum));
+        }
+    }
+    let mut family = page.family("kafka_consumer_group_lag_ratio", Kind::Gauge, "Lag in records.");
+    for it in partitions {
+        family
+            .sample(&[("group", &it.group), ("topic", &it.topic), ("partition", &it.partition)], it.records);
+    }
+}
+
+/// Whole groups, as `kafka-lag-exporter` reports them.
+fn groups(page: &mut Page, report: &LagReport, cluster: &str) {
+    let families: [(&str, &str, OfSum); 4] = [
+        ("kafka_consumergroup_group_sum_lag", "Sum over the partitions led here.", |it| it.records as f64),
+        ("kafka_consumergroup_group_max_lag", "Highest lag of a partition led here.", |it| {
+            it.max_records as f64
+        }),
+        ("kafka_consumergroup_group_max_lag_seconds", "The same in seconds.", |it| it.max_seconds),
+        (
+            "milena_consumergroup_catch_up_seconds",
+            "Time until the lag is gone, at the speed of the last minutes; +Inf if it does not shrink.",
+            |it| it.catch_up_seconds().unwrap_or(f64::INFINITY),
+        ),
+    ];
+    for (name, help, of) in families {
+        let mut family = page.family(name, Kind::Gauge, help);
+        for (group, lag) in &report.groups {
+            family.sample(&[("cluster_name", &cluster), ("group", group)], number(of(lag)));
+        }
+    }
+}
+
+/// Reported by the coordinator alone; others have no groups.
+fn members(page: &mut Page, services: &Services, report: &LagReport) {
+    let groups: Vec<_> = match is_followed(&services.cluster.coordination_raft) {
+        true => {
+            let known = services.coordination.known();
+            let state = |group, stored| {
+                if report.preparing.contains(group) { GroupState::PreparingRebalance } else { stored }
+            };
+            known
+                .states()
+                .map(|(group, stored, count)| {
+                    (group.to_owned(), state(group, stored), count, known.group_type(group))
+                })
+                .collect()
+        }
+        false => Vec::new(),
+    };
+    let in_state = |wanted| groups.iter().filter(|(_, state, ..)| *state == wanted).count();
+    for (suffix, help, count) in [
+        ("", "Groups that this broker coordinates.", groups.len()),
+        ("empty", "Those without members.", in_state(GroupState::Empty)),
+        ("stable", "Those whose members have their partitions.", in_state(GroupState::Stable)),
+        (
+            "preparingrebalance",
+            "Those that wait for members to join.",
+            in_state(GroupState::PreparingRebalance),
+        ),
+        (
+            "completingrebalance",
+            "Those that wait for an assignment.",
+            in_state(GroupState::CompletingRebalance),
+        ),
+    ] {
+        page.gauge(&format!("kafka_coordinator_group_groupmetadatamanager_numgroups{suffix}"), help, count);
+    }
+    let of_type = |wanted| groups.iter().filter(move |(.., group_type)| *group_type == Some(wanted));
+    let mut family =
+        page.family("kafka_server_group_coordinator_metrics_group_count", Kind::Gauge, "Groups by protocol.");
+    for group_type in [GroupType::Classic, GroupType::Consumer, GroupType::Share] {
+        family.sample(&[("protocol", &group_type.name())], of_type(group_type).count());
+    }
+    let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
+    let mut family = page.family(name, Kind::Gauge, "Groups of the consumer protocol by state.");
+    for wanted in [GroupState::Empty, GroupState::Assigning, GroupState::Reconciling, GroupState::Stable] {
+        let count = of_type(GroupType::Consumer).filter(|(_, state, ..)| *state == wanted).count();
+        family.sample(&[("state", &wanted.name().to_lowercase())], count);
+    }
+    let mut family = page.family("kafka_consumergroup_members", Kind::Gauge, "Members of a group.");
+    for (group, _, count, _) in &groups {
+        family.sample(&[("consumergroup", group)], count);
+    }
+}
+
+/// As Prometheus writes it.
+fn number(value: f64) -> String {
+    if value.is_infinite() { "+Inf".to_owned() } else { value.to_string() }
+}

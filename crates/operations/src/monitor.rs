@@ -1,0 +1,29 @@
+//! What probes, metrics and reports know about a running broker.
+
+use std::sync::Arc;
+
+use milena_controller::balancer::Balancer;
+use milena_requests::api::services::Services;
+use milena_server_common::events::timeline::Timeline;
+
+use crate::group_lag::GroupLags;
+use crate::traffic::TrafficHistory;
+
+/// The parts of a running broker, and the measurements that only operators ask for.
+pub struct BrokerMonitor {
+    pub(crate) services: Arc<Services>,
+    pub(crate) balancer: Arc<Balancer>,
+    pub(crate) timeline: Arc<Timeline>,
+    /// How far consumer groups are behind.
+    pub group_lags: Arc<GroupLags>,
+    pub(crate) traffic_history: TrafficHistory,
+}
+
+impl BrokerMonitor {
+    /// The monitor of the broker with these parts.
+    pub fn new(services: Arc<Services>, balancer: Arc<Balancer>, timeline: Arc<Timeline>) -> Self {
+        let (groups, partitions) = (services.coordination.clone(), Arc::clone(&services.partitions));
+        let group_lags = Arc::new(GroupLags::new(services.cluster.broker_id, groups, partitions));
+        Self { services, balancer, timeline, group_lags, traffic_history: TrafficHistory::default() }
+    }
+}

@@ -1,0 +1,175 @@
+//! Answers Milena's own requests: the queries of command line and console for reports.
+//!
+//! [`Query::permission`] is the one table of what each query needs. A new query is a variant of [`ReportQuery`].
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use milena_cluster::liveness::Liveness;
+use milena_controller::conditions;
+use milena_metadata::Resource;
+use milena_reports::ReportQuery;
+use milena_requests::api::cluster::describe_cluster;
+use milena_requests::api::context::Context;
+use milena_requests::api::private_requests::PrivateRequests;
+use milena_security::{CLUSTER_NAME, Operation, ResourceType};
+use milena_wire::ErrorCode;
+use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+
+use super::group_lag::PartitionLag;
+use super::http::exposition::Scrape;
+use super::http::metrics;
+use super::{host, traffic};
+use crate::monitor::BrokerMonitor;
+
+/// Longest query that is read.
+const QUERY_BYTES: usize = 64 * 1024;
+/// Most brokers that one request for the balancer's report may ask about; the planner searches the list for each broker.
+const MAX_ALSO_DRAINED: usize = 1_000;
+
+/// What a client asks for.
+enum Query {
+    /// The tagged field `include_balance`.
+    Balance,
+    /// The tagged field `include_upgrade`.
+    Upgrade,
+    /// The tagged field `report_query`.
+    Report(ReportQuery),
+}
+
+/// What a client needs for a query.
+#[derive(Debug, PartialEq, Eq)]
+enum Permission {
+    /// DESCRIBE on the cluster, as for `/metrics`. Other clients get an error with this message.
+    Cluster(&'static str),
+    /// DESCRIBE on the cluster. Other clients get the response of Apache Kafka, which ignores the field.
+    ClusterOrIgnored,
+    /// Nothing. The report leaves out the topics and groups that the client may not describe.
+    PerResource,
+}
+
+impl Query {
+    /// `None` if the query cannot be read: it may be that of a later release.
+    fn of(request: &DescribeClusterRequest) -> Option<Self> {
+        match &request.report_query {
+            _ if request.include_balance => Some(Self::Balance),
+            query if query.is_empty() => Some(Self::Upgrade),
+            query if query.len() > QUERY_BYTES => None,
+            query => serde_json::from_slice(query).ok().map(Self::Report),
+        }
+    }
+
+    fn permission(&self) -> Permission {
+        use ReportQuery::{Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, TopicLags, Traffic};
+        match self {
+            // Like ListPartitionReassignments, which names the same partitions.
+            Self::Balance => Permission::Cluster("this needs DESCRIBE on the cluster"),
+            Self::Upgrade => Permission::ClusterOrIgnored,
+            Self::Report(Lag(_) | TopicLags | ConfiguredTopics) => Permission::PerResource,
+            Self::Report(Events(_) | Traffic | Brokers | Host | Metrics) => {
+                Permission::Cluster("this needs the operation Describe on the cluster")
+            }
+        }
+    }
+}
+
+impl PrivateRequests for BrokerMonitor {
+    fn answer(
+        self: Arc<Self>,
+        context: Context,
+        request: DescribeClusterRequest,
+    ) -> BoxFuture<'static, DescribeClusterResponse> {
+        Box::pin(async move { answer(&self, context, request).await })
+    }
+}
+
+async fn answer(
+    monitor: &BrokerMonitor,
+    context: Context,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let Some(query) = Query::of(&request) else { return DescribeClusterResponse::default() };
+    let services = &monitor.services;
+    let describes_cluster = || context.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    match query.permission() {
+        Permission::Cluster(message) if !describes_cluster() => {
+            return refused(ErrorCode::ClusterAuthorizationFailed, message);
+        }
+        Permission::ClusterOrIgnored if !describes_cluster() => {
+            return describe_cluster::answer(context.with(services), request);
+        }
+        Permission::Cluster(_) | Permission::ClusterOrIgnored | Permission::PerResource => {}
+    }
+    match query {
+        Query::Balance => balance(monitor, context, request).await,
+        Query::Upgrade => describe_cluster::with_upgrade(context.with(services), request).await,
+        Query::Report(query) => DescribeClusterResponse {
+            report: report(monitor, &context, query).await.into(),
+            ..Default::default()
+        },
+    }
+}
+
+fn refused(code: ErrorCode, message: &str) -> DescribeClusterResponse {
+    DescribeClusterResponse {
+        error_code: code.code(),
+        error_message: Some(message.into()),
+        ..Default::default()
+    }
+}
+
+async fn balance(
+    monitor: &BrokerMonitor,
+    context: Context,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    if request.also_drained.len() > MAX_ALSO_DRAINED {
+        return refused(ErrorCode::InvalidRequest, "the request names too many brokers");
+    }
+    match monitor.balancer.fetch_report(request.also_drained.clone()).await {
+        Ok(balance) => DescribeClusterResponse {
+            balance,
+            ..describe_cluster::answer(context.with(&monitor.services), request)
+        },
+        Err(reason) => refused(ErrorCode::NotController, &reason),
+    }
+}
+
+/// The report as JSON.
+async fn report(monitor: &BrokerMonitor, context: &Context, query: ReportQuery) -> Vec<u8> {
+    let services = &monitor.services;
+    let shows = |operation, kind, name: &str| {
+        context.session.access.shows(&context.session.client, operation, kind, name)
+    };
+    let describes = |kind, name: &str| shows(Operation::Describe, kind, name);
+    let shows_lag = |lag: &PartitionLag| {
+        describes(ResourceType::Group, &lag.group) && describes(ResourceType::Topic, &lag.topic)
+    };
+    let report = match query {
+        ReportQuery::Lag(group) => {
+            let shows_all = describes(ResourceType::Cluster, CLUSTER_NAME);
+            serde_json::to_vec(&monitor.group_lags.now(group, |lag| shows_all || shows_lag(lag)).await)
+        }
+        ReportQuery::TopicLags => serde_json::to_vec(&monitor.group_lags.by_topic(shows_lag).await),
+        ReportQuery::ConfiguredTopics => {
+            let image = services.cluster.view.image();
+            let names = image.topics().map(|topic| &*topic.name).filter(|name| {
+                !image.overrides(&Resource::Topic((*name).to_owned())).is_empty()
+                    && describes(ResourceType::Topic, name)
+                    && shows(Operation::DescribeConfigs, ResourceType::Topic, name)
+            });
+            serde_json::to_vec(&names.collect::<Vec<_>>())
+        }
+        ReportQuery::Events(filter) => serde_json::to_vec(&monitor.timeline.read(filter).await),
+        ReportQuery::Traffic => {
+            serde_json::to_vec(&traffic::report(monitor, &|topic| describes(ResourceType::Topic, topic)))
+        }
+        ReportQuery::Brokers => {
+            let health = services.cluster.liveness.as_ref().map(Liveness::all).unwrap_or_default();
+            serde_json::to_vec(&conditions::of_all(&services.cluster.view.image(), &health))
+        }
+        ReportQuery::Host => serde_json::to_vec(&host::report(services)),
+        ReportQuery::Metrics => serde_json::to_vec(&metrics::render(monitor, Scrape::default())),
+    };
+    report.expect("reports have only text as keys")
+}

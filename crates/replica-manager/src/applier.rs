@@ -1,0 +1,418 @@
+//! Applies committed metadata to this broker: opens, configures and removes partitions, then publishes the image to
+//! request handlers.
+//!
+//! Disk work runs here and not in the Raft state machine, so that a slow disk delays changes of topics but not
+//! elections.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use milena_cluster::Committed;
+use milena_config::TopicConfig;
+use milena_config::tables::RETIRED_TOPIC_SETTINGS;
+use milena_group::TopicId;
+use milena_log::Error;
+use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
+use milena_partition::Lives;
+use milena_roles::{leadership, lives};
+use milena_server_common::settings::Settings;
+use milena_server_common::task::Task;
+use milena_server_common::view::View;
+use milena_wire::Uuid;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error, info, warn};
+
+use super::applier_queue::{ApplierQueue, ApplierTask};
+use crate::data_dir::OnDamage;
+use crate::data_dirs::DataDirs;
+use crate::partitions::{Loss, Partitions};
+use crate::replica::Replica;
+use crate::replication::{Fetchers, IsrQueue, PartitionKey};
+
+/// Interval between attempts to open partitions whose opening failed with a temporary error.
+const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Threads that open logs at start.
+const OPENING_THREADS: usize = 4;
+
+/// From this many new partitions on, one sync of the whole data directory makes their directories durable. It also
+/// waits for all other writes to that disk, so for fewer partitions each first append syncs its own directory.
+const SYNC_TOGETHER: usize = 32;
+
+/// Keeps the open partitions and the published view in step with the committed image.
+pub struct Applier {
+    /// This broker.
+    pub broker: BrokerId,
+    /// The committed metadata.
+    pub committed: Committed,
+    /// The metadata that this broker has applied.
+    pub view: Arc<View>,
+    /// This broker's replicas.
+    pub partitions: Arc<Partitions>,
+    /// This broker's data directories.
+    pub data_dirs: Arc<DataDirs>,
+    /// The current settings.
+    pub settings: Arc<Settings>,
+    /// Fetch the partitions that this broker follows.
+    pub fetchers: Arc<Fetchers>,
+    /// Queue of led partitions whose ISR may have to change.
+    pub isr: Arc<IsrQueue>,
+    /// Partitions that could not be opened because of a temporary error: a full disk, or no free file descriptors.
+    pub unopened: Mutex<BTreeSet<PartitionKey>>,
+    /// Partitions whose log was found damaged and was left unchanged.
+    pub damaged: Mutex<BTreeSet<(Uuid, i32)>>,
+}
+
+impl Applier {
+    /// Applies everything committed so far, opening logs on several threads. Returns the partitions with a damaged log.
+    pub fn start(&self) -> BTreeSet<(Uuid, i32)> {
+        let image = self.committed.image();
+        self.settings.apply(&image, self.broker);
+        self.data_dirs.write_at(image.level());
+        let delta = Delta::between(&self.view.image(), &image);
+        let changes = delta.partitions;
+        let chunk = changes.len().div_ceil(OPENING_THREADS).max(1);
+        let lives = lives(&image);
+        std::thread::scope(|threads| {
+            for chunk in changes.chunks(chunk) {
+                let (image, lives) = (&image, &lives);
+                threads.spawn(move || {
+                    for change in chunk {
+                        self.apply_partition(image, lives, change);
+                    }
+                });
+            }
+        });
+        self.view.publish(image);
+        let data_dirs = Arc::clone(&self.data_dirs);
+        std::thread::spawn(move || data_dirs.clear_leftovers());
+        std::mem::take(&mut *self.damaged.lock().unwrap())
+    }
+
+    /// Follows the committed image until `shutdown`. It awaits `topics_deleted` before it applies the next image.
+    pub async fn run(
+        self: Arc<Self>,
+        topics_deleted: impl Fn(Vec<TopicId>) -> Task,
+        shutdown: CancellationToken,
+    ) {
+        let mut queue = ApplierQueue::new(self.committed.changes(), OPEN_RETRY_INTERVAL);
+        loop {
+            let task = tokio::select! {
+                () = shutdown.cancelled() => None,
+                task = queue.next(self.has_unopened()) => task,
+            };
+            let Some(task) = task else { return };
+            let applier = Arc::clone(&self);
+            let apply = tokio::task::spawn_blocking(move || match task {
+                ApplierTask::Apply => applier.apply(),
+                ApplierTask::RetryUnopened => {
+                    applier.retry_unopened();
+                    Vec::new()
+                }
+            });
+            let deleted = apply.await.unwrap_or_default();
+            // A log found damaged after the start: another replica may take over as leader.
+            for (topic, index) in std::mem::take(&mut *self.damaged.lock().unwrap()) {
+                self.partitions.mark_lost(topic, index, Loss::InThisRun);
+            }
+            if !deleted.is_empty() {
+                topics_deleted(deleted).await;
+            }
+        }
+    }
+
+    fn has_unopened(&self) -> bool {
+        !self.unopened.lock().unwrap().is_empty()
+    }
+
+    /// Tries again to open partitions that could not be opened and still exist.
+    fn retry_unopened(&self) {
+        if !self.data_dirs.have_space() {
+            return;
+        }
+        let waiting = self.unopened.lock().unwrap().clone();
+        let image = self.view.image();
+        let lives = lives(&image);
+        for key in waiting {
+            let PartitionKey { topic: id, index } = key;
+            let topic = image.topic_by_id(id);
+            let after = topic
+                .and_then(|topic| topic.partition(index))
+                .filter(|it| it.replicas.contains(&self.broker));
+            if let (Some(topic), Some(after)) = (topic, after) {
+                let (name, after) = (Arc::clone(&topic.name), Arc::clone(after));
+                let change = PartitionChanged { name, topic: id, index, before: None, after };
+                self.apply_partition(&image, &lives, &change);
+                if self.partitions.get(id, index).is_none() {
+                    continue;
+                }
+                info!(topic = %change.name, partition = index, "partition online");
+            }
+            self.unopened.lock().unwrap().remove(&key);
+        }
+    }
+
+    /// Applies the difference between the published image and the committed one. Returns the deleted topics.
+    fn apply(self: Arc<Self>) -> Vec<TopicId> {
+        let began = Instant::now();
+        let image = self.committed.image();
+        let delta = Delta::between(&self.view.image(), &image);
+        if delta.is_empty() {
+            self.view.publish(image);
+            return Vec::new();
+        }
+        self.settings.apply(&image, self.broker);
+        if delta.features {
+            self.data_dirs.write_at(image.level());
+        }
+        // A deleted topic goes first: a topic created again under its name needs the directory names.
+        let mut removed_dirs = Vec::new();
+        for topic in &delta.deleted {
+            removed_dirs.extend(self.drop_topic(topic));
+        }
+        delta.partitions.iter().for_each(|change| self.partitions.changes.count(self.broker, change));
+        let lives = lives(&image);
+        if !delta.brokers.is_empty() {
+            self.partitions.all().iter().for_each(|replica| replica.see_brokers(&lives));
+        }
+        removed_dirs.extend(
+            delta.partitions.iter().filter_map(|change| self.apply_partition(&image, &lives, change)),
+        );
+        delta.configs.iter().for_each(|resource| self.configure(&image, resource));
+        self.make_durable(&delta);
+        self.view.publish(image);
+        debug!(
+            index = self.view.image().index(),
+            partitions = delta.partitions.len(),
+            elapsed_us = began.elapsed().as_micros(),
+            "metadata applied"
+        );
+        if !removed_dirs.is_empty() {
+            let data_dirs = Arc::clone(&self.data_dirs);
+            std::thread::spawn(move || removed_dirs.iter().for_each(|path| data_dirs.remove(path)));
+        }
+        delta.deleted.iter().map(|topic| TopicId(topic.id.0)).collect()
+    }
+
+    /// Makes the directories of many new partitions durable in the background. Otherwise the first record of each
+    /// partition would wait for a sync: for a topic of a thousand partitions, or transaction markers in as many.
+    fn make_durable(&self, delta: &Delta) {
+        let new = delta.partitions.iter().filter(|change| change.before.is_none());
+        let replica: Vec<_> =
+            new.filter_map(|change| self.partitions.get(change.topic, change.index)).collect();
+        if replica.len() < SYNC_TOGETHER {
+            return;
+        }
+        let data_dirs = Arc::clone(&self.data_dirs);
+        std::thread::spawn(move || data_dirs.make_durable(&replica));
+    }
+
+    fn drop_topic(&self, topic: &Topic) -> Vec<PathBuf> {
+        info!(topic = %topic.name, id = %topic.id, "topic deleted");
+        let replica = self.partitions.remove_topic(topic.id);
+        replica.iter().for_each(|it| self.fetchers.stop(PartitionKey::of(it)));
+        let abandoned = replica.iter().filter(|it| it.abandon().is_some());
+        let mut removed_dirs: Vec<_> = abandoned.filter_map(|it| self.data_dirs.rename_deleted(it)).collect();
+        let unopened =
+            topic.iter().filter_map(|(index, _)| self.data_dirs.drop_unopened(&topic.name, topic.id, index));
+        removed_dirs.extend(unopened);
+        removed_dirs
+    }
+
+    /// Applies the change of one partition; the order of the steps matters. Returns the directory to remove if this
+    /// broker is no longer a replica.
+    fn apply_partition(&self, image: &Image, lives: &Lives, change: &PartitionChanged) -> Option<PathBuf> {
+        let key = PartitionKey { topic: change.topic, index: change.index };
+        let leads = change.after.leader == Some(self.broker);
+        let is_replica = change.after.replicas.contains(&self.broker);
+        // Fetching stops before this broker leads: a leader never fetches its own partition.
+        if leads || !is_replica {
+            self.fetchers.stop(key);
+        }
+        if !is_replica {
+            return self.drop_partition(change);
+        }
+        if change.after.is_lost(self.broker) {
+            self.partitions.mark_lost(change.topic, change.index, Loss::InMetadata);
+        } else if was_lost(self.broker, change)
+            && self.partitions.restore_lost(change.topic, change.index, leads)
+        {
+            self.data_dirs.forget_lost(&change.name, change.index);
+        }
+        let replica = match self.partitions.get(change.topic, change.index) {
+            Some(replica) if self.is_handed_over(&replica, &change.after) => {
+                self.partitions.remove(change.topic, change.index);
+                self.data_dirs.of(&replica).give_up(&replica);
+                replica.abandon();
+                self.open_partition(image, lives, change)?
+            }
+            Some(replica) => replica,
+            // The directory of this replica has failed. It must not be created anew in another directory: there it
+            // would be empty.
+            None if self.partitions.is_lost(change.topic, change.index) => {
+                self.fetchers.stop(key);
+                return None;
+            }
+            None => self.open_partition(image, lives, change)?,
+        };
+        let transition = replica.lead(leadership(&change.after));
+        replica.see_move(&change.after);
+        match change.after.leader {
+            Some(leader) if leader != self.broker => self.fetchers.follow(&replica, leader, transition),
+            _ => self.fetchers.stop(key),
+        }
+        None
+    }
+
+    /// Whether another broker has taken over a partition whose log is damaged here, so that this replica can be copied
+    /// anew. This holds only for the former leader. A leader remembers how far each follower fetched, and might admit a
+    /// follower to the ISR for a log that it no longer has.
+    fn is_handed_over(&self, replica: &Replica, after: &Partition) -> bool {
+        let on_damage = || on_damage(self.settings.broker().log_damage(), self.broker, after);
+        replica.is_damaged() && replica.is_leader() && on_damage() == OnDamage::SetAside
+    }
+
+    /// Opens the log of a partition, or creates it. The replica has no role yet.
+    fn open_partition(
+        &self,
+        image: &Image,
+        lives: &Lives,
+        change: &PartitionChanged,
+    ) -> Option<Arc<Replica>> {
+        let config = Arc::new(self.topic_config(image, &change.name));
+        let settings = self.settings.broker();
+        let on_damage = match was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
+            // An operator elected this replica although it lacks records.
+            true => OnDamage::Cut,
+            false => on_damage(settings.log_damage(), self.broker, &change.after),
+        };
+        let (name, cordoned) = ((&*change.name, change.topic, change.index), settings.cordoned_log_dirs());
+        match self.data_dirs.open_partition(name, &config, on_damage, cordoned) {
+            Ok(opened) => {
+                let replica = Arc::new(Replica::new(
+                    (Arc::clone(&change.name), change.topic, change.index),
+                    self.broker.0,
+                    config,
+                    opened,
+                    Arc::clone(&self.isr),
+                ));
+                replica.see_brokers(lives);
+                self.partitions.insert(Arc::clone(&replica));
+                Some(replica)
+            }
+            Err(error) if self.data_dirs.is_of_lost(&error) => {
+                error!(topic = %change.name, partition = change.index, %error, "partition offline: its data directory has failed");
+                self.partitions.mark_lost(change.topic, change.index, Loss::InThisRun);
+                None
+            }
+            // Only this partition goes offline.
+            Err(error) => {
+                // Damage is permanent. A change of the metadata tries again: once another broker leads, this copy may
+                // be replaced.
+                let may_pass = !matches!(error, Error::Damaged { .. } | Error::Offline { .. });
+                if matches!(error, Error::Damaged { .. }) {
+                    self.damaged.lock().unwrap().insert((change.topic, change.index));
+                }
+                let key = PartitionKey { topic: change.topic, index: change.index };
+                let mut unopened = self.unopened.lock().unwrap();
+                let is_known = match may_pass {
+                    true => !unopened.insert(key),
+                    false => unopened.remove(&key) | matches!(error, Error::Offline { .. }),
+                };
+                drop(unopened);
+                if !is_known {
+                    error!(topic = %change.name, partition = change.index, %error, "partition offline");
+                }
+                None
+            }
+        }
+    }
+
+    /// Stops serving a partition that a reassignment took from this broker.
+    fn drop_partition(&self, change: &PartitionChanged) -> Option<PathBuf> {
+        let Some(replica) = self.partitions.remove(change.topic, change.index) else {
+            return self.data_dirs.drop_unopened(&change.name, change.topic, change.index);
+        };
+        info!(topic = %replica.topic, partition = replica.index, "this broker is no longer a replica");
+        replica.abandon()?;
+        self.data_dirs.rename_deleted(&replica)
+    }
+
+    /// Applies changed settings to the topics that they concern.
+    fn configure(&self, image: &Image, resource: &Resource) {
+        match resource {
+            Resource::Topic(name) => {
+                let overrides = image.overrides(resource);
+                for setting in
+                    RETIRED_TOPIC_SETTINGS.iter().filter(|setting| overrides.contains_key(**setting))
+                {
+                    warn!(topic = name, setting, "setting was removed in Kafka 4.0 and has no effect");
+                }
+                if let Some(topic) = image.topic(name) {
+                    self.configure_topic(image, topic);
+                }
+            }
+            // Broker settings contain the defaults of topics.
+            Resource::Broker(_) => image.topics().for_each(|topic| self.configure_topic(image, topic)),
+            Resource::ClientMetrics(_) | Resource::Group(_) => {}
+        }
+    }
+
+    fn configure_topic(&self, image: &Image, topic: &Topic) {
+        let config = Arc::new(self.topic_config(image, &topic.name));
+        self.partitions.of_topic(topic.id).iter().for_each(|replica| replica.configure(Arc::clone(&config)));
+    }
+
+    fn topic_config(&self, image: &Image, topic: &str) -> TopicConfig {
+        let overrides = image.overrides(&Resource::Topic(topic.to_owned()));
+        TopicConfig::resolve(&overrides, &self.settings.broker())
+    }
+}
+
+fn was_lost(me: BrokerId, change: &PartitionChanged) -> bool {
+    change.before.as_ref().is_some_and(|before| before.is_lost(me))
+}
+
+/// What `milena.log.damage` means for a partition. A log that may be the last copy is never set aside: another broker
+/// must lead, and this one must be in neither the ISR nor the ELR. A replica in the ISR or ELR does not cut off batches
+/// lost in a power failure either, unless it is the only replica: another replica may still have them.
+fn on_damage(setting: &str, me: BrokerId, partition: &Partition) -> OnDamage {
+    let is_spare = partition.leader.is_some_and(|leader| leader != me)
+        && !partition.isr.contains(&me)
+        && !partition.elr.contains(&me);
+    match setting {
+        "cut" => OnDamage::Cut,
+        "refetch" if is_spare => OnDamage::SetAside,
+        "refetch" if partition.replicas == [me] => OnDamage::CutUnflushed,
+        _ => OnDamage::Refuse,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_log_is_set_aside_only_where_it_cannot_be_the_last() {
+        let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
+        let me = BrokerId(1);
+        for (leader, isr, elr, want) in [
+            (Some(2), &[2, 3][..], &[][..], OnDamage::SetAside),
+            (Some(2), &[1, 2], &[], OnDamage::Refuse),
+            (Some(2), &[2], &[1], OnDamage::Refuse),
+            (Some(1), &[1, 2], &[], OnDamage::Refuse),
+            (None, &[], &[2], OnDamage::Refuse),
+        ] {
+            let mut partition = Partition::new(ids(&[1, 2, 3]), ids(isr), 2);
+            (partition.elr, partition.leader) = (ids(elr), leader.map(BrokerId));
+            assert_eq!(on_damage("refetch", me, &partition), want, "{partition:?}");
+            assert_eq!(on_damage("refuse", me, &partition), OnDamage::Refuse);
+            assert_eq!(on_damage("cut", me, &partition), OnDamage::Cut);
+        }
+        let only_copy = Partition::new(vec![me], vec![me], 1);
+        assert_eq!(on_damage("refetch", me, &only_copy), OnDamage::CutUnflushed);
+        assert_eq!(on_damage("refuse", me, &only_copy), OnDamage::Refuse);
+    }
+}

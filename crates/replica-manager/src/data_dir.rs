@@ -1,0 +1,510 @@
+//! One data directory of the broker: formats it, opens and creates the logs of partitions, keeps checkpoints.
+//! [`crate::data_dirs`] combines all directories.
+
+mod across_dirs;
+mod checkpoints;
+mod existing_logs;
+mod strays;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use milena_config::TopicConfig;
+use milena_disk::Health;
+use milena_levels::Level;
+use milena_log::fs::{RealFs, WatchedFs};
+use milena_log::{
+    Checkpoint, CheckpointEntry, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, LogDir,
+    MetaProperties, OpenOptions, ReplayEvent, Storage, Synced, TopicId,
+};
+use milena_metadata::BrokerEpoch;
+use milena_metadata::decide::brokers::Kept;
+use milena_partition::Producers;
+use milena_records::Offset;
+use milena_server_common::clock;
+use milena_server_common::meters::Counter;
+use milena_wire::Uuid;
+use tracing::{info, warn};
+
+use crate::opened_log::{Checkpointed, OpenedLog};
+use crate::replica::{Replica, log_config};
+
+use existing_logs::{ExistingLog, ExistingLogs, Name, OpenState};
+use strays::Strays;
+
+/// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
+/// producer may repeat five; the bounds stand for three and a hundred producers.
+const SEARCHED_BATCHES: [usize; 2] = [16, 500];
+/// How long a client retries a batch (`delivery.timeout.ms`, two minutes by default), with a margin.
+const CLIENT_RETRY_MS: i64 = 300_000;
+
+/// A data directory, open and locked.
+pub struct DataDir {
+    root: LogDir,
+    storage: Arc<Storage>,
+    health: Arc<Health>,
+    last_run: LastRun,
+    /// Logs left by the last run, until their partitions are opened.
+    existing: Mutex<ExistingLogs>,
+    /// Partitions in this directory, open or not.
+    partitions: AtomicI64,
+    is_new: AtomicBool,
+    /// Held while checkpoints are collected and written, and taken before `existing`. Two concurrent writers would delete
+    /// each other's temporary file, and an older state could replace a newer one on which a DeleteRecords response
+    /// relies.
+    checkpoints: Mutex<()>,
+    /// The cleaner checkpoint as last written.
+    cleaned: Mutex<Vec<CheckpointEntry>>,
+    /// Damaged logs that were set aside since the start.
+    damaged: Counter,
+    strays: Mutex<Strays>,
+}
+
+/// What to do with a damaged log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    /// Leave the log unchanged and the partition offline.
+    Refuse,
+    /// Like `Refuse`, except that the log ends before batches that were not flushed and were lost in a power failure:
+    /// no other replica has more.
+    CutUnflushed,
+    /// End the log at the damage.
+    Cut,
+    /// Set the log aside and begin empty: the leader has all records, and this replica is not in the ISR until it has
+    /// caught up. If only unflushed batches are missing, the log ends there instead, and less is copied.
+    SetAside,
+}
+
+impl DataDir {
+    /// Opens or creates the directory.
+    pub fn open(root: &Path, open_files: usize) -> Result<Self, Error> {
+        let health = Arc::<Health>::default();
+        health.hold_ballast_in(root);
+        let fs = Arc::new(WatchedFs::new(RealFs, Arc::clone(&health)));
+        let root = LogDir::open(fs.clone(), root)?;
+        health.anchor(root.root()).map_err(|source| Error::Io {
+            action: "open",
+            path: root.root().to_owned(),
+            offset: None,
+            source,
+        })?;
+        let last_run = root.begin()?;
+        let existing = ExistingLogs::read(&root, last_run.shutdown)?;
+        Ok(Self {
+            storage: Storage::new(fs, open_files),
+            health,
+            last_run,
+            partitions: AtomicI64::new(existing.count()),
+            is_new: AtomicBool::new(false),
+            existing: Mutex::new(existing),
+            checkpoints: Mutex::default(),
+            cleaned: Mutex::new(root.read_checkpoint(Checkpoint::Cleaner)?),
+            damaged: Counter::default(),
+            strays: Mutex::default(),
+            root,
+        })
+    }
+
+    /// The path of the directory.
+    pub fn root(&self) -> &Path {
+        self.root.root()
+    }
+
+    /// Unfinished operations and errors of its disk.
+    pub fn health(&self) -> Arc<Health> {
+        Arc::clone(&self.health)
+    }
+
+    /// Whether the directory has failed and is no longer used.
+    pub fn has_failed(&self) -> bool {
+        self.health.failure().is_some()
+    }
+
+    /// Damaged logs that were set aside and copied from the leader, since the start.
+    pub(crate) fn damaged_logs(&self) -> u64 {
+        self.damaged.get()
+    }
+
+    /// Whether a broker was registered with this directory, or left partitions in it. After a device error the last run
+    /// is not recorded.
+    pub fn is_used(&self) -> bool {
+        self.last_run.broker_epoch.is_some() || self.partition_count() > 0
+    }
+
+    /// How the last run ended.
+    pub fn last_shutdown(&self) -> LastShutdown {
+        self.last_run.shutdown
+    }
+
+    /// Since which registration this directory has lost nothing that was acknowledged.
+    pub(crate) fn kept(&self) -> Kept {
+        let LastRun { shutdown, broker_epoch, registering } = &self.last_run;
+        match shutdown {
+            LastShutdown::Clean | LastShutdown::ProcessCrash => Kept {
+                epoch: broker_epoch.map(BrokerEpoch),
+                incarnations: registering.iter().filter_map(|id| id.parse().ok()).collect(),
+            },
+            LastShutdown::Unclean => Kept::default(),
+        }
+    }
+
+    /// Whether this process formatted the directory: then no stored record can be missing.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new.load(Ordering::Relaxed)
+    }
+
+    /// The directory id; `None` if there is none or it cannot be read.
+    pub(crate) fn id(&self) -> Option<Uuid> {
+        self.meta().ok()??.directory_id.parse().ok()
+    }
+
+    /// Cluster and node that the directory belongs to; `None` if it was never formatted.
+    pub fn meta(&self) -> Result<Option<MetaProperties>, Error> {
+        self.root.meta_properties()
+    }
+
+    /// Whether the directory has a Raft log. A voter that lost its log must not vote as if it had never voted.
+    pub fn has_raft_log(&self) -> bool {
+        self.raft_dir().exists()
+    }
+
+    /// Where the Raft groups keep their logs and states.
+    pub(crate) fn raft_dir(&self) -> PathBuf {
+        self.root().join("raft")
+    }
+
+    /// Formats the directory for a node of a cluster.
+    pub fn format(&self, meta: &MetaProperties) -> Result<(), Error> {
+        self.is_new.store(self.meta()?.is_none(), Ordering::Relaxed);
+        self.root.write_meta_properties(meta)?;
+        let (dir, cluster_id, node_id) = (self.root().display(), &meta.cluster_id, meta.node_id);
+        info!(%dir, cluster_id, node_id, "data directory formatted");
+        Ok(())
+    }
+
+    /// Writes `meta.properties` again after it was deleted. The other contents stay unchanged.
+    pub fn restore_meta(&self, meta: &MetaProperties) -> Result<(), Error> {
+        self.root.write_meta_properties(meta)
+    }
+
+    /// Notes at which level the cluster writes, if that is news.
+    pub(crate) fn write_at(&self, level: Level) -> Result<(), Error> {
+        match self.meta()? {
+            Some(meta) if meta.level < level => {
+                self.root.write_meta_properties(&MetaProperties { level, ..meta })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The voters with which this node began to form a cluster, if that is unfinished.
+    pub fn founding(&self) -> Result<Option<String>, Error> {
+        self.root.founding()
+    }
+
+    /// Records the voters with which a cluster is being formed.
+    pub fn write_founding(&self, voters: &str) -> Result<(), Error> {
+        self.root.write_founding(Some(voters))
+    }
+
+    /// Records whether this node requires protection of other nodes.
+    pub fn write_peers_protected(&self, is_required: bool) -> Result<(), Error> {
+        self.root.write_peers_protected(is_required)
+    }
+
+    /// The users that the formatting of the directory has left for the first start of the cluster.
+    pub fn first_users(&self) -> Result<Option<String>, Error> {
+        self.root.first_users()
+    }
+
+    /// Forgets them.
+    pub fn forget_first_users(&self) -> Result<(), Error> {
+        self.root.write_first_users(None)
+    }
+
+    /// Records that the Raft groups exist, since this node is registered. If the node ever loses its log, it must not
+    /// form the cluster a second time.
+    pub fn mark_founded(&self) -> Result<(), Error> {
+        self.root.write_founding(None)
+    }
+
+    /// Records that this process is about to request a broker epoch.
+    pub(crate) fn mark_registering(&self, incarnation: Uuid) -> Result<(), Error> {
+        self.root.mark_registering(&incarnation.to_string())
+    }
+
+    /// Records that from now on a crash of the process alone loses no completed write.
+    pub(crate) fn mark_running(&self, broker_epoch: i64) -> Result<(), Error> {
+        self.note_unrecovered()?;
+        self.root.mark_running(broker_epoch)
+    }
+
+    /// Records that a device has failed: a later crash counts as unclean, even if the kernel still has the written
+    /// pages.
+    pub(crate) fn mark_suspect(&self) {
+        if let Err(error) = self.root.mark_suspect() {
+            warn!(%error, "data directory not marked for a check at the next start");
+        }
+    }
+
+    /// Takes a partition offline whose log failed or is damaged while the directory is still in use. Its offsets stay
+    /// in the checkpoints, and the next start checks the whole log.
+    pub(crate) fn give_up(&self, replica: &Replica) {
+        let name = (replica.topic.to_string(), replica.index);
+        let (path, offsets) =
+            (self.root.partition_path(&name.0, name.1), replica.checkpointed().unwrap_or_default());
+        // A concurrent checkpoint still lists this partition among the open ones.
+        let _guard = self.checkpoints.lock().unwrap();
+        let state = if replica.is_damaged() { OpenState::Damaged } else { OpenState::Failed };
+        self.existing.lock().unwrap().give_up(name, path, offsets, state);
+        if let Err(error) = self.note_unrecovered() {
+            warn!(%error, "log not marked for a check at the next start");
+            self.mark_suspect();
+        }
+    }
+
+    /// Records a clean shutdown: all logs are closed and written.
+    pub(crate) fn mark_clean(&self, broker_epoch: i64) -> Result<(), Error> {
+        self.note_unrecovered()?;
+        self.root.mark_clean(broker_epoch)
+    }
+
+    /// Opens the log of a partition, or creates it. A directory of that name that belongs to another topic is set aside
+    /// first. After an error the call can be repeated.
+    pub(crate) fn open_partition(
+        &self,
+        topic: &str,
+        id: Uuid,
+        index: i32,
+        config: &TopicConfig,
+        on_damage: OnDamage,
+    ) -> Result<OpenedLog, Error> {
+        let (name, id) = ((topic.to_owned(), index), TopicId(id.0));
+        let config = Arc::new(log_config(config));
+        let left = self.existing.lock().unwrap().claim(&name);
+        if let Some(left) = left
+            && let Some(opened) = self.reopen(&name, id, &config, on_damage, &left)?
+        {
+            return Ok(opened);
+        }
+        let path = self.root.partition_path(topic, index);
+        if path.exists() {
+            refuse_other_case(&path)?;
+            // Includes the directory of a deleted partition that could not be renamed.
+            self.set_aside(topic, index)?;
+        }
+        self.clear_checkpoints(&name)?;
+        let log = Log::create(&self.storage, &path, id, config, clock::unix_ms())?;
+        self.partitions.fetch_add(1, Ordering::Relaxed);
+        let (producers, high_watermark) = (Producers::default(), Offset::ZERO);
+        Ok(OpenedLog { log, producers, high_watermark, disk: self.health() })
+    }
+
+    /// Opens a log left by the last run; `None` if the partition begins empty.
+    fn reopen(
+        &self,
+        name: &Name,
+        id: TopicId,
+        config: &Arc<LogConfig>,
+        on_damage: OnDamage,
+        left: &ExistingLog,
+    ) -> Result<Option<OpenedLog>, Error> {
+        // This check comes first: damage in a log of another topic does not matter.
+        let is_foreign = |path: &Path| self.root.topic_id(path).is_ok_and(|found| found != id);
+        if is_foreign(&left.path) {
+            self.existing.lock().unwrap().remove_foreign(&name.0, is_foreign);
+            return Ok(None);
+        }
+        let opened = match left.state {
+            // The log is known to be damaged; opening it would read all of it again.
+            OpenState::Damaged if on_damage != OnDamage::Cut => {
+                Err(Error::Offline { dir: left.path.clone() })
+            }
+            _ => self.open_log(left, Arc::clone(config), on_damage),
+        };
+        let is_damaged = match &opened {
+            Ok(_) => false,
+            Err(error) => left.state == OpenState::Damaged || matches!(error, Error::Damaged { .. }),
+        };
+        let state = match &opened {
+            Ok(_) => OpenState::Opened,
+            Err(_) if is_damaged => OpenState::Damaged,
+            Err(_) => OpenState::Failed,
+        };
+        self.existing.lock().unwrap().set_state(name, state);
+        match opened {
+            Err(error) if is_damaged && on_damage == OnDamage::SetAside => {
+                let (topic, index) = (&*name.0, name.1);
+                let aside =
+                    self.root.rename_damaged(topic, index, u128::from_be_bytes(milena_random::bytes()))?;
+                self.partitions.fetch_sub(1, Ordering::Relaxed);
+                self.existing.lock().unwrap().forget(name.clone());
+                self.damaged.add(1);
+                warn!(
+                    topic, partition = index, %error, aside = %aside.display(), event = "disk",
+                    "a damaged log is set aside; the partition is copied from its leader"
+                );
+                Ok(None)
+            }
+            opened => opened.map(Some),
+        }
+    }
+
+    fn open_log(
+        &self,
+        left: &ExistingLog,
+        config: Arc<LogConfig>,
+        on_damage: OnDamage,
+    ) -> Result<OpenedLog, Error> {
+        let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = left.offsets;
+        let options = OpenOptions {
+            cleaned_to,
+            recovery_point,
+            log_start,
+            damage: match on_damage {
+                OnDamage::Refuse => DamagePolicy::Refuse,
+                OnDamage::CutUnflushed | OnDamage::SetAside => DamagePolicy::CutUnflushed,
+                OnDamage::Cut => DamagePolicy::CutThere,
+            },
+            ..OpenOptions::new(left.shutdown, clock::unix_ms())
+        };
+        let mut producers = Producers::default();
+        let (log, report) =
+            Log::open(&self.storage, &left.path, config, &options, &mut |event: ReplayEvent<'_>| {
+                event.apply(&mut producers);
+            })?;
+        restore_recent_batches(&log, &mut producers);
+        if let Some(torn) = report.torn_tail {
+            warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");
+        }
+        Ok(OpenedLog { log, producers, high_watermark, disk: self.health() })
+    }
+
+    /// Sets aside the directories that belong to no topic, without deleting them, and removes those of deleted topics.
+    pub(crate) fn clear_leftovers(&self) {
+        // Locked until all directories are renamed: a topic of the same name may be created at the same time.
+        let mut found = self.existing.lock().unwrap();
+        for (topic, index) in found.unclaimed() {
+            match self.rename_stray(&topic, index) {
+                Ok(()) => found.forget((topic, index)),
+                Err(error) => {
+                    warn!(topic, partition = index, %error, "directory that belongs to no topic cannot be renamed")
+                }
+            }
+        }
+        let deleted = std::mem::take(&mut found.deleted);
+        drop(found);
+        deleted.iter().for_each(|path| self.remove(path));
+    }
+
+    /// Frees the directory name of a deleted partition whose log could not be opened, if there is one. Returns the
+    /// directory to remove.
+    pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32) -> Option<PathBuf> {
+        let path = self.existing.lock().unwrap().unopened(&(topic.to_owned(), index))?;
+        if self.root.topic_id(&path).is_ok_and(|found| found == TopicId(id.0)) {
+            return self.rename_deleted(topic, index);
+        }
+        // The directory has no readable topic id.
+        if let Err(error) = self.set_aside(topic, index) {
+            warn!(topic, partition = index, %error, "directory of a deleted partition cannot be renamed");
+        }
+        None
+    }
+
+    /// Frees the directory name of a deleted partition. [`DataDir::remove`] deletes the files.
+    pub(crate) fn rename_deleted(&self, topic: &str, index: i32) -> Option<PathBuf> {
+        let renamed = self.root.rename_deleted(topic, index, u128::from_be_bytes(milena_random::bytes()));
+        self.existing.lock().unwrap().forget((topic.to_owned(), index));
+        match renamed {
+            Ok(path) => {
+                self.partitions.fetch_sub(1, Ordering::Relaxed);
+                Some(path)
+            }
+            Err(error) => {
+                warn!(topic, partition = index, %error, "directory of a deleted partition cannot be renamed");
+                None
+            }
+        }
+    }
+
+    /// Deletes the files of a deleted partition. This may take long.
+    pub(crate) fn remove(&self, path: &Path) {
+        if let Err(error) = self.root.remove(path) {
+            warn!(path = %path.display(), %error, "files of a deleted partition cannot be removed");
+        }
+    }
+
+    /// Syncs the whole directory to disk.
+    pub(crate) fn sync_all(&self) -> Result<Synced, Error> {
+        self.root.sync_all()
+    }
+
+    /// Size of the volume and its available space, in bytes.
+    pub fn volume_bytes(&self) -> Option<(i64, i64)> {
+        let volume = rustix::fs::statvfs(self.root()).ok()?;
+        let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(volume.f_frsize)).unwrap_or(i64::MAX);
+        Some((bytes(volume.f_blocks), bytes(volume.f_bavail)))
+    }
+
+    /// Closes files that were not used since the last call.
+    pub(crate) fn close_idle_files(&self) {
+        self.storage.close_idle_files();
+    }
+
+    fn set_aside(&self, topic: &str, index: i32) -> Result<(), Error> {
+        self.rename_stray(topic, index)?;
+        self.existing.lock().unwrap().forget((topic.to_owned(), index));
+        Ok(())
+    }
+
+    fn rename_stray(&self, topic: &str, index: i32) -> Result<(), Error> {
+        let path = self.root.rename_stray(topic, index, u128::from_be_bytes(milena_random::bytes()))?;
+        self.partitions.fetch_sub(1, Ordering::Relaxed);
+        self.note_new_stray();
+        warn!(topic, partition = index, path = %path.display(), "directory set aside: it is no replica of this broker");
+        Ok(())
+    }
+}
+
+/// Fails if `path` exists only because the file system ignores case, as that of macOS does by default. The directory
+/// then holds the records of another topic, and must not be set aside.
+fn refuse_other_case(path: &Path) -> Result<(), Error> {
+    let failed = |source| Error::Io { action: "create", path: path.to_owned(), offset: None, source };
+    let (Some(parent), Some(wanted)) = (path.parent(), path.file_name()) else { return Ok(()) };
+    let mut other = None;
+    for entry in std::fs::read_dir(parent).map_err(failed)? {
+        match entry.map_err(failed)?.file_name() {
+            name if name == wanted => return Ok(()),
+            name if name.eq_ignore_ascii_case(wanted) => other = Some(name),
+            _ => {}
+        }
+    }
+    let Some(other) = other else { return Ok(()) };
+    let why = format!(
+        "the file system ignores case, and {} belongs to another topic: delete one of the two topics",
+        other.display()
+    );
+    Err(failed(io::Error::new(io::ErrorKind::AlreadyExists, why)))
+}
+
+/// Restores the newest batches of idempotent producers that are missing in the producer snapshot, so that each producer
+/// may still repeat its last five. A read error does not refuse the log: it matters only if a producer repeats a batch
+/// right now.
+pub(crate) fn restore_recent_batches(log: &Log, producers: &mut Producers) {
+    if producers.is_empty() {
+        return;
+    }
+    let enough = (5 * producers.len()).clamp(SEARCHED_BATCHES[0], SEARCHED_BATCHES[1]);
+    match log.recent_batches(enough, clock::unix_ms() - CLIENT_RETRY_MS) {
+        Ok(newest) => producers.recall(&newest),
+        Err(error) => warn!(%error, "newest batches of idempotent producers not restored"),
+    }
+}
+
+#[cfg(test)]
+mod reopening_tests;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,141 @@
+//! Periodic work on partitions: flushes, retention, checkpoints, idle files, files that are gone. One task serves all
+//! partitions; the disk work runs on blocking threads.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_disk::SpaceLevel;
+use milena_server_common::clock;
+use milena_server_common::settings::Settings;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::data_dirs::DataDirs;
+use crate::partitions::Partitions;
+use crate::replica::Replica;
+
+/// Longest time between two rounds.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// Shortest time between two rounds, however small a topic's `flush.ms` is.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+/// Longest time between two rounds while the disk is nearly full: retention frees space.
+const LOW_SPACE_PAUSE: Duration = Duration::from_secs(1);
+/// How often descriptors of idle files are closed.
+const IDLE_FILES: Duration = Duration::from_secs(60);
+/// Idle logs whose files are looked for in [`LONGEST_PAUSE`], so that an idle broker's work does not grow with them.
+const IDLE_LOGS_CHECKED: usize = 200;
+
+/// Runs the periodic work on the partitions of this broker.
+pub struct Housekeeping {
+    /// This broker's replicas.
+    pub partitions: Arc<Partitions>,
+    /// This broker's data directories.
+    pub data_dirs: Arc<DataDirs>,
+    /// The current settings.
+    pub settings: Arc<Settings>,
+}
+
+/// When each kind of work is due.
+struct NextRuns {
+    retention: Instant,
+    checkpoint: Instant,
+    idle_files: Instant,
+    idle_logs: Instant,
+    /// Position of the next idle log among all partitions.
+    next_idle_log: usize,
+}
+
+impl Housekeeping {
+    /// Runs until `shutdown`.
+    pub async fn run(self, shutdown: CancellationToken) {
+        let this = Arc::new(self);
+        let now = Instant::now();
+        let initial = Duration::from_millis(this.settings.broker().log_initial_task_delay_ms() as u64);
+        let mut due = NextRuns {
+            retention: now + initial,
+            checkpoint: now,
+            idle_files: now + IDLE_FILES,
+            idle_logs: now,
+            next_idle_log: 0,
+        };
+        let mut pause = LONGEST_PAUSE;
+        loop {
+            tokio::select! {
+                () = shutdown.cancelled() => return,
+                () = tokio::time::sleep(pause) => {}
+            }
+            let round = Arc::clone(&this);
+            let Ok(done) = tokio::task::spawn_blocking(move || round.round(due)).await else { return };
+            (due, pause) = done;
+        }
+    }
+
+    fn round(&self, mut due: NextRuns) -> (NextRuns, Duration) {
+        let now = Instant::now();
+        let all = self.partitions.all();
+        let touched: Vec<_> = all.iter().filter(|replica| replica.take_touched()).collect();
+        let pause = pause(&all);
+        check_files(&all, &touched, &mut due);
+        self.flush(&all, &touched, clock::monotonic_ms() + pause.as_millis() as i64);
+        let config = self.settings.broker();
+        let millis = |value: i64| Duration::from_millis(value.max(1) as u64);
+        let is_short = all.iter().any(|replica| replica.disk_space() >= SpaceLevel::Scarce);
+        if now >= due.retention || is_short {
+            self.retain(&all, config.producer_id_expiration_ms().into());
+            due.retention = now + millis(config.log_retention_check_interval_ms());
+        }
+        // On a full disk, removed segments are deleted without waiting for `file.delete.delay.ms`.
+        let unix_ms = clock::unix_ms();
+        let removed_before = |space| if space == SpaceLevel::Full { i64::MAX } else { unix_ms };
+        all.iter().for_each(|replica| replica.purge(removed_before(replica.disk_space())));
+        if now >= due.checkpoint && !touched.is_empty() {
+            self.data_dirs.checkpoint(&self.partitions);
+            due.checkpoint = now + millis(config.replica_high_watermark_checkpoint_interval_ms());
+        }
+        if now >= due.idle_files {
+            self.data_dirs.close_idle_files();
+            due.idle_files = now + IDLE_FILES;
+        }
+        (due, if is_short { pause.min(LOW_SPACE_PAUSE) } else { pause })
+    }
+
+    /// Flushes partitions whose `flush.ms` ends before the next round, and segments that were rolled.
+    fn flush(&self, all: &[Arc<Replica>], touched: &[&Arc<Replica>], next_round_ms: i64) {
+        let by_time =
+            all.iter().filter_map(|replica| Some((replica, replica.due_flush_by_time(next_round_ms)?)));
+        let by_roll = touched.iter().filter_map(|replica| Some((*replica, replica.due_flush(false)?)));
+        for (replica, flush) in by_time.chain(by_roll) {
+            if let Err(error) = flush.run() {
+                warn!(topic = %replica.topic, partition = replica.index, %error, "flush failed");
+            }
+        }
+    }
+
+    fn retain(&self, all: &[Arc<Replica>], producer_expiration_ms: i64) {
+        let now = clock::unix_ms_for_ages();
+        for replica in all {
+            replica.retain(now, producer_expiration_ms);
+        }
+    }
+}
+
+/// Makes logs fail whose files are gone. Looks at those that have changed and at some others; at all if one is gone.
+fn check_files(all: &[Arc<Replica>], touched: &[&Arc<Replica>], due: &mut NextRuns) {
+    let mut idle: &[Arc<Replica>] = &[];
+    if Instant::now() >= due.idle_logs {
+        let first = if due.next_idle_log < all.len() { due.next_idle_log } else { 0 };
+        (due.idle_logs, due.next_idle_log) = (Instant::now() + LONGEST_PAUSE, first + IDLE_LOGS_CHECKED);
+        idle = &all[first..due.next_idle_log.min(all.len())];
+    }
+    // The replicas of a failed directory go offline anyway.
+    let is_gone = |replica: &Arc<Replica>| replica.disk.failure().is_none() && replica.fail_if_gone();
+    if touched.iter().copied().chain(idle).any(is_gone) {
+        all.iter().for_each(|replica| _ = is_gone(replica));
+    }
+}
+
+/// Time until the next round: at most the shortest `flush.ms`.
+fn pause(all: &[Arc<Replica>]) -> Duration {
+    let shortest = all.iter().map(|replica| replica.flush_ms()).min().unwrap_or(i64::MAX);
+    Duration::from_millis(shortest.max(0) as u64).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+}

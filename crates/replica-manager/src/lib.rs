@@ -1,0 +1,18 @@
+//! The partitions of this broker: logs and data directories, replication, cleaning, retention.
+
+pub mod applier;
+mod applier_queue;
+pub mod cleaner;
+pub mod data_dir;
+pub mod data_dirs;
+pub mod disk_space;
+pub mod housekeeping;
+pub mod lost_dirs;
+pub mod opened_log;
+pub mod partitions;
+pub mod replica;
+pub mod replication;
+pub mod strays;
+#[cfg(test)]
+mod testing;
+pub mod waiters;

@@ -1,0 +1,399 @@
+//! The leader's end of a replication stream: answers a follower's positions with batches as soon as there are any.
+//!
+//! For each partition one response is outstanding; the follower's next position acknowledges it. An append wakes the
+//! stream through its [`ReadyList`], so no task polls idle partitions.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{BoxStream, StreamExt};
+use milena_metadata::BrokerId;
+use milena_peer::replica::Leader;
+use milena_peer::replica::message::{Batches, Key, PartitionBatches, Position, Positions, Refusal};
+use milena_quorum::NodeId;
+use milena_server_common::latencies::RequestTimes;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tracing::debug;
+
+use super::{IsrQueue, PartitionKey, ReplicationQuota, Side};
+use crate::partitions::Partitions;
+use crate::replica::{Follower, PositionResult, Replica};
+use crate::waiters::{ReadyList, Subscription};
+
+/// Most bytes of one partition in one message, unless its first batch alone is larger.
+const PARTITION_BYTES: usize = 1 << 20;
+/// Message size from which on no more partitions are added.
+const MESSAGE_BYTES: usize = 4 << 20;
+/// Messages queued for the connection, in addition to the one being sent.
+const OUTGOING: usize = 1;
+/// Longest time that a new high watermark waits for batches to be sent with. Consumers that read from followers see
+/// records this much later (KIP-392).
+const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
+
+/// Sends batches to the followers of this broker's partitions.
+pub struct Feeder {
+    partitions: Arc<Partitions>,
+    isr: Arc<IsrQueue>,
+    quota: Arc<ReplicationQuota>,
+    /// Runtime that reads and assembles batches, apart from the one that answers the quorum's heartbeats.
+    runtime: Handle,
+}
+
+impl Feeder {
+    /// Serves followers of `partitions` on the current runtime, and reports progress that may change an ISR to `isr`.
+    /// Throttled replicas get what `quota` allows.
+    pub fn new(partitions: Arc<Partitions>, isr: Arc<IsrQueue>, quota: Arc<ReplicationQuota>) -> Arc<Self> {
+        Arc::new(Self { partitions, isr, quota, runtime: Handle::current() })
+    }
+}
+
+impl Leader for Feeder {
+    fn feed(
+        &self,
+        follower: NodeId,
+        positions: BoxStream<'static, Positions>,
+    ) -> BoxStream<'static, Batches> {
+        let (outgoing, batches) = mpsc::channel(OUTGOING);
+        let stream = FollowerStream {
+            follower: BrokerId(i32::try_from(follower.0).unwrap_or(-1)),
+            broker_epoch: -1,
+            partitions: Arc::clone(&self.partitions),
+            isr: Arc::clone(&self.isr),
+            quota: Arc::clone(&self.quota),
+            ready: Arc::default(),
+            queue: Vec::new(),
+            slots: Vec::new(),
+            by_key: HashMap::new(),
+            free: Vec::new(),
+            refused: Vec::new(),
+            notices: Vec::new(),
+            notices_due: None,
+            held: Vec::new(),
+            held_until: None,
+        };
+        self.runtime.spawn(stream.run(positions, outgoing));
+        timed(batches, Arc::clone(&self.partitions))
+    }
+}
+
+/// A message with its times so far, and when it was queued for the connection.
+type QueuedBatches = (Batches, RequestTimes, Instant);
+
+/// Passes messages to the connection and counts their times. One is sent when the connection asks for the next.
+fn timed(
+    mut queue: mpsc::Receiver<QueuedBatches>,
+    partitions: Arc<Partitions>,
+) -> BoxStream<'static, Batches> {
+    let mut sending: Option<(RequestTimes, Instant)> = None;
+    let messages = futures_util::stream::poll_fn(move |context| {
+        if let Some((times, since)) = sending.take() {
+            partitions.follower_latency.add(&RequestTimes { send: since.elapsed(), ..times });
+        }
+        queue.poll_recv(context).map(|queued| {
+            let ((batches, times, since), now) = (queued?, Instant::now());
+            sending = Some((RequestTimes { response_queue: now - since, ..times }, now));
+            Some(batches)
+        })
+    });
+    messages.boxed()
+}
+
+/// The stream to one follower.
+struct FollowerStream {
+    follower: BrokerId,
+    /// Broker epoch of the follower; it comes with the first message.
+    broker_epoch: i64,
+    partitions: Arc<Partitions>,
+    isr: Arc<IsrQueue>,
+    quota: Arc<ReplicationQuota>,
+    /// Slots with changes.
+    ready: Arc<ReadyList>,
+    /// Slots taken from `ready` that were not processed yet.
+    queue: Vec<usize>,
+    slots: Vec<Option<Slot>>,
+    by_key: HashMap<PartitionKey, usize>,
+    free: Vec<usize>,
+    /// Responses to refused positions; at most one per position.
+    refused: Vec<PartitionBatches>,
+    /// Slots whose follower has an outdated high watermark or log start offset.
+    notices: Vec<usize>,
+    notices_due: Option<Instant>,
+    /// Slots of throttled replicas that wait for the quota, and until when.
+    held: Vec<usize>,
+    held_until: Option<Instant>,
+}
+
+/// One partition of a stream.
+struct Slot {
+    key: Key,
+    replica: Arc<Replica>,
+    subscription: Arc<Subscription>,
+    /// The follower's position; none while a response is outstanding.
+    asked: Option<AcceptedPosition>,
+    /// Whether the slot is in `notices`.
+    noticed: bool,
+    /// Whether the slot waits for the quota.
+    held: bool,
+}
+
+/// An accepted position.
+#[derive(Clone, Copy)]
+struct AcceptedPosition {
+    leader_epoch: i32,
+    fetch_offset: i64,
+    last_fetched_epoch: Option<i32>,
+    /// The high watermark last reported to the follower.
+    high_watermark: i64,
+    log_start: i64,
+}
+
+impl FollowerStream {
+    async fn run(
+        mut self,
+        mut positions: BoxStream<'static, Positions>,
+        outgoing: mpsc::Sender<QueuedBatches>,
+    ) {
+        debug!(follower = %self.follower, "follower connected");
+        let (mut idle_since, mut work_since) = (Instant::now(), None);
+        loop {
+            let ready = Arc::clone(&self.ready);
+            let has_work = self.has_work();
+            if has_work {
+                work_since.get_or_insert_with(Instant::now);
+            }
+            tokio::select! {
+                // Positions come first: they say what to send, and a follower must never wait for them to be read.
+                biased;
+                message = positions.next() => match message {
+                    Some(message) => self.take(message),
+                    None => break,
+                },
+                () = ready.filled() => {}
+                () = until(self.notices_due), if !has_work => {}
+                () = until(self.held_until), if self.held_until.is_some() => self.release(),
+                permit = outgoing.reserve(), if has_work => {
+                    let Ok(permit) = permit else { break };
+                    let began = Instant::now();
+                    let due = work_since.take().unwrap_or(began);
+                    let batches = self.collect();
+                    if !batches.partitions.is_empty() {
+                        let now = Instant::now();
+                        let (remote, request_queue, local) = (due - idle_since, began - due, now - began);
+                        permit.send((batches, RequestTimes { request_queue, local, remote, ..Default::default() }, now));
+                        idle_since = now;
+                    }
+                }
+            }
+            self.ready.take_into(&mut self.queue);
+        }
+        debug!(follower = %self.follower, "follower disconnected");
+    }
+
+    fn take(&mut self, message: Positions) {
+        self.broker_epoch = message.broker_epoch.unwrap_or(self.broker_epoch);
+        for key in &message.removed {
+            self.remove(PartitionKey::from_message(key));
+        }
+        for position in message.positions {
+            self.take_one(position);
+        }
+    }
+
+    /// Processes one position; the response follows when the stream can send.
+    fn take_one(&mut self, position: Position) {
+        let Some(message) = position.key else { return };
+        let key = PartitionKey::from_message(&message);
+        let Some(at) = self.slot(key, message) else {
+            let refusal = refused(&position, Refusal::UnknownTopic);
+            return self.refused.push(refusal);
+        };
+        let slot = self.slots[at].as_mut().expect("slots of known keys are filled");
+        let follower = Follower { broker: self.follower.0, broker_epoch: self.broker_epoch };
+        match slot.replica.take_position(&follower, &position) {
+            PositionResult::Accepted { isr_may_change } => {
+                slot.asked = Some(AcceptedPosition {
+                    leader_epoch: position.leader_epoch,
+                    fetch_offset: position.fetch_offset,
+                    last_fetched_epoch: position.last_fetched_epoch,
+                    high_watermark: position.high_watermark,
+                    log_start: position.log_start,
+                });
+                slot.subscription.wake();
+                if isr_may_change {
+                    self.isr.consider(&slot.replica);
+                }
+            }
+            PositionResult::Refused(answer) => {
+                slot.asked = None;
+                self.refused.push(PartitionBatches { key: Some(message), ..*answer });
+            }
+            // The partition was deleted; it may exist again when the follower asks again.
+            PositionResult::Closed => {
+                self.remove(key);
+                self.refused.push(refused(&position, Refusal::UnknownTopic));
+            }
+        }
+    }
+
+    /// The slot of a partition, created at its first position; `None` if this broker has no replica of it.
+    fn slot(&mut self, key: PartitionKey, message: Key) -> Option<usize> {
+        if let Some(at) = self.by_key.get(&key) {
+            return Some(*at);
+        }
+        let replica = self.partitions.get(key.topic, key.index)?;
+        let at = self.free.pop().unwrap_or(self.slots.len());
+        let subscription = Subscription::new(at, &self.ready);
+        replica.waiters.subscribe(&subscription);
+        let slot =
+            Some(Slot { key: message, replica, subscription, asked: None, noticed: false, held: false });
+        match self.slots.get_mut(at) {
+            Some(free) => *free = slot,
+            None => self.slots.push(slot),
+        }
+        self.by_key.insert(key, at);
+        Some(at)
+    }
+
+    fn remove(&mut self, key: PartitionKey) {
+        let Some(at) = self.by_key.remove(&key) else { return };
+        if let Some(slot) = self.slots[at].take() {
+            slot.replica.waiters.unsubscribe(&slot.subscription);
+        }
+        self.free.push(at);
+    }
+
+    fn has_work(&self) -> bool {
+        !self.refused.is_empty()
+            || !self.queue.is_empty()
+            || self.notices_due.is_some_and(|due| due <= Instant::now())
+    }
+
+    /// Builds one message: refusals, batches of partitions in the order in which they became ready, and due notices.
+    fn collect(&mut self) -> Batches {
+        let mut partitions = std::mem::take(&mut self.refused);
+        let mut bytes = 0;
+        let mut looked_at = 0;
+        while looked_at < self.queue.len() && bytes < MESSAGE_BYTES {
+            let at = self.queue[looked_at];
+            looked_at += 1;
+            if let Some(answer) = self.look_at(at) {
+                bytes += answer.records.len();
+                partitions.push(answer);
+            }
+        }
+        self.queue.drain(..looked_at);
+        if self.notices_due.is_some_and(|due| due <= Instant::now()) {
+            self.notices_due = None;
+            for at in std::mem::take(&mut self.notices) {
+                partitions.extend(self.notice(at));
+            }
+        }
+        Batches { partitions }
+    }
+
+    /// The response for a partition's follower, if it waits for one and there is something to send.
+    fn look_at(&mut self, at: usize) -> Option<PartitionBatches> {
+        let slot = self.slots[at].as_mut()?;
+        slot.subscription.rearm();
+        let asked = slot.asked?;
+        if slot.held {
+            return None;
+        }
+        let mut most = PARTITION_BYTES;
+        let quota = match slot.replica.is_throttled(Side::Leader) {
+            true => Some(&*self.quota),
+            false => slot.replica.is_copied_to(self.follower).then_some(&self.partitions.copies.sent),
+        };
+        if let Some(quota) = quota.filter(|_| slot.replica.may_hold_back(self.follower.0)) {
+            let now = Instant::now();
+            let wait = quota.wait(now);
+            if !wait.is_zero() {
+                slot.held = true;
+                self.held.push(at);
+                self.held_until.get_or_insert(now + wait);
+                return None;
+            }
+            most = quota.piece(most);
+        }
+        let answer = slot.replica.feed(asked.leader_epoch, asked.fetch_offset, most);
+        let answer = asked.echoed(slot.key, answer);
+        if let Some(quota) = quota {
+            quota.spend(answer.records.len(), Instant::now());
+        }
+        if !answer.records.is_empty() || answer.refusal != Refusal::None as i32 {
+            slot.asked = None;
+            return Some(answer);
+        }
+        let is_news = answer.high_watermark > asked.high_watermark || answer.log_start > asked.log_start;
+        if is_news && !slot.noticed {
+            slot.noticed = true;
+            self.notices.push(at);
+            self.notices_due.get_or_insert_with(|| Instant::now() + HIGH_WATERMARK_DELAY);
+        }
+        None
+    }
+
+    /// Wakes the slots that waited for the quota.
+    fn release(&mut self) {
+        self.held_until = None;
+        for at in std::mem::take(&mut self.held) {
+            if let Some(slot) = self.slots[at].as_mut() {
+                slot.held = false;
+                slot.subscription.wake();
+            }
+        }
+    }
+
+    /// A newer high watermark or log start offset, unless the follower got it with batches in the meantime.
+    fn notice(&mut self, at: usize) -> Option<PartitionBatches> {
+        let slot = self.slots[at].as_mut()?;
+        // A replica that waits for the quota gets the new offsets with its next batches.
+        if !std::mem::take(&mut slot.noticed) || slot.held {
+            return None;
+        }
+        let asked = slot.asked.as_mut()?;
+        let answer = slot.replica.feed(asked.leader_epoch, asked.fetch_offset, PARTITION_BYTES);
+        (asked.high_watermark, asked.log_start) = (answer.high_watermark, answer.log_start);
+        let asked = *asked;
+        if !answer.records.is_empty() || answer.refusal != Refusal::None as i32 {
+            slot.asked = None;
+        }
+        Some(asked.echoed(slot.key, answer))
+    }
+}
+
+impl AcceptedPosition {
+    /// Adds the position that the response answers, so that the follower can check whether it is still current.
+    fn echoed(&self, key: Key, answer: PartitionBatches) -> PartitionBatches {
+        PartitionBatches { key: Some(key), last_fetched_epoch: self.last_fetched_epoch, ..answer }
+    }
+}
+
+impl Drop for FollowerStream {
+    fn drop(&mut self) {
+        for slot in self.slots.iter().flatten() {
+            slot.replica.waiters.unsubscribe(&slot.subscription);
+        }
+    }
+}
+
+/// A response with a refusal and no records.
+fn refused(position: &Position, refusal: Refusal) -> PartitionBatches {
+    PartitionBatches {
+        key: position.key,
+        leader_epoch: position.leader_epoch,
+        fetch_offset: position.fetch_offset,
+        last_fetched_epoch: position.last_fetched_epoch,
+        refusal: refusal.into(),
+        ..PartitionBatches::default()
+    }
+}
+
+async fn until(due: Option<Instant>) {
+    match due {
+        Some(due) => tokio::time::sleep_until(due.into()).await,
+        None => std::future::pending().await,
+    }
+}

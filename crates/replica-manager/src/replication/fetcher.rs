@@ -1,0 +1,369 @@
+//! The follower's end of a replication stream: fetches from one leader all partitions that this broker follows there.
+//!
+//! [`Replica::follow`] decides what a response means, under the partition's lock and by the epoch of the position that
+//! it answers. A late response therefore changes nothing, and removing a partition need not wait for the fetcher.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use milena_cluster::Committed;
+use milena_disk::SpaceLevel;
+use milena_log::FlushHandle;
+use milena_metadata::BrokerId;
+use milena_peer::Identity;
+use milena_peer::replica::fetch;
+use milena_peer::replica::message::{Batches, PartitionBatches, Position, Positions};
+use milena_quorum::{NodeId, Unreachable};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, error, info};
+
+use super::ReplicationQuota;
+use super::followed::{Followed, FollowedChanges};
+use super::{PartitionKey, Side};
+use crate::data_dirs::DataDirs;
+use crate::partitions::Partitions;
+use crate::replica::{FollowStep, Replica};
+
+/// First wait before a failed partition or connection is tried again; it doubles up to [`LONGEST_WAIT`].
+const SHORTEST_WAIT: Duration = Duration::from_millis(10);
+/// Longest wait; it bounds how late the fetcher notices that a leader has returned or has applied newer metadata.
+const LONGEST_WAIT: Duration = Duration::from_millis(250);
+/// Messages with positions that are queued for the connection.
+const OUTGOING: usize = 16;
+/// Bytes after which positions are sent, so that the leader need not wait until a long message is processed.
+const ACKNOWLEDGE_BYTES: usize = 1 << 20;
+
+/// Fetches from one leader.
+pub(super) struct Fetcher {
+    pub(super) context: Arc<FetcherContext>,
+    pub(super) leader: BrokerId,
+    pub(super) followed: Arc<Followed>,
+}
+
+/// What all fetchers of a broker share.
+pub struct FetcherContext {
+    /// This broker's identity; `None` if the cluster id cannot be sent to other brokers, in which case there are none.
+    pub identity: Option<Identity>,
+    /// Its id.
+    pub broker: BrokerId,
+    /// Broker epoch of this process (KIP-903).
+    pub broker_epoch: i64,
+    /// Committed metadata, with the peer addresses of the leaders.
+    pub committed: Committed,
+    /// All partitions, and the data directories with their checkpoints.
+    pub partitions: Arc<Partitions>,
+    /// This broker's data directories.
+    pub data_dirs: Arc<DataDirs>,
+    /// Quota for throttled replicas.
+    pub quota: Arc<ReplicationQuota>,
+}
+
+impl FetcherContext {
+    /// The quota for which a replica's bytes count, if it is throttled.
+    fn quota_of(&self, replica: &Replica) -> Option<&ReplicationQuota> {
+        match replica.is_throttled(Side::Follower) {
+            true => Some(&self.quota),
+            false => replica.is_copied_to(self.broker).then_some(&self.partitions.copies.fetched),
+        }
+    }
+
+    /// When a throttled replica outside the ISR may fetch again; `None` if it may fetch now.
+    fn held_until(&self, replica: &Replica) -> Option<Instant> {
+        let quota = self.quota_of(replica).filter(|_| replica.may_hold_back(self.broker.0))?;
+        let now = Instant::now();
+        let wait = quota.wait(now);
+        (!wait.is_zero()).then(|| now + wait)
+    }
+}
+
+/// The state of fetching over one connection.
+struct FetchSession<'a> {
+    fetcher: &'a Fetcher,
+    partitions: HashMap<PartitionKey, FetchedPartition>,
+    /// Partitions that wait before they send their position again, in no order.
+    waiting: Vec<(Instant, PartitionKey)>,
+    /// Partitions whose flush has failed and must succeed before they send their position.
+    unflushed: BTreeSet<PartitionKey>,
+    /// Background flushes of new copies, so that in-sync replicas need not wait for them. False if a flush failed.
+    joining: JoinSet<(PartitionKey, bool)>,
+    outgoing: mpsc::Sender<Positions>,
+}
+
+struct FetchedPartition {
+    replica: Arc<Replica>,
+    /// Wait before the last attempt; zero after a success.
+    wait: Duration,
+}
+
+impl Fetcher {
+    /// Fetches until `shutdown`.
+    pub(super) async fn run(self, shutdown: CancellationToken) {
+        tokio::select! {
+            () = shutdown.cancelled() => {}
+            () = self.fetch() => {}
+        }
+    }
+
+    async fn fetch(&self) {
+        let mut wait = Duration::ZERO;
+        loop {
+            while self.followed.is_empty() {
+                self.followed.changed().await;
+            }
+            let began = Instant::now();
+            let Err(error) = self.session().await;
+            // A stream that worked for a while has failed for a new reason.
+            wait = if began.elapsed() > LONGEST_WAIT { Duration::ZERO } else { wait };
+            match wait.is_zero() {
+                true => info!(leader = %self.leader, %error, "fetching interrupted"),
+                false => debug!(leader = %self.leader, %error, "fetching still interrupted"),
+            }
+            wait = longer(wait);
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Fetches over one connection until it breaks.
+    async fn session(&self) -> Result<std::convert::Infallible, Unreachable> {
+        let leader = NodeId(self.leader.0 as u64);
+        let unreachable = |reason: &str| Unreachable { node: leader, reason: reason.to_owned() };
+        let identity = self.context.identity.as_ref();
+        let identity = identity.ok_or_else(|| unreachable("this cluster's id cannot be sent"))?;
+        let image = self.context.committed.image();
+        let address = image.broker(self.leader).map(|broker| broker.peer_address.clone());
+        let address = address.filter(|address| !address.is_empty());
+        let address = address.ok_or_else(|| unreachable("its address is not known"))?;
+        let (outgoing, positions) = mpsc::channel(OUTGOING);
+        let positions = futures_util::stream::unfold(positions, |mut positions| async {
+            Some((positions.recv().await?, positions))
+        });
+        let mut answers = fetch(identity, leader, &address, positions).await?;
+        debug!(leader = %self.leader, address, "fetching");
+        let mut session = FetchSession {
+            fetcher: self,
+            partitions: HashMap::new(),
+            waiting: Vec::new(),
+            unflushed: BTreeSet::new(),
+            joining: JoinSet::new(),
+            outgoing,
+        };
+        session.begin().await;
+        loop {
+            tokio::select! {
+                answer = answers.next() => match answer {
+                    Some(answer) => session.take(answer?).await,
+                    None => return Err(unreachable("it ended the stream")),
+                },
+                () = self.followed.changed() => session.update().await,
+                () = until(session.next_due()) => session.ask_again().await,
+                Some(Ok((key, is_flushed))) = session.joining.join_next() => session.join(key, is_flushed).await,
+            }
+        }
+    }
+}
+
+impl FetchSession<'_> {
+    /// Sends the positions of all partitions.
+    async fn begin(&mut self) {
+        let all = self.fetcher.followed.all();
+        let positions = all.iter().filter_map(|(key, replica)| current_position(*key, replica)).collect();
+        self.partitions = all
+            .into_iter()
+            .map(|(key, replica)| (key, FetchedPartition { replica, wait: Duration::ZERO }))
+            .collect();
+        let broker_epoch = Some(self.fetcher.context.broker_epoch);
+        self.send(Positions { broker_epoch, positions, removed: Vec::new() }).await;
+    }
+
+    /// Applies a change of the followed partitions.
+    async fn update(&mut self) {
+        let FollowedChanges { started, stopped } = self.fetcher.followed.take_changes();
+        let mut message = Positions::default();
+        for key in stopped {
+            self.partitions.remove(&key);
+            message.removed.push(key.to_message());
+        }
+        for (key, replica) in started {
+            message.positions.extend(current_position(key, &replica));
+            self.partitions.insert(key, FetchedPartition { replica, wait: Duration::ZERO });
+        }
+        self.waiting.retain(|(_, key)| self.partitions.contains_key(key));
+        self.send(message).await;
+    }
+
+    /// Processes one message of the leader.
+    async fn take(&mut self, batches: Batches) {
+        let mut positions = Vec::with_capacity(batches.partitions.len());
+        let mut bytes = 0;
+        for answer in batches.partitions {
+            bytes += answer.records.len();
+            let key = answer.key.as_ref().map(PartitionKey::from_message);
+            let (position, flush) = self.take_partition(answer).unzip();
+            if let Some(flush) = flush.flatten()
+                && !flushed(flush).await
+            {
+                self.owe_flush(key);
+                continue;
+            }
+            positions.extend(position);
+            if bytes >= ACKNOWLEDGE_BYTES {
+                bytes = 0;
+                self.send_positions(&mut positions).await;
+            }
+        }
+        self.send_positions(&mut positions).await;
+    }
+
+    /// Schedules another flush. It succeeds later if no file descriptor was free; a failed log sends no further
+    /// positions.
+    fn owe_flush(&mut self, key: Option<PartitionKey>) {
+        self.waiting.extend(key.map(|key| (Instant::now() + LONGEST_WAIT, key)));
+        self.unflushed.extend(key);
+    }
+
+    /// The position to send, and the flush that must complete before.
+    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<(Position, Option<FlushHandle>)> {
+        let key = PartitionKey::from_message(answer.key.as_ref()?);
+        let fetched = self.partitions.get_mut(&key)?;
+        let bytes = answer.records.len();
+        // On a full disk only the log start offset is followed, which may free space.
+        let is_full = fetched.replica.disk_space() == SpaceLevel::Full;
+        if is_full {
+            answer.records.clear();
+        }
+        let mut next = fetched.replica.follow(&answer);
+        if next == FollowStep::LowerRecoveryPoint {
+            let context = &self.fetcher.context;
+            context.data_dirs.of(&fetched.replica).checkpoint(&context.partitions);
+            next = fetched.replica.follow(&answer);
+        }
+        match next {
+            FollowStep::SendPosition | FollowStep::Wait if is_full => {
+                fetched.wait = LONGEST_WAIT;
+                self.waiting.push((Instant::now() + fetched.wait, key));
+                None
+            }
+            FollowStep::SendPosition => {
+                fetched.wait = Duration::ZERO;
+                let context = &self.fetcher.context;
+                let quota = context.quota_of(&fetched.replica);
+                if let Some(quota) = quota {
+                    quota.spend(bytes, Instant::now());
+                }
+                // A replica that has reached the leader's log end is not delayed: the next records may bring it into
+                // the ISR.
+                if quota.is_some()
+                    && fetched.replica.log_end().0 < answer.log_end
+                    && let Some(due) = context.held_until(&fetched.replica)
+                {
+                    self.waiting.push((due, key));
+                    return None;
+                }
+                if fetched.replica.owes_flush_to_join(answer.log_end)
+                    && let Some(flush) = fetched.replica.due_flush(true)
+                {
+                    self.joining.spawn(async move { (key, flushed(flush).await) });
+                    return None;
+                }
+                let flush = fetched.replica.due_flush_by_count();
+                if flush.is_none() && fetched.replica.owes_flush_by_count() {
+                    self.owe_flush(Some(key));
+                    return None;
+                }
+                current_position(key, &fetched.replica).map(|position| (position, flush))
+            }
+            // `LowerRecoveryPoint` again: a flush has raised the recovery point in the meantime.
+            FollowStep::SendPositionLater | FollowStep::LowerRecoveryPoint => {
+                fetched.wait = longer(fetched.wait);
+                self.waiting.push((Instant::now() + fetched.wait, key));
+                None
+            }
+            FollowStep::Wait => None,
+        }
+    }
+
+    /// Sends the position of a new copy after its flush.
+    async fn join(&mut self, key: PartitionKey, is_flushed: bool) {
+        let Some(fetched) = self.partitions.get(&key) else { return };
+        let mut positions = Vec::from_iter(current_position(key, &fetched.replica));
+        match is_flushed {
+            true => self.send_positions(&mut positions).await,
+            false => self.owe_flush(Some(key)),
+        }
+    }
+
+    /// When the first of the waiting partitions is due.
+    fn next_due(&self) -> Option<Instant> {
+        self.waiting.iter().map(|(due, _)| *due).min()
+    }
+
+    async fn ask_again(&mut self) {
+        let now = Instant::now();
+        let due: Vec<_> = self.waiting.extract_if(.., |(due, _)| *due <= now).collect();
+        let mut positions = Vec::new();
+        for (_, key) in due {
+            let owes_flush = self.unflushed.remove(&key);
+            let Some(fetched) = self.partitions.get(&key) else { continue };
+            let is_flushed = match owes_flush.then(|| fetched.replica.due_flush(true)) {
+                Some(Some(flush)) => flushed(flush).await,
+                Some(None) => !fetched.replica.needs_flush(),
+                None => true,
+            };
+            if !is_flushed {
+                self.owe_flush(Some(key));
+                continue;
+            }
+            match self.fetcher.context.held_until(&fetched.replica) {
+                Some(due) => self.waiting.push((due, key)),
+                None => positions.extend(current_position(key, &fetched.replica)),
+            }
+        }
+        self.send_positions(&mut positions).await;
+    }
+
+    async fn send_positions(&self, positions: &mut Vec<Position>) {
+        let positions = std::mem::take(positions);
+        self.send(Positions { positions, ..Positions::default() }).await;
+    }
+
+    /// The leader always reads positions, so this does not wait long. An error on the connection shows up when
+    /// responses are read.
+    async fn send(&self, message: Positions) {
+        if message.broker_epoch.is_some() || !message.positions.is_empty() || !message.removed.is_empty() {
+            let _ = self.outgoing.send(message).await;
+        }
+    }
+}
+
+/// Flushes on a blocking thread; false if the flush failed.
+async fn flushed(flush: FlushHandle) -> bool {
+    match tokio::task::spawn_blocking(move || flush.run()).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => {
+            error!(%error, "flush failed on a follower");
+            false
+        }
+        Err(_) => false,
+    }
+}
+
+/// The current position of a partition, if this broker follows it.
+fn current_position(key: PartitionKey, replica: &Replica) -> Option<Position> {
+    let position = replica.position()?;
+    Some(Position { key: Some(key.to_message()), ..position })
+}
+
+fn longer(wait: Duration) -> Duration {
+    (wait * 2).clamp(SHORTEST_WAIT, LONGEST_WAIT)
+}
+
+async fn until(due: Option<Instant>) {
+    match due {
+        Some(due) => tokio::time::sleep_until(due.into()).await,
+        None => std::future::pending().await,
+    }
+}

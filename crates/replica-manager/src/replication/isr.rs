@@ -1,0 +1,232 @@
+//! Maintains the ISRs of the partitions that this broker leads: requests changes, with many partitions in one command.
+//!
+//! [`milena_partition::ReplicaState`] decides which followers join or leave. A requested change stays pending until its
+//! outcome is known, and the larger of the two sets counts (KIP-497). One command is outstanding at a time; later
+//! changes go with the next one.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use milena_cluster::liveness::configured_session;
+use milena_cluster::{ChangeError, Controller};
+use milena_config::BrokerConfig;
+use milena_metadata::decide::isr::{self, NewIsr};
+use milena_metadata::{BrokerEpoch, BrokerId, PartitionEpoch, Refusal};
+use milena_partition::{IsrAnswer, IsrChange, Patience};
+use milena_roles::leadership;
+use milena_server_common::settings::Settings;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use crate::replica::Replica;
+
+/// Interval between checks of partitions on which a member of the ISR lags.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A check that is later than this removes no follower; the next one does.
+const LATE: Duration = Duration::from_millis(100);
+/// Interval between checks while the outcome of a command is unknown.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Most partitions in one command.
+const BATCH: usize = 5_000;
+
+/// Partitions whose ISR may have to change. Each list contains a partition at most once.
+#[derive(Default)]
+pub struct IsrQueue {
+    /// To check now, because a follower made progress.
+    considered: Mutex<Vec<Arc<Replica>>>,
+    /// To check periodically.
+    watched: Mutex<Vec<Arc<Replica>>>,
+    filled: Notify,
+}
+
+impl IsrQueue {
+    /// Reports that a follower outside the ISR made progress.
+    pub(crate) fn consider(&self, replica: &Arc<Replica>) {
+        if !replica.isr_considered.swap(true, Ordering::AcqRel) {
+            self.considered.lock().unwrap().push(Arc::clone(replica));
+            self.filled.notify_one();
+        }
+    }
+
+    /// Reports an append that the followers do not have yet.
+    pub(crate) fn watch(&self, replica: &Arc<Replica>) {
+        if !replica.isr_watched.load(Ordering::Relaxed) && !replica.isr_watched.swap(true, Ordering::AcqRel) {
+            let mut watched = self.watched.lock().unwrap();
+            watched.push(Arc::clone(replica));
+            if watched.len() == 1 {
+                self.filled.notify_one();
+            }
+        }
+    }
+
+    fn is_watching(&self) -> bool {
+        !self.watched.lock().unwrap().is_empty()
+    }
+
+    /// The partitions to check; with `tick` also the watched ones. Watched partitions that need no further checks leave
+    /// the list.
+    fn take(&self, tick: bool) -> Vec<Arc<Replica>> {
+        let mut taken = std::mem::take(&mut *self.considered.lock().unwrap());
+        if tick {
+            let watched = std::mem::take(&mut *self.watched.lock().unwrap());
+            let mut unsettled = Vec::with_capacity(watched.len());
+            for replica in watched {
+                // The mark is cleared before the check, so that an append in between adds the partition again.
+                replica.isr_watched.store(false, Ordering::Release);
+                if replica.needs_isr_checks() {
+                    taken.push(Arc::clone(&replica));
+                    unsettled.push(replica);
+                }
+            }
+            unsettled.iter().for_each(|replica| self.watch(replica));
+        }
+        taken
+    }
+}
+
+/// How long followers may send nothing. A session time-out configured by the operator applies here too.
+fn patience(config: &BrokerConfig) -> Patience {
+    let mut patience = Patience { lag_max_ms: config.replica_lag_time_max_ms(), ..Patience::default() };
+    if let Some(session) = configured_session(config) {
+        patience.stall_max_ms = session.as_millis() as i64;
+    }
+    patience
+}
+
+/// Maintains the ISRs of led partitions.
+pub struct IsrUpdater {
+    /// The partitions whose ISR may have to change.
+    pub queue: Arc<IsrQueue>,
+    /// Commits changes of the metadata.
+    pub controller: Controller,
+    /// The current settings.
+    pub settings: Arc<Settings>,
+    /// This broker.
+    pub broker: BrokerId,
+    /// Broker epoch of this process.
+    pub broker_epoch: BrokerEpoch,
+}
+
+/// A requested change.
+struct RequestedChange {
+    replica: Arc<Replica>,
+    change: IsrChange,
+}
+
+impl IsrUpdater {
+    /// Runs until `shutdown`.
+    pub async fn run(self, shutdown: CancellationToken) {
+        tokio::select! {
+            () = shutdown.cancelled() => {}
+            () = self.keep() => {}
+        }
+    }
+
+    async fn keep(&self) {
+        let mut next_look = Instant::now();
+        let mut was_late = false;
+        loop {
+            let is_watching = self.queue.is_watching();
+            // A replica that catches up triggers checks a hundred times a second; they must not delay the periodic
+            // check.
+            let tick = tokio::select! {
+                () = self.queue.filled.notified() => is_watching && Instant::now() >= next_look,
+                () = sleep_until(next_look), if is_watching => true,
+            };
+            // This process was paused or waited for its disk, and has not read the followers' latest positions yet.
+            was_late = tick && !was_late && next_look.elapsed() > LATE;
+            let patience = patience(&self.settings.broker());
+            let mut asked = Vec::new();
+            for replica in self.queue.take(tick && !was_late) {
+                if let Some(change) = replica.next_isr_change(&patience) {
+                    asked.push(RequestedChange { replica, change });
+                }
+            }
+            let mut unknown = false;
+            for asked in asked.chunks(BATCH) {
+                unknown |= !self.ask(asked).await;
+            }
+            if tick || unknown || !is_watching {
+                next_look = Instant::now() + if unknown { RETRY_INTERVAL } else { CHECK_INTERVAL };
+            }
+        }
+    }
+
+    /// Requests changes and applies the results. Returns whether the outcome is known.
+    async fn ask(&self, asked: &[RequestedChange]) -> bool {
+        let wanted: Vec<NewIsr> = asked.iter().map(RequestedChange::wanted).collect();
+        let config = self.settings.broker().clone();
+        let decide = |image: &_| isr::alter(image, &config, self.broker, self.broker_epoch, &wanted);
+        match self.controller.change(decide).await {
+            Ok(changed) => {
+                for (asked, (_, _, answer)) in asked.iter().zip(changed.answer) {
+                    let answer = match answer {
+                        Ok(partition) => IsrAnswer::Applied(leadership(&partition)),
+                        Err(refusal) => answer_for(&refusal),
+                    };
+                    // The replica may have been fenced only for a moment: keep checking, since nothing else may trigger
+                    // another request.
+                    let is_early = answer == IsrAnswer::NotApplied;
+                    asked.answered(answer);
+                    if is_early {
+                        self.queue.watch(&asked.replica);
+                    }
+                }
+                true
+            }
+            Err(ChangeError::Refused(refusal)) => {
+                warn!(%refusal, partitions = asked.len(), "ISR changes refused");
+                asked.iter().for_each(|asked| asked.answered(IsrAnswer::Outdated));
+                true
+            }
+            Err(error @ (ChangeError::Unknown(_) | ChangeError::TooEarly(_))) => {
+                debug!(%error, partitions = asked.len(), "outcome of ISR changes unknown; requesting them again");
+                for asked in asked {
+                    asked.answered(IsrAnswer::Unknown);
+                    self.queue.watch(&asked.replica);
+                }
+                false
+            }
+        }
+    }
+}
+
+impl RequestedChange {
+    fn wanted(&self) -> NewIsr {
+        NewIsr {
+            topic: self.replica.topic_id,
+            index: self.replica.index,
+            leader_epoch: self.change.leader_epoch,
+            partition_epoch: PartitionEpoch(self.change.partition_epoch),
+            isr: self.change.isr.iter().map(|(id, epoch)| (BrokerId(*id), BrokerEpoch(*epoch))).collect(),
+            recovering: self.change.recovering,
+        }
+    }
+
+    fn answered(&self, answer: IsrAnswer) {
+        let isr: Vec<_> = self.change.isr.iter().map(|(id, _)| id).collect();
+        match &answer {
+            IsrAnswer::Applied(_) => {
+                info!(topic = %self.replica.topic, partition = self.replica.index, ?isr, "ISR changed")
+            }
+            IsrAnswer::NotApplied | IsrAnswer::Outdated => {
+                debug!(topic = %self.replica.topic, partition = self.replica.index, ?isr, ?answer, "ISR not changed")
+            }
+            IsrAnswer::Unknown => {}
+        }
+        self.replica.isr_answered(&self.change, answer);
+    }
+}
+
+/// What a refusal says about the requested change.
+fn answer_for(refusal: &Refusal) -> IsrAnswer {
+    match refusal {
+        Refusal::IneligibleReplica(_) => IsrAnswer::NotApplied,
+        // The controller decided on an older image than this leader has; the next request will succeed.
+        Refusal::ControllerBehind => IsrAnswer::Unknown,
+        _ => IsrAnswer::Outdated,
+    }
+}

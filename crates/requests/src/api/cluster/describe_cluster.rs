@@ -1,0 +1,110 @@
+//! DescribeCluster (60), versions 0 to 2. Version 1 adds a choice between brokers and controllers (KIP-919), 2 fenced
+//! brokers (KIP-1073).
+//!
+//! `milena cluster upgrade` asks for more, in tagged fields that Kafka does not have.
+
+use std::sync::Arc;
+
+use milena_cluster::Cluster;
+use milena_cluster::releases;
+use milena_levels::{LEVELS, Level};
+use milena_metadata::decide::upgrade::{Hindrance, Member, hindrances, release_of};
+use milena_security::{CLUSTER_NAME, ResourceType};
+use milena_wire::describe_cluster::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, Upgrade, UpgradeMember,
+};
+use milena_wire::{ErrorCode, Text};
+
+use crate::api::context::Context;
+
+/// Value of `endpoint_type` for brokers.
+const BROKERS: i8 = 1;
+/// Value of `endpoint_type` for controllers.
+const CONTROLLERS: i8 = 2;
+
+/// Returns the brokers with their addresses on the listener of the request.
+pub fn answer(context: Context<Arc<Cluster>>, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    let cluster = &context.parts;
+    let refused = match request.endpoint_type {
+        BROKERS => None,
+        CONTROLLERS => {
+            Some((ErrorCode::MismatchedEndpointType, "this listener is for brokers, not for controllers"))
+        }
+        _ => Some((ErrorCode::UnsupportedEndpointType, "unknown endpoint type")),
+    };
+    if let Some((code, message)) = refused {
+        return DescribeClusterResponse {
+            error_code: code.code(),
+            error_message: Some(message.into()),
+            endpoint_type: request.endpoint_type,
+            ..Default::default()
+        };
+    }
+    let image = cluster.view.image();
+    let wanted = image.brokers().filter(|broker| request.include_fenced_brokers || !broker.fenced);
+    let brokers = wanted.filter_map(|broker| {
+        let endpoint = broker.endpoint(&context.session.listener)?;
+        Some(DescribeClusterBroker {
+            broker_id: broker.id.0,
+            host: endpoint.host.as_str().into(),
+            port: i32::from(endpoint.port),
+            rack: broker.rack.as_deref().map(Text::from),
+            is_fenced: broker.fenced,
+        })
+    });
+    DescribeClusterResponse {
+        endpoint_type: BROKERS,
+        cluster_id: image.cluster_id().unwrap_or_default().into(),
+        controller_id: cluster.controller_id().0,
+        brokers: brokers.collect(),
+        cluster_authorized_operations: context.operations(
+            request.include_cluster_authorized_operations,
+            ResourceType::Cluster,
+            CLUSTER_NAME,
+        ),
+        ..Default::default()
+    }
+}
+
+/// The same, with the release of each node and the state of a rolling upgrade.
+pub async fn with_upgrade(
+    context: Context<Arc<Cluster>>,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let cluster = Arc::clone(&context.parts);
+    let mut response = answer(context, request);
+    if response.error_code == ErrorCode::None.code() {
+        response.upgrade = upgrade(&cluster).await;
+    }
+    response
+}
+
+async fn upgrade(cluster: &Cluster) -> Upgrade {
+    let image = cluster.committed.image();
+    let members = releases::ask(&cluster.members, &image).await;
+    let (level, next) = (image.level(), Level::NEWEST);
+    let unlocked = LEVELS.iter().filter(|row| row.level > level).flat_map(|row| row.unlocks);
+    let text = |hindrance: &Hindrance| Text::from(hindrance.to_string().as_str());
+    Upgrade {
+        level: level.0,
+        next_level: next.0,
+        unlocks: unlocked.map(|(_, words)| Text::from(*words)).collect(),
+        in_the_way: hindrances(&image, &members, next).iter().map(text).collect(),
+        finalize: cluster.settings().upgrade_finalize().into(),
+        members: members.iter().map(member).collect(),
+    }
+}
+
+fn member(member: &Member) -> UpgradeMember {
+    let node_id = member.id.0;
+    match &member.said {
+        None => UpgradeMember { node_id, ..Default::default() },
+        Some(said) => UpgradeMember {
+            node_id,
+            release: Some(release_of(said).into()),
+            newest_level: said.newest.0,
+            // The first release does not tell.
+            up_ms: if said.release.is_empty() { -1 } else { said.up_for.as_millis() as i64 },
+        },
+    }
+}

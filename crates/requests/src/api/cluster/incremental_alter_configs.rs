@@ -1,0 +1,71 @@
+//! IncrementalAlterConfigs (44), versions 0 and 1 (KIP-339): sets and deletes settings, and adds or removes list
+//! entries. The changes of one resource are applied together or not at all.
+
+use std::sync::Arc;
+
+use milena_cluster::Cluster;
+use milena_cluster::Explained;
+use milena_cluster::peer_security;
+use milena_metadata::decide::configs::{self, Alteration, Target};
+use milena_wire::incremental_alter_configs::{
+    AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
+
+use crate::api::context::Context;
+
+/// The request has no time-out; Kafka's tools wait this long.
+pub(super) const TIMEOUT_MS: i32 = 30_000;
+
+/// Responds when this broker has applied the new settings.
+pub(crate) async fn answer(
+    context: Context<Arc<Cluster>>,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let cluster = &context.parts;
+    let alterations: Vec<_> = request.resources.iter().map(alteration).collect();
+    let operations = alterations.iter().filter(|it| it.target.code == peer_security::BROKER);
+    let mut operations = operations.flat_map(|it| &it.operations);
+    if let Some((_, code, value)) = operations.find(|(name, ..)| name == peer_security::SETTING) {
+        let value = value.as_deref().filter(|_| *code == 0);
+        if let Some(refusal) = peer_security::refusal(&cluster.members, &cluster.view.image(), value).await {
+            let responses =
+                alterations.into_iter().map(|it| result(it.target, Some(refusal.clone()))).collect();
+            return IncrementalAlterConfigsResponse { responses, ..Default::default() };
+        }
+    }
+    let settings = cluster.settings().clone();
+    let outcome = context
+        .audited_change(TIMEOUT_MS, |image| {
+            let receiver = cluster.broker_id;
+            Ok(configs::alter_incrementally(image, &settings, receiver, &alterations, request.validate_only))
+        })
+        .await;
+    let responses = match outcome {
+        Ok(answer) => answer
+            .into_iter()
+            .map(|(target, outcome)| result(target, outcome.as_ref().err().map(Explained::from)))
+            .collect(),
+        Err(error) => alterations.into_iter().map(|it| result(it.target, Some(error.clone()))).collect(),
+    };
+    IncrementalAlterConfigsResponse { responses, ..Default::default() }
+}
+
+fn alteration(resource: &AlterConfigsResource) -> Alteration {
+    let operations = resource.configs.iter().map(|it| {
+        (it.name.to_string(), it.config_operation, it.value.as_ref().map(|value| value.to_string()))
+    });
+    Alteration {
+        target: Target { code: resource.resource_type, name: resource.resource_name.to_string() },
+        operations: operations.collect(),
+    }
+}
+
+fn result(target: Target, error: Option<Explained>) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse {
+        error_code: error.as_ref().map_or(0, |error| error.code.code()),
+        error_message: error.map(|error| error.message.into()),
+        resource_type: target.code,
+        resource_name: target.name.into(),
+    }
+}

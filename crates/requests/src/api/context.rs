@@ -1,0 +1,167 @@
+//! What every handler receives with a request: the client's session, and the parts of the broker that the handler uses.
+
+use std::net::SocketAddr;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use milena_cluster::Cluster;
+use milena_cluster::Explained;
+use milena_metadata::decide::Decision;
+use milena_metadata::{Image, Refusal};
+use milena_quotas::QuotaKind;
+use milena_security::{Client, Operation, Principal, ResourceType};
+use milena_server_common::access::Access;
+use milena_server_common::audit::{AccessRequest, Change};
+use milena_server_common::client_traffic::ClientCounters;
+use milena_share_manager::ShareConnection;
+use milena_wire::{ApiKey, Text, Uuid};
+
+use crate::api::response::Responder;
+use crate::api::services::{Part, Services};
+use crate::quotas::mutations::MutationQuota;
+use crate::quotas::{ClientQuotas, Quota};
+
+/// The bit field in the response to a client that did not ask for authorized operations (KIP-430).
+pub(crate) const NOT_ASKED: i32 = i32::MIN;
+
+/// One client connection.
+pub struct Session {
+    /// Name of the listener of the connection. Responses contain the endpoints of brokers on the same listener.
+    pub(crate) listener: Arc<str>,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+    /// Who the client is.
+    pub client: Client,
+    /// Whether it has logged in by a delegation token.
+    pub(crate) has_token: bool,
+    /// What it may do.
+    pub access: Arc<Access>,
+    /// How fast it may do it.
+    pub(crate) quotas: Arc<ClientQuotas>,
+    /// Its traffic; known from its first request after ApiVersions.
+    pub(crate) counters: OnceLock<Arc<ClientCounters>>,
+    /// Ends the share sessions that it has opened.
+    pub(crate) shares: OnceLock<ShareConnection>,
+}
+
+impl Session {
+    /// The session of a client that has logged in, or needs no login.
+    pub(crate) fn new(
+        listener: Arc<str>,
+        peer: SocketAddr,
+        principal: Principal,
+        services: &Services,
+    ) -> Self {
+        Self {
+            listener,
+            peer,
+            client: Client { principal, host: peer.ip() },
+            has_token: false,
+            access: Arc::clone(&services.access),
+            quotas: Arc::clone(&services.quotas),
+            counters: OnceLock::new(),
+            shares: OnceLock::new(),
+        }
+    }
+
+    /// Whether the client may ask for delegation tokens: it must have proved who it is, and not by such a token.
+    pub(crate) fn may_manage_tokens(&self) -> bool {
+        !self.has_token && self.client.principal != Principal::anonymous()
+    }
+
+    /// The name of the topic with this id, if there is one.
+    pub(crate) fn topic_name(&self, id: Uuid) -> Option<Text> {
+        self.access.topic_name(id)
+    }
+
+    /// The name of a topic that a request names, or gives the id of.
+    pub(crate) fn topic_named(&self, name: &Text, id: Uuid) -> Option<Text> {
+        if id.is_zero() { Some(name.clone()) } else { self.topic_name(id) }
+    }
+}
+
+/// A request without its body.
+pub struct Caller {
+    pub(crate) api: ApiKey,
+    /// Version of the request. Handlers evaluate it once and pass named values on.
+    pub(crate) version: i16,
+    /// The client id; empty if the client sends none.
+    pub(crate) client_id: Text,
+    /// The connection.
+    pub session: Arc<Session>,
+    /// Whether all earlier requests of the connection are answered.
+    pub(crate) is_alone: bool,
+    /// Encodes the response.
+    pub(crate) respond: Responder,
+}
+
+impl Caller {
+    /// Whether the client may do this. A refusal stands in the audit log.
+    pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        self.session
+            .access
+            .may(&self.session.client, AccessRequest { request: self.api.name(), operation, kind, name })
+    }
+
+    /// The quota of this kind that holds for the client, if there is one.
+    pub(crate) fn quota(&self, kind: QuotaKind) -> Option<Quota> {
+        let session = &self.session;
+        session.quotas.of_client(kind, &session.client.principal, &self.client_id)
+    }
+
+    /// What the client may create and delete now. Clients know the error for a refused change from version `refused_from`
+    /// of the request on; earlier ones are served, and wait afterwards.
+    pub(crate) fn mutations(&self, refused_from: i16) -> MutationQuota {
+        MutationQuota::new(self.quota(QuotaKind::ControllerMutationRate), self.version >= refused_from)
+    }
+
+    /// The authorized operations on a resource for a response, if the client asked for them: one bit for each code.
+    pub(crate) fn operations(&self, is_asked: bool, kind: ResourceType, name: &str) -> i32 {
+        if is_asked { self.session.access.operations(&self.session.client, kind, name) } else { NOT_ASKED }
+    }
+}
+
+/// A request's [`Caller`] with `parts` of the broker: only those that the handler names in its signature.
+pub struct Context<P = ()> {
+    caller: Caller,
+    pub(crate) parts: P,
+}
+
+impl Context {
+    /// A request without any part of the broker.
+    pub(crate) fn new(caller: Caller) -> Self {
+        Self { caller, parts: () }
+    }
+
+    /// Adds the parts that the handler uses.
+    pub fn with<P: Part>(self, services: &Arc<Services>) -> Context<P> {
+        Context { caller: self.caller, parts: P::of(services) }
+    }
+}
+
+impl Context<Arc<Cluster>> {
+    /// As [`Cluster::change`], and writes to the audit log what the client has changed.
+    pub(crate) async fn audited_change<T>(
+        &self,
+        timeout_ms: i32,
+        mut decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
+    ) -> Result<T, Explained> {
+        let mut change = Change { client: &self.session.client, records: Vec::new(), is_confirmed: false };
+        let noting = |image: &Image| {
+            let decision = decide(image);
+            change.records = decision.as_ref().map(|it| it.records.clone()).unwrap_or_default();
+            decision
+        };
+        let outcome = self.parts.change(timeout_ms, noting).await;
+        change.is_confirmed = outcome.is_ok();
+        outcome
+    }
+}
+
+impl<P> Deref for Context<P> {
+    type Target = Caller;
+
+    fn deref(&self) -> &Caller {
+        &self.caller
+    }
+}

@@ -1,0 +1,23 @@
+//! DeleteGroups (42), versions 0 to 2: deletes groups without members, with their offsets.
+
+use milena_coordinators::error_codes::group_code;
+use milena_coordinators::groups::Coordination;
+use milena_wire::ErrorCode;
+use milena_wire::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
+
+use crate::api::context::Context;
+
+/// Deletes each group separately.
+pub(crate) async fn answer(
+    context: Context<Coordination>,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
+    let coordination = &context.parts;
+    let mut results = Vec::with_capacity(request.groups_names.len());
+    for group_id in request.groups_names {
+        let outcome = coordination.delete_group(group_id.to_string()).await;
+        let error_code = outcome.map_or_else(group_code, |()| ErrorCode::None).code();
+        results.push(DeletableGroupResult { group_id, error_code });
+    }
+    DeleteGroupsResponse { results, ..Default::default() }
+}

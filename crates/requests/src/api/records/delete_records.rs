@@ -1,0 +1,99 @@
+//! DeleteRecords (21), versions 0 to 2: raises the log start offset (KIP-107).
+//!
+//! The checkpoint is written before the response, so that deleted records stay deleted after a crash; if that fails,
+//! the request fails. The response is sent when all live replicas have raised their log start offset, with the lowest
+//! one, or at the time-out.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_records::Offset;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::replica::{DeleteRefusal, Replica};
+use milena_wire::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteRecordsTopicResult,
+};
+use milena_wire::{ErrorCode, Text};
+use tracing::warn;
+
+use crate::api::context::Context;
+use crate::api::parked::Parked;
+
+/// Handles each partition separately.
+pub(crate) async fn answer(
+    context: Context<(Arc<Partitions>, Arc<DataDirs>)>,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
+    let (partitions, data_dirs) = context.parts.clone();
+    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let deleted_from = Arc::clone(&partitions);
+    // On a blocking thread, since a file is written.
+    let work = tokio::task::spawn_blocking(move || {
+        let topics = request.topics.into_iter().map(|topic| {
+            let results = topic.partitions.iter().map(|asked| one(&deleted_from, &topic.name, asked));
+            DeleteRecordsTopicResult { partitions: results.collect(), name: topic.name.clone() }
+        });
+        let mut topics: Vec<_> = topics.collect();
+        if let Err(error) = data_dirs.try_checkpoint(&deleted_from) {
+            warn!(%error, "log start offsets not written; refusing DeleteRecords");
+            topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(refuse);
+        }
+        DeleteRecordsResponse { topics, ..Default::default() }
+    });
+    let mut response = work.await.unwrap_or_default();
+    for topic in &mut response.topics {
+        let reference = TopicRef::Name(topic.name.clone());
+        for result in topic.partitions.iter_mut().filter(|it| it.error_code == ErrorCode::None.code()) {
+            let replica = partitions.find(&reference, result.partition_index);
+            let outcome = match replica {
+                Ok(replica) => everywhere(&replica, Offset(result.low_watermark), deadline).await,
+                Err(code) => Err(code),
+            };
+            result.low_watermark = outcome.map_or(-1, |low| low.0);
+            result.error_code = outcome.err().unwrap_or(ErrorCode::None).code();
+        }
+    }
+    response
+}
+
+/// Waits until no live replica has records before `start`; returns the lowest log start offset.
+async fn everywhere(replica: &Arc<Replica>, start: Offset, deadline: Instant) -> Result<Offset, ErrorCode> {
+    let parked = Parked::with(std::iter::once(Arc::clone(replica)));
+    loop {
+        match replica.low_watermark() {
+            None => return Err(ErrorCode::NotLeaderOrFollower),
+            Some(low) if low >= start => return Ok(low),
+            Some(_) => {}
+        }
+        if tokio::time::timeout_at(deadline.into(), parked.woken()).await.is_err() {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+    }
+}
+
+/// Turns a success into an error: the log start offset was raised, but would not be after a crash.
+fn refuse(result: &mut DeleteRecordsPartitionResult) {
+    if result.error_code == ErrorCode::None.code() {
+        (result.error_code, result.low_watermark) = (ErrorCode::KafkaStorageError.code(), -1);
+    }
+}
+
+fn one(
+    partitions: &Partitions,
+    topic: &Text,
+    asked: &DeleteRecordsPartition,
+) -> DeleteRecordsPartitionResult {
+    let outcome = if milena_metadata::names::is_internal(topic) {
+        Err(ErrorCode::InvalidTopicException)
+    } else {
+        let replica = partitions.find(&TopicRef::Name(topic.clone()), asked.partition_index);
+        replica.and_then(|replica| replica.delete_records(asked.offset).map_err(DeleteRefusal::code))
+    };
+    DeleteRecordsPartitionResult {
+        partition_index: asked.partition_index,
+        low_watermark: outcome.map_or(-1, |start| start.0),
+        error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
+    }
+}

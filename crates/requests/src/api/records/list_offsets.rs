@@ -1,0 +1,96 @@
+//! ListOffsets (2), versions 1 to 11: offsets by timestamp, and the first and last offset of a partition.
+//!
+//! Special timestamps: -1 latest, -2 earliest, -3 the record with the largest timestamp (version 7), -4 earliest on the
+//! local disk (8), -5 latest in tiered storage (9), -6 earliest that is not in tiered storage yet (11). Other negative
+//! values, and special timestamps newer than the request's version, return UNSUPPORTED_VERSION for that partition.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::replica::OffsetQuery;
+use milena_wire::ErrorCode;
+use milena_wire::list_offsets::{
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ListOffsetsTopicResponse,
+};
+
+use crate::api::context::{Caller, Context};
+
+/// Handles each partition separately.
+pub(crate) fn answer(context: Context<Arc<Partitions>>, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let partitions = &context.parts;
+    let read_committed = request.isolation_level == 1;
+    let duplicates = duplicates(&request);
+    let topics = request.topics.into_iter().map(|topic| {
+        let reference = TopicRef::Name(topic.name.clone());
+        let responses = topic.partitions.iter().map(|asked| {
+            let index = asked.partition_index;
+            if duplicates.contains(&(topic.name.to_string(), index)) {
+                return failed(index, ErrorCode::InvalidRequest);
+            }
+            one(partitions, &context, &reference, asked, read_committed)
+                .unwrap_or_else(|code| failed(index, code))
+        });
+        ListOffsetsTopicResponse { partitions: responses.collect(), name: topic.name }
+    });
+    ListOffsetsResponse { topics: topics.collect(), ..Default::default() }
+}
+
+/// Partitions that occur more than once: each occurrence is refused.
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(String, i32)> {
+    let mut seen = HashSet::new();
+    let named = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.to_string(), it.partition_index)));
+    named.filter(|partition| !seen.insert(partition.clone())).collect()
+}
+
+fn one(
+    partitions: &Partitions,
+    caller: &Caller,
+    topic: &TopicRef,
+    asked: &ListOffsetsPartition,
+    read_committed: bool,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+    let replica = partitions.find(topic, asked.partition_index)?;
+    let query = query(asked.timestamp, caller.version).ok_or(ErrorCode::UnsupportedVersion)?;
+    // If another broker has taken over, old records are harmless, but an old end offset would make a consumer go back.
+    if query != OffsetQuery::Earliest && !partitions.may_lead() {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    let found =
+        replica.find_offset(query, asked.current_leader_epoch, read_committed).map_err(|refusal| {
+            match refusal.code() {
+                // Clients know this code from version 5 on.
+                ErrorCode::OffsetNotAvailable if caller.version < 5 => ErrorCode::LeaderNotAvailable,
+                code => code,
+            }
+        })?;
+    Ok(ListOffsetsPartitionResponse {
+        partition_index: asked.partition_index,
+        timestamp: found.timestamp,
+        offset: found.offset,
+        leader_epoch: found.leader_epoch,
+        ..Default::default()
+    })
+}
+
+/// The query for a timestamp in a request of this version.
+fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
+    match timestamp {
+        0.. => Some(OffsetQuery::Timestamp(timestamp)),
+        -1 => Some(OffsetQuery::Latest),
+        -2 => Some(OffsetQuery::Earliest),
+        -3 if version >= 7 => Some(OffsetQuery::MaxTimestamp),
+        -4 if version >= 8 => Some(OffsetQuery::Earliest),
+        -5 if version >= 9 => Some(OffsetQuery::LatestTiered),
+        -6 if version >= 11 => Some(OffsetQuery::LatestTiered),
+        _ => None,
+    }
+}
+
+fn failed(index: i32, code: ErrorCode) -> ListOffsetsPartitionResponse {
+    ListOffsetsPartitionResponse { partition_index: index, error_code: code.code(), ..Default::default() }
+}

@@ -1,0 +1,399 @@
+//! Produce (0), versions 3 to 13; advertised from 0 on, because librdkafka compresses only then (KAFKA-18659).
+//!
+//! Each partition takes one batch and gets its own result. With `acks=0` there is no response; after an error the
+//! connection is closed. With `acks=all` the response is sent when the high watermark has passed the batch, in the
+//! leader epoch that wrote it.
+//!
+//! Version 7 adds zstd (KIP-110), 8 errors for single records (KIP-467), 10 the new leader (KIP-951), 12 implicit
+//! AddPartitionsToTxn (KIP-890), 13 topic ids (KIP-516).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use milena_coordinators::transactions::{Support, TxnVerifier};
+use milena_disk::SpaceLevel;
+use milena_metadata::BrokerId;
+use milena_partition::Guard;
+use milena_quotas::QuotaKind;
+use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::replica::{Acks, Appended, PendingAck, ProduceRefusal, Replica, wait_for_acks};
+use milena_security::{Operation, ResourceType};
+use milena_server_common::settings::Settings;
+use milena_wire::produce::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
+use milena_wire::{ErrorCode, Records};
+
+use crate::api::context::{Caller, Context};
+use crate::api::records::txn_verification::{self, Guards, Verification};
+use crate::api::response::{Outcome, Responder, Started};
+
+/// `TxnVerifier` asks the coordinator about transactions.
+type ProduceParts = (Arc<Partitions>, Arc<Settings>, Arc<TxnVerifier>);
+
+/// Client id that may write to internal topics, as in Apache Kafka.
+const ADMIN_CLIENT: &str = "__admin_client";
+
+/// Error message for producers while the disk is full.
+const DISK_FULL: &str = "the disk of this broker is full (see milena.disk.reserve.bytes); records are refused until \
+                         some are deleted or space is freed";
+/// Throttle time for producers while the disk is nearly full (KIP-219).
+const THROTTLE_TIME: Duration = Duration::from_millis(100);
+
+/// Batches that are written, but not flushed or replicated as requested.
+#[derive(Default)]
+struct PendingAcks {
+    /// Position of each batch in the response.
+    places: Vec<Place>,
+    batches: Vec<PendingAck>,
+}
+
+/// Position of a partition in a response: index of its topic, and its index within the topic.
+type Place = (usize, usize);
+
+/// Appends at once, unless the transaction coordinator must be asked first; later requests of the connection then wait.
+/// Responds at once unless replicas must be waited for.
+pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> Started {
+    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let (partitions, settings, _) = &context.parts;
+    let verification = match txn_verification::transaction(&request) {
+        Ok(None) => None,
+        Ok(Some(_)) if !may_write_transaction(&context, &request) => {
+            return answer_all(context.respond, request, ErrorCode::TransactionalIdAuthorizationFailed);
+        }
+        Ok(Some(_)) if is_trusted(settings, context.version) => {
+            return append(&context, request, &Guards::waived(), deadline);
+        }
+        Ok(Some(producer)) => Verification::of(partitions, &request, &producer, context.version, |topic| {
+            may_enlist(&context, topic)
+        }),
+        Err(code) => return answer_all(context.respond, request, code),
+    };
+    if verification.is_none() && partitions.may_lead() {
+        return append(&context, request, &Guards::unasked(), deadline);
+    }
+    Started::BlocksLater(Box::pin(async move {
+        let (partitions, _, verifier) = &context.parts;
+        let guards = match verification {
+            Some(verification) => verification.ask(verifier).await,
+            None => Guards::unasked(),
+        };
+        partitions.may_lead_again().await;
+        append(&context, request, &guards, deadline)
+    }))
+}
+
+/// Whether the client may write in the name of the request's transactional id.
+fn may_write_transaction(caller: &Caller, request: &ProduceRequest) -> bool {
+    let id = request.transactional_id.as_deref().unwrap_or_default();
+    caller.may(Operation::Write, ResourceType::TransactionalId, id)
+}
+
+/// Whether a partition of this topic may join the client's transaction. The append audits the decision.
+fn may_enlist(caller: &Caller, topic: &str) -> bool {
+    let (access, client) = (&caller.session.access, &caller.session.client);
+    access.shows(client, Operation::Write, ResourceType::Topic, topic) && !is_reserved(caller, topic)
+}
+
+/// Whether the topic is internal and the client may not write to it.
+fn is_reserved(caller: &Caller, topic: &str) -> bool {
+    milena_metadata::names::is_internal(topic) && *caller.client_id != *ADMIN_CLIENT
+}
+
+/// Whether transactional batches are appended without verification. That is impossible for clients that rely on it to
+/// add partitions to their transaction.
+fn is_trusted(settings: &Settings, version: i16) -> bool {
+    Support::of_produce(version).verifies_only()
+        && !settings.broker().transaction_partition_verification_enable()
+}
+
+/// Returns the same error for every partition.
+fn answer_all(respond: Responder, request: ProduceRequest, code: ErrorCode) -> Started {
+    let acks = request.acks;
+    let responses = request.topic_data.into_iter().map(|topic| TopicProduceResponse {
+        partition_responses: topic.partition_data.iter().map(|it| failed(it.index, code, None)).collect(),
+        name: topic.name,
+        topic_id: topic.topic_id,
+    });
+    let response = ProduceResponse { responses: responses.collect(), ..Default::default() };
+    match Acks::from_wire(acks) {
+        Some(Acks::None) => Started::Done(without_response(&response)),
+        _ => respond.now(response),
+    }
+}
+
+fn append(
+    context: &Context<ProduceParts>,
+    request: ProduceRequest,
+    guards: &Guards,
+    deadline: Instant,
+) -> Started {
+    let ((partitions, ..), respond) = (&context.parts, context.respond);
+    let acks = Acks::from_wire(request.acks);
+    let quota = context.quota(QuotaKind::ProducerByteRate);
+    let over_quota = quota.map_or(Duration::ZERO, |quota| quota.spend(size(&request) as f64));
+    let (mut parked, mut is_scarce) = (PendingAcks::default(), false);
+    let mut responses = Vec::with_capacity(request.topic_data.len());
+    for topic in request.topic_data {
+        let at = responses.len();
+        let guard_of = |partition| guards.of(at, partition);
+        responses.push(append_topic(
+            partitions,
+            context,
+            acks,
+            topic,
+            guard_of,
+            &mut is_scarce,
+            |partition, batch| {
+                parked.places.push((at, partition));
+                parked.batches.push(batch);
+            },
+        ));
+    }
+    let respond =
+        respond.throttled(if is_scarce { THROTTLE_TIME } else { Duration::ZERO }).throttled(over_quota);
+    let mut response = ProduceResponse { responses, ..Default::default() };
+    name_leaders(partitions, context, &mut response);
+    match acks {
+        Some(Acks::None) => {
+            if !partitions.may_lead() {
+                revoke(&mut response, &BTreeSet::new());
+            }
+            // The client does not wait, but `flush.messages` still applies.
+            for it in parked.batches {
+                tokio::spawn(async move { it.replica.flushed(&it.appended).await });
+            }
+            Started::Done(respond.silent(without_response(&response)))
+        }
+        _ if parked.batches.is_empty() && partitions.may_lead() => respond.now(response),
+        _ => {
+            let partitions = Arc::clone(partitions);
+            Started::AfterEarlier(Box::pin(async move {
+                let PendingAcks { places, batches } = parked;
+                let codes = wait_for_acks(&batches, deadline, partitions.deposed()).await;
+                let mut replicated = BTreeSet::new();
+                for ((place, batch), code) in places.into_iter().zip(&batches).zip(codes) {
+                    let slot = &mut response.responses[place.0].partition_responses[place.1];
+                    match code {
+                        ErrorCode::None if batch.needs_replicas() => drop(replicated.insert(place)),
+                        ErrorCode::None => {}
+                        code => *slot = failed(slot.index, code, None),
+                    }
+                }
+                if !partitions.may_lead_again().await {
+                    revoke(&mut response, &replicated);
+                }
+                respond.outcome(response)
+            }))
+        }
+    }
+}
+
+/// Bytes of all batches, whether or not they can be written.
+fn size(request: &ProduceRequest) -> usize {
+    let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    data.filter_map(|it| it.records.as_ref()).map(Records::len).sum()
+}
+
+/// Replaces successes by errors, except for `replicated` batches: this broker was paused or disconnected, and another
+/// leader may not have the others.
+fn revoke(response: &mut ProduceResponse, replicated: &BTreeSet<Place>) {
+    for (topic, responses) in response.responses.iter_mut().enumerate() {
+        for (place, partition) in responses.partition_responses.iter_mut().enumerate() {
+            if partition.error_code == 0 && !replicated.contains(&(topic, place)) {
+                *partition = failed(partition.index, ErrorCode::NotLeaderOrFollower, None);
+            }
+        }
+    }
+}
+
+/// Adds the addresses of the leaders in the response (KIP-951).
+fn name_leaders(partitions: &Partitions, caller: &Caller, response: &mut ProduceResponse) {
+    let named = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let mut leaders: Vec<_> = named.map(|it| it.current_leader.leader_id).filter(|id| *id >= 0).collect();
+    leaders.sort_unstable();
+    leaders.dedup();
+    response.node_endpoints = leaders
+        .into_iter()
+        .filter_map(|id| {
+            let endpoint = partitions.view().endpoint(BrokerId(id), &caller.session.listener)?;
+            Some(NodeEndpoint {
+                node_id: id,
+                host: endpoint.host.into(),
+                port: endpoint.port.into(),
+                rack: partitions.view().rack(BrokerId(id)).map(Into::into),
+            })
+        })
+        .collect();
+}
+
+/// Result of a request with `acks=0`: after an error the connection is closed, since there is no response.
+fn without_response(response: &ProduceResponse) -> Outcome {
+    let failed =
+        response.responses.iter().flat_map(|topic| &topic.partition_responses).any(|it| it.error_code != 0);
+    if failed { Outcome::Close("acks=0 produce failed") } else { Outcome::Silence }
+}
+
+/// Whether a client retries a batch after this error of the transaction coordinator.
+fn is_retried(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotEnoughReplicas
+            | ErrorCode::ConcurrentTransactions
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::NotCoordinator
+    )
+}
+
+fn append_topic(
+    partitions: &Partitions,
+    caller: &Caller,
+    acks: Option<Acks>,
+    topic: TopicProduceData,
+    guard_of: impl Fn(usize) -> Result<Guard, ErrorCode>,
+    is_scarce: &mut bool,
+    mut park: impl FnMut(usize, PendingAck),
+) -> TopicProduceResponse {
+    let reference =
+        if caller.version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) };
+    if !may_write(caller, &topic) {
+        let refused = |it: &PartitionProduceData| failed(it.index, ErrorCode::TopicAuthorizationFailed, None);
+        return TopicProduceResponse {
+            partition_responses: topic.partition_data.iter().map(refused).collect(),
+            name: topic.name,
+            topic_id: topic.topic_id,
+        };
+    }
+    let zstd_allowed = caller.version >= 7;
+    let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
+    for (place, data) in topic.partition_data.into_iter().enumerate() {
+        let index = data.index;
+        let batch = data.records.map(Records::into_bytes).unwrap_or_default();
+        let response = match acks {
+            None => failed(index, ErrorCode::InvalidRequiredAcks, None),
+            Some(acks) => match (find(partitions, caller, &reference, index), guard_of(place)) {
+                (Err(code), _) => {
+                    partitions.missed(&reference, index, &batch);
+                    with_leader(partitions, &reference, failed(index, code, None))
+                }
+                (Ok(replica), _) if replica.disk_space() == SpaceLevel::Full => {
+                    replica.record_refused_bytes(&batch);
+                    failed(index, ErrorCode::KafkaStorageError, Some(DISK_FULL.to_owned()))
+                }
+                (Ok(replica), _) if !partitions.may_lead() => {
+                    replica.record_refused_bytes(&batch);
+                    let response = failed(index, ErrorCode::NotLeaderOrFollower, None);
+                    // While the metadata shows this broker as the leader, no other one is known.
+                    match replica.is_leader() {
+                        true => response,
+                        false => with_leader(partitions, &reference, response),
+                    }
+                }
+                (Ok(replica), Err(code)) => {
+                    if is_retried(code) {
+                        replica.record_refused_bytes(&batch);
+                    }
+                    failed(index, code, None)
+                }
+                (Ok(replica), Ok(guard)) => {
+                    *is_scarce |= replica.disk_space() == SpaceLevel::Scarce;
+                    let bytes = batch.len() as u64;
+                    // A transaction is only as durable as its least durable batch.
+                    let acks = if milena_records::looks_transactional(&batch) { Acks::All } else { acks };
+                    let acks = replica.acks_in_force(acks);
+                    let outcome = replica.append(batch, acks, zstd_allowed, Some(guard));
+                    let appended = outcome.as_ref().ok().map(|it| (it.records(), bytes));
+                    partitions.traffic.produced(appended);
+                    replica.traffic.produced(appended);
+                    match outcome {
+                        Ok(appended) => {
+                            let response = succeeded(index, &appended);
+                            if appended.must_flush || (acks == Acks::All && !appended.replicated) {
+                                park(place, PendingAck { replica, appended, acks });
+                            }
+                            response
+                        }
+                        Err(refusal) => refused(index, &replica, refusal),
+                    }
+                }
+            },
+        };
+        partition_responses.push(response);
+    }
+    TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses }
+}
+
+/// Whether the client may write to the topic. That an id is unknown is not a secret.
+fn may_write(caller: &Caller, topic: &TopicProduceData) -> bool {
+    let name = || caller.session.topic_named(&topic.name, topic.topic_id);
+    !caller.session.access.has_rules()
+        || name().is_none_or(|name| caller.may(Operation::Write, ResourceType::Topic, &name))
+}
+
+/// The replica, unless its topic is internal and the client may not write to it.
+fn find(
+    partitions: &Partitions,
+    caller: &Caller,
+    topic: &TopicRef,
+    index: i32,
+) -> Result<Arc<Replica>, ErrorCode> {
+    let replica = partitions.find(topic, index)?;
+    if is_reserved(caller, &replica.topic) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    Ok(replica)
+}
+
+/// Adds the current leader if another broker leads the partition (KIP-951).
+fn with_leader(
+    partitions: &Partitions,
+    topic: &TopicRef,
+    response: PartitionProduceResponse,
+) -> PartitionProduceResponse {
+    let leader = partitions.leader(topic, response.index).filter(|(leader, _)| *leader >= 0);
+    let current_leader = leader.map(|(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch });
+    PartitionProduceResponse { current_leader: current_leader.unwrap_or_default(), ..response }
+}
+
+fn succeeded(index: i32, appended: &Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        base_offset: appended.base_offset.0,
+        log_append_time_ms: appended.log_append_time,
+        log_start_offset: appended.log_start.0,
+        ..Default::default()
+    }
+}
+
+fn failed(index: i32, code: ErrorCode, message: Option<String>) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        error_code: code.code(),
+        base_offset: -1,
+        error_message: message.map(Into::into),
+        ..Default::default()
+    }
+}
+
+fn refused(index: i32, replica: &Replica, refusal: ProduceRefusal) -> PartitionProduceResponse {
+    let mut response = failed(index, replica.code_for(&refusal), refusal.message());
+    if refusal.is_about_content() {
+        response.log_start_offset = replica.log_start().0;
+    }
+    response.record_errors = refusal
+        .record_errors()
+        .iter()
+        .map(|error| BatchIndexAndErrorMessage {
+            batch_index: error.batch_index,
+            batch_index_error_message: Some(error.reason.to_string().into()),
+        })
+        .collect();
+    // Omitted instead of -1 if there is no leader: librdkafka 2.12 stops permanently on -1.
+    if let Some((leader_id, leader_epoch)) = refusal.current_leader() {
+        response.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+    }
+    response
+}

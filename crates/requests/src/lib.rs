@@ -1,0 +1,7 @@
+//! The path of a client's request: [`network`] accepts the connection, cuts frames and decodes, [`api`] has one handler for
+//! each API, and [`quotas`] slow clients down.
+
+pub mod api;
+mod host_names;
+pub mod network;
+pub mod quotas;

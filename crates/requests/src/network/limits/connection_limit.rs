@@ -1,0 +1,168 @@
+//! Limits the number of client connections: to `max.connections`, and to what leaves enough file descriptors for the
+//! logs. New ones begin at `max.connection.creation.rate`.
+//!
+//! Otherwise connections could take the descriptor that the next segment needs. Beyond the limit, clients wait in the
+//! listener's backlog until another connection ends, as with Apache Kafka.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// Descriptors besides those of clients and of logs: peers, Raft, the database of the applied state, and files that are
+/// open for a moment.
+const OTHERS: usize = 256;
+/// A waiting listener reads the setting again at this interval, because it may have been raised.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shortest time between two log lines about the limit.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The limit, shared by all listeners, or that of one.
+pub struct ConnectionLimit {
+    most: usize,
+    taken: AtomicUsize,
+    left: Notify,
+    /// When the next connection is due at the allowed rate.
+    due: Mutex<Option<Instant>>,
+    /// When the last log line about the limit was written: clients can reach it often.
+    logged_at: Mutex<Option<Instant>>,
+}
+
+/// Permits one connection; released when dropped.
+pub(crate) struct ConnectionPermit(Arc<ConnectionLimit>);
+
+impl ConnectionLimit {
+    /// As many connections as the limit of open files allows besides the logs, which need at most `log_files` and get
+    /// at most a quarter of the limit. A connection takes `each` descriptors.
+    pub fn beside(log_files: usize, each: usize) -> Self {
+        let limit = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
+        Self::new(limit.saturating_sub(log_files.min(limit / 4) + OTHERS.min(limit / 4)) / each)
+    }
+
+    fn new(most: usize) -> Self {
+        // Such a low limit is always too low, but a broker without any connection would be worse.
+        Self {
+            most: most.max(16),
+            taken: AtomicUsize::new(0),
+            left: Notify::new(),
+            due: Mutex::default(),
+            logged_at: Mutex::default(),
+        }
+    }
+
+    /// For the `max.connections` of one listener alone.
+    pub fn of_listener() -> Self {
+        Self::new(usize::MAX)
+    }
+
+    /// As many connections as both the file limit and `max_connections` allow.
+    pub(crate) fn most(&self, max_connections: usize) -> usize {
+        self.most.min(max_connections)
+    }
+
+    /// Takes a permit. Several listeners that waited for the same free permit may each take one.
+    pub(crate) fn take(self: &Arc<Self>) -> ConnectionPermit {
+        self.taken.fetch_add(1, Ordering::AcqRel);
+        ConnectionPermit(Arc::clone(self))
+    }
+
+    /// Waits until fewer connections are open than both the file limit and `max_connections` allow.
+    pub(crate) async fn free(&self, max_connections: impl Fn() -> usize) {
+        loop {
+            let left = self.left.notified();
+            let most = self.most(max_connections());
+            if self.taken.load(Ordering::Acquire) < most {
+                return;
+            }
+            self.log_limit(most);
+            let _ = tokio::time::timeout(CHECK_INTERVAL, left).await;
+        }
+    }
+
+    /// Waits until a connection may begin at the rate that is set. Those of one second may begin together.
+    pub(crate) async fn due(&self) {
+        let due = *self.due.lock().unwrap();
+        if let Some(from) = due.and_then(|due| due.checked_sub(Duration::from_secs(1))) {
+            tokio::time::sleep_until(from).await;
+        }
+    }
+
+    /// Counts a connection that has begun, where so many may do so in a second.
+    pub(crate) fn began(&self, a_second: usize) {
+        let (now, mut due) = (Instant::now(), self.due.lock().unwrap());
+        let step = Duration::from_secs(1) / (a_second.clamp(1, 1_000_000) as u32);
+        *due = Some(due.map_or(now, |due| due.max(now)) + step);
+    }
+
+    fn log_limit(&self, most: usize) {
+        let mut logged_at = self.logged_at.lock().unwrap();
+        if logged_at.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            warn!(
+                most,
+                "further clients wait until one leaves; max.connections and the limit of open files bound them"
+            );
+        }
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.0.taken.fetch_sub(1, Ordering::AcqRel);
+        self.0.left.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    #[tokio::test(start_paused = true)]
+    async fn client_waits_until_another_one_leaves_or_the_limit_rises() {
+        let connection_limit = Arc::new(ConnectionLimit::new(20));
+        connection_limit.free(|| 1).await;
+        let first = connection_limit.take();
+        let mut next = pin!(connection_limit.free(|| 1));
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(next.as_mut().poll(&mut context).is_pending());
+        drop(first);
+        assert!(next.as_mut().poll(&mut context).is_ready());
+        let _second = connection_limit.take();
+        connection_limit.free(|| 2).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_begin_at_the_rate_that_is_set() {
+        let (connection_limit, start) = (ConnectionLimit::new(16), Instant::now());
+        for (count, rate, seconds) in [(10, 10, 0), (30, 10, 2), (5, 1, 7), (100_000, i32::MAX as usize, 8)] {
+            for _ in 0..count {
+                connection_limit.due().await;
+                connection_limit.began(rate);
+            }
+            assert_eq!(start.elapsed().as_secs(), seconds, "{count} at {rate}");
+        }
+        // What was not used in a pause is not kept.
+        tokio::time::advance(Duration::from_secs(100)).await;
+        for _ in 0..30 {
+            connection_limit.due().await;
+            connection_limit.began(10);
+        }
+        assert_eq!(start.elapsed().as_secs(), 110);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn descriptors_are_left_for_the_logs_whatever_is_allowed() {
+        let connection_limit = Arc::new(ConnectionLimit::new(16));
+        let _taken: Vec<_> = (0..16).map(|_| connection_limit.take()).collect();
+        assert!(
+            tokio::time::timeout(CHECK_INTERVAL * 3, connection_limit.free(|| usize::MAX)).await.is_err()
+        );
+    }
+}

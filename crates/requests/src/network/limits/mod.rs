@@ -1,0 +1,6 @@
+//! Which connections a broker accepts and keeps: how many, from which address, and while it can serve them.
+
+pub mod address_limit;
+pub mod connection_gate;
+pub mod connection_limit;
+pub mod sending_away;

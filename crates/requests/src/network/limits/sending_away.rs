@@ -1,0 +1,112 @@
+//! Closes client connections when clients should use another broker: when the disk of this one has stalled while others
+//! lead its partitions, and when it has no contact to any other broker.
+//!
+//! An isolated broker cannot know whether others lead its partitions by now. Its clients would stay with it: the newest
+//! metadata that it can give them names itself as leader, and some clients send requests only to brokers to which they
+//! are connected. So it disconnects them from time to time. If the other brokers are down instead, the clients find
+//! none and return.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_cluster::client_service::{Clients, Position};
+use milena_cluster::liveness::Liveness;
+use milena_peer::liveness::{Cause, Health, Verdict};
+use milena_quorum::GroupHandle;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::info;
+
+use crate::network::limits::connection_gate::ConnectionGate;
+
+/// Interval of the checks while a disk stalls or no other broker is alive. The lease ends at about the time at which
+/// the others are found silent.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How long an isolated broker refuses clients: long enough for them to try the other brokers.
+const CLOSED_TIME: Duration = Duration::from_secs(1);
+/// How long clients that have returned, and new ones, may then stay.
+const OPEN_TIME: Duration = Duration::from_secs(5);
+
+/// Opens and closes the gate as long as it is polled. `cluster` is the metadata quorum; a broker that is its only voter
+/// is never isolated.
+pub async fn send_away(
+    liveness: Liveness,
+    cluster: GroupHandle,
+    mut stalled: watch::Receiver<Duration>,
+    gate: Arc<ConnectionGate>,
+) {
+    let mut peers = liveness.peers();
+    let mut since = None;
+    loop {
+        let disk_stalled = !stalled.borrow_and_update().is_zero();
+        let cut_off =
+            is_cut_off(&peers.borrow_and_update()) && cluster.status().voters.iter().ne([&cluster.node_id()]);
+        let position =
+            Position { confirmed: liveness.lease().holds(), disk_stalled, cut_off, ..Position::default() };
+        let is_sent_away = (disk_stalled || cut_off) && position.clients() == Clients::SentAway;
+        let began = is_sent_away.then(|| *since.get_or_insert_with(Instant::now));
+        since = began;
+        let is_closed = began.is_some_and(|began| disk_stalled || is_away(began.elapsed()));
+        let connections = gate.close(is_closed);
+        if connections > 0 {
+            info!(
+                connections,
+                disk_stalled, cut_off, "client connections closed: clients look for other brokers"
+            );
+        }
+        let changed = match disk_stalled || cut_off {
+            true => {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                Ok(())
+            }
+            false => tokio::select! {
+                changed = stalled.changed() => changed,
+                changed = peers.changed() => changed,
+            },
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+/// Whether a broker that has been isolated for this time refuses clients now.
+fn is_away(cut_off: Duration) -> bool {
+    cut_off.as_millis() % (CLOSED_TIME + OPEN_TIME).as_millis() < CLOSED_TIME.as_millis()
+}
+
+/// Whether some peers are silent and none is alive. Peers that are known to be dead say nothing about the network.
+fn is_cut_off(peers: &Health) -> bool {
+    let is = |verdict| peers.values().any(|peer| peer.verdict == verdict);
+    is(Verdict::Dead(Cause::Silence)) && !is(Verdict::Alive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use milena_peer::liveness::PeerHealth;
+    use milena_quorum::NodeId;
+
+    #[test]
+    fn broker_is_cut_off_when_others_are_silent_and_none_is_heard() {
+        let (silent, gone) = (Verdict::Dead(Cause::Silence), Verdict::Dead(Cause::Refused));
+        for (verdicts, want) in [
+            (&[silent, silent][..], true),
+            (&[silent, gone], true),
+            (&[silent, Verdict::Alive], false),
+            (&[gone, gone], false),
+            (&[Verdict::Unknown, Verdict::Unknown], false),
+            (&[], false),
+        ] {
+            let peer = |verdict: &Verdict| PeerHealth { verdict: *verdict, ..PeerHealth::default() };
+            let peers = verdicts.iter().enumerate().map(|(id, it)| (NodeId(id as u64), peer(it)));
+            assert_eq!(is_cut_off(&Arc::new(peers.collect())), want, "{verdicts:?}");
+        }
+    }
+
+    #[test]
+    fn isolated_broker_refuses_clients_for_a_second_at_regular_intervals() {
+        let away: Vec<_> = (0..13).filter(|second| is_away(Duration::from_secs(*second))).collect();
+        assert_eq!(away, [0, 6, 12]);
+    }
+}

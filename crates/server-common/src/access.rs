@@ -1,0 +1,149 @@
+//! What clients may do: the authorizer with the cluster's access control lists.
+
+use std::sync::Arc;
+
+use milena_config::BrokerConfig;
+use milena_metadata::Image;
+use milena_security::{Authorizer, Client, Operation, ResourceType, super_users};
+use milena_wire::{Text, Uuid};
+use tracing::warn;
+
+use crate::audit::{AccessRequest, DecisionLog};
+use crate::view::View;
+
+/// The classes of Kafka that stand for its authorizer. The second and third are of earlier releases, and in many files.
+const CLASSES: [&str; 3] = [
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
+
+/// The settings name rules that this broker cannot follow.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// Another class might allow less.
+    #[error(
+        "authorizer.class.name: {0:?} is not known, and without it clients might do more than it allows; set it to {class}, \
+         or leave it out to let every client do everything",
+        class = CLASSES[0]
+    )]
+    Class(String),
+    /// `super.users` cannot be read.
+    #[error("super.users: {0}")]
+    SuperUsers(String),
+}
+
+/// Decides what clients may do.
+pub struct Access {
+    /// None: every client may do everything.
+    authorizer: Option<Authorizer>,
+    view: Arc<View>,
+    log: DecisionLog,
+}
+
+impl Access {
+    /// By the settings and the lists in the cluster's metadata.
+    pub fn new(config: &BrokerConfig, view: Arc<View>) -> Result<Self, AccessError> {
+        let class = config.authorizer_class_name().trim();
+        if class.is_empty() {
+            return Ok(Self::without_rules(view));
+        }
+        if !CLASSES.contains(&class) {
+            return Err(AccessError::Class(class.to_owned()));
+        }
+        if class != CLASSES[0] {
+            warn!("authorizer.class.name: {class} went with Kafka 4.0 and is read as {}", CLASSES[0]);
+        }
+        let (users, warnings) =
+            super_users(config.super_users()).map_err(|error| AccessError::SuperUsers(error.to_string()))?;
+        for warning in warnings {
+            warn!("{warning}");
+        }
+        let authorizer = Authorizer::new(users, config.allow_everyone_if_no_acl_found());
+        Ok(Self { authorizer: Some(authorizer), view, log: DecisionLog::default() })
+    }
+
+    /// Every client may do everything.
+    pub fn without_rules(view: Arc<View>) -> Self {
+        Self { authorizer: None, view, log: DecisionLog::default() }
+    }
+
+    /// The name of the topic with this id, if there is one.
+    pub fn topic_name(&self, id: Uuid) -> Option<Text> {
+        self.view.image().topic_by_id(id).map(|topic| (&*topic.name).into())
+    }
+
+    /// Whether there is a topic of this name.
+    pub fn has_topic(&self, name: &str) -> bool {
+        self.view.image().topic(name).is_some()
+    }
+
+    /// Whether there are rules at all.
+    #[inline]
+    pub fn has_rules(&self) -> bool {
+        self.authorizer.is_some()
+    }
+
+    /// Whether a client may do this. The decision is written to the audit log.
+    #[inline]
+    pub fn may(&self, client: &Client, action: AccessRequest<'_>) -> bool {
+        !self.has_rules() || self.decide(&self.view.image(), client, action)
+    }
+
+    /// The same for a request at the HTTP port, by the lists in `image`.
+    pub fn may_by(
+        &self,
+        image: &Image,
+        client: &Client,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        self.decide(image, client, AccessRequest { request: "Http", operation, kind, name })
+    }
+
+    fn decide(&self, image: &Image, client: &Client, action: AccessRequest<'_>) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        let rule = authorizer.decide(image.acls(), client, action.operation, action.kind, action.name);
+        self.log.write(client, action, rule);
+        rule.allows()
+    }
+
+    /// Whether a client may do this on any resource of a kind. Producers with idempotence need no more.
+    pub fn may_on_any(&self, client: &Client, operation: Operation, kind: ResourceType) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        let image = self.view.image();
+        authorizer.decide_any(image.acls(), client, operation, kind).allows()
+    }
+
+    /// Whether a response may name a resource. What is left out is not written to the audit log.
+    pub fn shows(&self, client: &Client, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        !self.has_rules() || self.shows_by(&self.view.image(), client, operation, kind, name)
+    }
+
+    /// The same by the lists in `image`.
+    pub fn shows_by(
+        &self,
+        image: &Image,
+        client: &Client,
+        operation: Operation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        let Some(authorizer) = &self.authorizer else { return true };
+        authorizer.decide(image.acls(), client, operation, kind, name).allows()
+    }
+
+    /// One bit for the code of each operation that the client may do. None for a client that may not describe the resource,
+    /// whatever else it may do.
+    pub fn operations(&self, client: &Client, kind: ResourceType, name: &str) -> i32 {
+        match &self.authorizer {
+            Some(authorizer) => {
+                let image = self.view.image();
+                let field = authorizer.authorized_operations(image.acls(), client, kind, name);
+                if field & Operation::Describe.bit() == 0 { 0 } else { field }
+            }
+            None => kind.operations().iter().fold(0, |field, operation| field | operation.bit()),
+        }
+    }
+}

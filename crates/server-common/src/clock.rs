@@ -1,0 +1,114 @@
+//! Clocks. They are read here and passed to pure code as numbers.
+
+use std::sync::{LazyLock, Mutex};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use tracing::warn;
+
+/// Milliseconds since 1970.
+#[inline]
+pub fn unix_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// The node starts.
+pub fn begin() {
+    LazyLock::force(&START);
+}
+
+/// Milliseconds since the node started; never goes back. For durations, such as a follower's silence.
+#[inline]
+pub fn monotonic_ms() -> i64 {
+    START.elapsed().as_millis() as i64
+}
+
+/// Milliseconds since 1970, for deletion by age.
+///
+/// A clock that is wrongly set to next year would otherwise empty every topic, on followers too, since they adopt the
+/// leader's log start offset.
+pub fn unix_ms_for_ages() -> i64 {
+    CLOCK.lock().unwrap().at(unix_ms(), since_boot_ms())
+}
+
+/// Sets a time that an earlier process saw, as recorded in its files: the clock may have been wrong since the start.
+pub fn has_shown(unix_ms: i64) {
+    CLOCK.lock().unwrap().last.get_or_insert((unix_ms, since_boot_ms()));
+}
+
+static CLOCK: Mutex<DelayedClock> = Mutex::new(DelayedClock { last: None, behind: 0, since: 0 });
+
+/// Milliseconds on a clock that continues while the machine is suspended.
+fn since_boot_ms() -> i64 {
+    milena_peer::liveness::boottime().as_millis() as i64
+}
+
+/// A forward jump of the wall clock by more than this takes effect only after the same time, so that an operator can
+/// correct the clock before records are deleted.
+const MAX_JUMP_MS: i64 = 24 * 60 * 60 * 1_000;
+
+/// The wall clock without recent forward jumps.
+struct DelayedClock {
+    /// Wall-clock and monotonic time of the last reading.
+    last: Option<(i64, i64)>,
+    /// By how much it lags behind the wall clock, and since when.
+    behind: i64,
+    since: i64,
+}
+
+impl DelayedClock {
+    fn at(&mut self, wall: i64, monotonic: i64) -> i64 {
+        let (last_wall, last_monotonic) = self.last.replace((wall, monotonic)).unwrap_or((wall, monotonic));
+        let jump = (wall - last_wall) - (monotonic - last_monotonic);
+        if jump > MAX_JUMP_MS {
+            (self.behind, self.since) = (self.behind + jump, monotonic);
+            warn!(
+                ahead_ms = jump,
+                event = "node",
+                "more than a day has passed that this broker did not see: if the clock is wrong, set it right within a day; \
+                 nothing is deleted for that age before"
+            );
+        } else if jump < -MAX_JUMP_MS {
+            self.behind = (self.behind + jump).max(0);
+        }
+        if monotonic - self.since >= MAX_JUMP_MS {
+            self.behind = 0;
+        }
+        wall - self.behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forward_jump_of_a_year_takes_effect_after_a_day_and_its_correction_at_once() {
+        const YEAR: i64 = 365 * MAX_JUMP_MS;
+        const HOUR: i64 = MAX_JUMP_MS / 24;
+        let new = || DelayedClock { last: None, behind: 0, since: 0 };
+        let mut clock = new();
+        for (wall, monotonic, want) in [
+            (YEAR, 0, YEAR),
+            // Small steps, as by a time server, take effect at once.
+            (YEAR + 2 * HOUR, HOUR, YEAR + 2 * HOUR),
+            (2 * YEAR + 3 * HOUR, 2 * HOUR, YEAR + 3 * HOUR),
+            (2 * YEAR + 4 * HOUR, 3 * HOUR, YEAR + 4 * HOUR),
+            (2 * YEAR + 27 * HOUR, 26 * HOUR, 2 * YEAR + 27 * HOUR),
+        ] {
+            assert_eq!(clock.at(wall, monotonic), want, "{monotonic}");
+        }
+        let mut clock = new();
+        for (wall, monotonic, want) in [
+            (YEAR, 0, YEAR),
+            (2 * YEAR + HOUR, HOUR, YEAR + HOUR),
+            (YEAR + 2 * HOUR, 2 * HOUR, YEAR + 2 * HOUR),
+        ] {
+            assert_eq!(clock.at(wall, monotonic), want, "{monotonic}");
+        }
+        // A time recorded by an earlier process counts too.
+        let mut clock = DelayedClock { last: Some((YEAR, 0)), ..new() };
+        assert_eq!(clock.at(2 * YEAR, 0), YEAR);
+    }
+}

@@ -1,0 +1,26 @@
+//! Counters of the share groups on one broker.
+
+use milena_server_common::meters::Counter;
+use milena_share::{Acknowledgement, Verdict};
+
+/// Counters of acknowledgements and deliveries, for `/metrics`.
+#[derive(Default)]
+pub struct ShareMeters {
+    /// Records by their index in [`Verdict::ALL`].
+    pub acknowledged: [Counter; Verdict::ALL.len()],
+    /// Records whose lock has expired.
+    pub expired: Counter,
+    /// Records that a dead letter queue has taken.
+    pub dead_letters: Counter,
+    /// Commands that the Raft group `share` has applied for this broker.
+    pub commands: Counter,
+}
+
+impl ShareMeters {
+    /// Counts the records of these acknowledgements.
+    pub fn count(&self, acknowledgements: &[Acknowledgement]) {
+        for it in acknowledgements {
+            self.acknowledged[it.verdict as usize].add((it.offsets.end - it.offsets.start) as u64);
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! One share partition on its leader: the window behind a lock, and the requests that wait for it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+
+use milena_group::ShareStart;
+use milena_replica_manager::replica::{OffsetQuery, Replica};
+use milena_replica_manager::waiters::Waiters;
+use milena_server_common::clock;
+use milena_share::{InFlight, LeaderState, SharePartitionId, Window};
+use milena_wire::ErrorCode;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::dead_letters;
+use super::settings::ShareSettings;
+
+/// The terms on which a broker leads a share partition. With other terms it is loaded anew, and all locks are gone.
+pub(crate) struct Tenure {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) leader_epoch: i32,
+    pub(crate) start: ShareStart,
+}
+
+/// The delivery of one partition to one share group, on the partition's leader.
+pub struct SharePartition {
+    /// The group and the partition.
+    pub id: SharePartitionId,
+    /// Fetches that wait for the window: for its loading, for room in it, or for released records.
+    pub waiters: Waiters,
+    pub(crate) tenure: Tenure,
+    /// Held while the log is read, so that members do not read the same batches. The value is the size of a record.
+    pub(crate) reading: tokio::sync::Mutex<usize>,
+    pub(crate) is_writing_dead_letters: AtomicBool,
+    /// The log says that this is a partition of the group's own dead letter queue.
+    has_warned_of_loop: AtomicBool,
+    /// When a request last asked for it, in monotonic milliseconds.
+    pub(crate) used_ms: AtomicU64,
+    /// Since when the record at the start offset has been the first unfinished one.
+    start_since_ms: AtomicU64,
+    phase: Mutex<Phase>,
+    /// Requests no longer change the window. What they have changed is still written.
+    is_retired: AtomicBool,
+    stored: Notify,
+    queue: Weak<WriteQueue>,
+    is_queued: AtomicBool,
+}
+
+pub(crate) enum Phase {
+    /// It waits for the answer to its take-over.
+    Loading,
+    Led(LeaderState),
+    /// Another leader or state epoch has taken over.
+    Fenced,
+}
+
+/// Waits until the changes of a window so far are stored.
+pub struct Confirmation {
+    partition: Arc<SharePartition>,
+    version: u64,
+}
+
+/// The share partitions that have something for the Raft group `share`. Each is listed once.
+#[derive(Default)]
+pub(crate) struct WriteQueue {
+    partitions: Mutex<Vec<Arc<SharePartition>>>,
+    filled: Notify,
+}
+
+impl SharePartition {
+    pub(crate) fn load(id: SharePartitionId, tenure: Tenure, queue: &Arc<WriteQueue>) -> Arc<Self> {
+        let partition = Arc::new(Self {
+            id,
+            waiters: Waiters::default(),
+            tenure,
+            reading: tokio::sync::Mutex::default(),
+            is_writing_dead_letters: AtomicBool::new(false),
+            has_warned_of_loop: AtomicBool::new(false),
+            used_ms: AtomicU64::new(now_ms()),
+            start_since_ms: AtomicU64::new(now_ms()),
+            phase: Mutex::new(Phase::Loading),
+            is_retired: AtomicBool::new(false),
+            stored: Notify::new(),
+            queue: Arc::downgrade(queue),
+            is_queued: AtomicBool::new(false),
+        });
+        partition.enqueue();
+        partition
+    }
+
+    /// The replica that is read.
+    pub fn replica(&self) -> &Arc<Replica> {
+        &self.tenure.replica
+    }
+
+    /// Looks at the window; `None` while it is loading and after it was retired.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&Window) -> T) -> Option<T> {
+        match &*self.phase.lock().unwrap() {
+            Phase::Led(state) if !self.is_retired() => Some(look(&state.window)),
+            _ => None,
+        }
+    }
+
+    /// Changes the window, and has the change stored; `None` as for [`Self::look`].
+    pub fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut Window) -> T) -> Option<T> {
+        let mut phase = self.phase.lock().unwrap();
+        let Phase::Led(LeaderState { window, .. }) = &mut *phase else { return None };
+        if self.is_retired() {
+            return None;
+        }
+        let (version, start, was_empty) = (window.version(), window.start(), window.start() == window.end());
+        let result = change(window);
+        if was_empty || window.start() != start {
+            self.start_since_ms.store(now_ms(), Ordering::Relaxed);
+        }
+        let has_changed = window.version() != version;
+        drop(phase);
+        if has_changed {
+            self.enqueue();
+            self.waiters.wake();
+        }
+        Some(result)
+    }
+
+    /// For a request that has changed the window up to this version.
+    pub fn confirmation(self: &Arc<Self>, version: u64) -> Confirmation {
+        Confirmation { partition: Arc::clone(self), version }
+    }
+
+    /// The number of unfinished records in the log, and those of them that are in flight.
+    pub fn backlog(&self) -> Option<(i64, InFlight)> {
+        let end = self.replica().find_offset(OffsetQuery::Latest, -1, false).ok()?.offset;
+        let start = self.replica().log_start().0;
+        self.look(|window| (window.lag(start..end), window.in_flight()))
+    }
+
+    /// For how long the group has waited for the record at its start offset; 0 if the window is empty.
+    pub fn stuck_ms(&self) -> u64 {
+        let is_waiting = self.look(|window| window.start() < window.end()).unwrap_or(false);
+        if is_waiting { now_ms().saturating_sub(self.start_since_ms.load(Ordering::Relaxed)) } else { 0 }
+    }
+
+    /// Whether it has stopped delivering, for example after a change of the leader.
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Acquire)
+    }
+
+    /// Whether the Raft group `share` has refused this broker.
+    pub fn is_fenced(&self) -> bool {
+        self.is_retired() && matches!(*self.phase.lock().unwrap(), Phase::Fenced)
+    }
+
+    /// A member fetches from the partition.
+    pub(crate) fn note_fetch(&self, settings: &ShareSettings) {
+        self.used_ms.store(now_ms(), Ordering::Relaxed);
+        if settings.config.dead_letter_queue() == &*self.replica().topic
+            && !self.has_warned_of_loop.swap(true, Ordering::Relaxed)
+        {
+            dead_letters::warn_of_loop(self);
+        }
+    }
+
+    pub(crate) fn is_current(&self, now: &Tenure) -> bool {
+        let own = &self.tenure;
+        Arc::ptr_eq(&own.replica, &now.replica)
+            && (own.leader_epoch, own.start) == (now.leader_epoch, now.start)
+            && !self.is_retired()
+    }
+
+    pub(crate) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Release);
+        self.waiters.wake();
+    }
+
+    /// For the writer alone.
+    pub(crate) fn with_phase<T>(&self, act: impl FnOnce(&mut Phase) -> T) -> T {
+        act(&mut self.phase.lock().unwrap())
+    }
+
+    /// The writer has changed the phase, or has stored a version.
+    pub(crate) fn announce_stored(&self) {
+        self.stored.notify_waiters();
+    }
+
+    pub(crate) fn enqueue(self: &Arc<Self>) {
+        if !self.is_queued.swap(true, Ordering::AcqRel)
+            && let Some(queue) = self.queue.upgrade()
+        {
+            queue.partitions.lock().unwrap().push(Arc::clone(self));
+            queue.filled.notify_one();
+        }
+    }
+}
+
+impl Confirmation {
+    /// An error means that the changes may or may not be stored.
+    pub async fn stored(&self, deadline: Instant) -> Result<(), ErrorCode> {
+        loop {
+            let stored = self.partition.stored.notified();
+            match &*self.partition.phase.lock().unwrap() {
+                Phase::Led(state) if state.is_stored(self.version) => return Ok(()),
+                Phase::Fenced => return Err(ErrorCode::NotLeaderOrFollower),
+                Phase::Led(_) | Phase::Loading => {}
+            }
+            tokio::time::timeout_at(deadline, stored)
+                .await
+                .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+        }
+    }
+}
+
+impl WriteQueue {
+    /// Waits for partitions, and takes them all. A partition that changes afterwards is listed again.
+    pub(crate) async fn take(&self) -> Vec<Arc<SharePartition>> {
+        loop {
+            let taken = std::mem::take(&mut *self.partitions.lock().unwrap());
+            if !taken.is_empty() {
+                taken.iter().for_each(|it| it.is_queued.store(false, Ordering::Release));
+                return taken;
+            }
+            self.filled.notified().await;
+        }
+    }
+}
+
+/// The clock of locks.
+pub fn now_ms() -> u64 {
+    clock::monotonic_ms().max(0) as u64
+}

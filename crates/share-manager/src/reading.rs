@@ -1,0 +1,202 @@
+//! Reads the log for a share fetch, and offers its batches to the window.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_log::AbortedTransaction;
+use milena_records::{BatchHeader, batches};
+use milena_replica_manager::replica::{FetchFrom, FetchRefusal, Fetched};
+use milena_share::{Acquisition, Batch, Limits, Window};
+use milena_wire::ErrorCode;
+
+use super::partition::{SharePartition, now_ms};
+use super::settings::ShareSettings;
+
+/// Fewest bytes of a read.
+const MIN_READ_BYTES: usize = 4 << 10;
+/// Most reads of one partition before the fetch turns to its others. Aborted records may fill many.
+const MAX_READS: u32 = 10;
+/// Most bytes of a read that only measures.
+const MAX_MEASURED_BYTES: usize = 1 << 20;
+
+/// What a response may still take.
+pub struct Budget {
+    /// Records that may still be acquired.
+    pub records: i64,
+    /// Bytes that may still be read.
+    pub max_bytes: usize,
+    /// Bytes of the batches taken so far.
+    pub bytes: usize,
+}
+
+/// What a fetch has taken of one partition.
+pub struct Taken {
+    /// The records that were acquired.
+    pub acquisition: Acquisition,
+    /// The batches that contain them.
+    pub batches: Vec<Bytes>,
+}
+
+/// The part of the log that a waiting fetch has measured, from the first offset that it could acquire. Like Kafka, it
+/// also counts batches that the fetch will not get, so a response may be smaller than `min_bytes`.
+#[derive(Default)]
+pub struct Supply {
+    offsets: Range<i64>,
+    /// Bytes that are available.
+    pub bytes: usize,
+    /// Records that are available.
+    pub records: i64,
+}
+
+impl Budget {
+    pub(crate) fn is_spent(&self) -> bool {
+        self.records <= 0 || !self.fits(1)
+    }
+
+    /// The first batch always fits.
+    fn fits(&self, bytes: usize) -> bool {
+        self.bytes == 0 || self.bytes + bytes <= self.max_bytes
+    }
+}
+
+impl SharePartition {
+    /// Acquires what is available now, within the budget.
+    pub async fn acquire(
+        self: &Arc<Self>,
+        taken: &mut Taken,
+        budget: &mut Budget,
+        settings: &ShareSettings,
+    ) -> Result<(), ErrorCode> {
+        self.note_fetch(settings);
+        let mut record_bytes = self.reading.lock().await;
+        let mut before = None;
+        for round in 0..MAX_READS {
+            let next = self.look(|window| window.next_offset(&taken.acquisition, &settings.limits)).flatten();
+            let Some(offset) = next.filter(|_| !budget.is_spent() && next != before) else { return Ok(()) };
+            before = next;
+            let expected = record_bytes.saturating_mul(budget.records.min(settings.limits.window) as usize);
+            let max_bytes = expected.max(MIN_READ_BYTES << round).min(budget.max_bytes);
+            let fetched = match self.read(offset, max_bytes, settings.read_committed) {
+                Ok(fetched) => fetched,
+                Err(refusal) => {
+                    self.handle_refused_read(&refusal)?;
+                    continue;
+                }
+            };
+            let records =
+                self.change(|window| offer(window, offset, &fetched, taken, budget, &settings.limits));
+            *record_bytes = records.flatten().unwrap_or(*record_bytes);
+        }
+        self.waiters.wake();
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Brings `supply` up to date without acquiring anything. Reads only what is new, and stops at so many bytes or
+    /// records.
+    pub fn measure(
+        self: &Arc<Self>,
+        supply: &mut Supply,
+        fetch: &Acquisition,
+        (bytes, records): (usize, i64),
+        settings: &ShareSettings,
+    ) -> Result<(), ErrorCode> {
+        self.note_fetch(settings);
+        let Some(first) = self.look(|window| window.next_offset(fetch, &settings.limits)).flatten() else {
+            *supply = Supply::default();
+            return Ok(());
+        };
+        if first != supply.offsets.start {
+            *supply = Supply { offsets: first..first, ..Supply::default() };
+        }
+        while supply.bytes < bytes && supply.records < records {
+            let (from, max_bytes) = (supply.offsets.end, (bytes - supply.bytes).min(MAX_MEASURED_BYTES));
+            let fetched = match self.read(from, max_bytes, settings.read_committed) {
+                Ok(fetched) => fetched,
+                Err(refusal) => return self.handle_refused_read(&refusal),
+            };
+            for (header, batch) in batches(&fetched.records).map_while(Result::ok) {
+                supply.bytes += batch.len();
+                supply.records += header.next_offset().0 - header.base_offset.0.max(first);
+                supply.offsets.end = header.next_offset().0;
+            }
+            if supply.offsets.end == from {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// An error is the partition's in the response.
+    fn handle_refused_read(self: &Arc<Self>, refusal: &FetchRefusal) -> Result<(), ErrorCode> {
+        match refusal {
+            // Beyond the end of the log the group waits: an operator has chosen that start.
+            FetchRefusal::OutOfRange => self.follow_log_start(),
+            FetchRefusal::Storage => return Err(refusal.code()),
+            _ => return Err(ErrorCode::NotLeaderOrFollower),
+        }
+        Ok(())
+    }
+
+    /// Finishes the records that have left the log.
+    pub(crate) fn follow_log_start(self: &Arc<Self>) {
+        let log_start = self.replica().log_start().0;
+        self.change(|window| window.discard_below(log_start));
+    }
+
+    /// Reads at least one batch, if there is one.
+    pub(crate) fn read(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        read_committed: bool,
+    ) -> Result<Fetched, FetchRefusal> {
+        let current_leader_epoch = self.tenure.leader_epoch;
+        let from = FetchFrom {
+            offset,
+            max_bytes,
+            current_leader_epoch,
+            last_fetched_epoch: -1,
+            from_follower: false,
+        };
+        self.replica().fetch(&from, read_committed, true)
+    }
+}
+
+/// Offers the batches that were read from `offset`. Returns the bytes per offset of the last one that was taken.
+fn offer(
+    window: &mut Window,
+    mut offset: i64,
+    fetched: &Fetched,
+    taken: &mut Taken,
+    budget: &mut Budget,
+    limits: &Limits,
+) -> Option<usize> {
+    window.discard_below(fetched.log_start.0);
+    let (now_ms, mut record_bytes) = (now_ms(), None);
+    for (header, bytes) in batches(&fetched.records).map_while(Result::ok) {
+        if budget.is_spent() || !budget.fits(bytes.len()) {
+            break;
+        }
+        let offsets = header.base_offset.0..header.next_offset().0;
+        let batch = Batch { offsets, is_deliverable: is_deliverable(&header, &fetched.aborted) };
+        let count = window.acquire(&mut taken.acquisition, (offset, &batch), budget.records, limits, now_ms);
+        if count > 0 {
+            (budget.records, budget.bytes) = (budget.records - count, budget.bytes + bytes.len());
+            record_bytes = Some(bytes.len().div_ceil((batch.offsets.end - batch.offsets.start) as usize));
+            taken.batches.push(bytes);
+        }
+        offset = batch.offsets.end;
+    }
+    record_bytes
+}
+
+fn is_deliverable(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
+    let includes = |it: &AbortedTransaction| {
+        it.producer_id == header.producer_id
+            && (it.first_offset..=it.last_offset).contains(&header.base_offset)
+    };
+    let is_aborted = header.is_transactional() && aborted.iter().any(includes);
+    header.record_count > 0 && !header.is_control() && !is_aborted
+}

@@ -1,0 +1,51 @@
+//! What happens to share partitions without a request: locks expire, records leave the log, leaders change.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Shares;
+use super::partition::{SharePartition, now_ms};
+
+/// Interval between checks of the locks.
+const TICK: Duration = Duration::from_millis(100);
+/// The rest is checked in one of so many ticks. Requests check it themselves.
+const TICKS_PER_REVIEW: u64 = 10;
+/// A share partition without requests is unloaded after this time.
+const IDLE_MS: u64 = 10 * 60 * 1_000;
+
+pub(crate) async fn run(shares: &Shares) {
+    for tick in 0_u64.. {
+        let partitions = shares.all();
+        if partitions.is_empty() {
+            shares.has_loaded.notified().await;
+        }
+        for partition in partitions {
+            expire(shares, &partition);
+            if tick.is_multiple_of(TICKS_PER_REVIEW) {
+                review(shares, &partition);
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+fn expire(shares: &Shares, partition: &Arc<SharePartition>) {
+    let now_ms = now_ms();
+    if partition.look(|window| window.next_expiry().is_some_and(|at| at <= now_ms)) == Some(true) {
+        let limits = shares.settings(&partition.id.group).limits;
+        let count = partition.change(|window| window.expire(&limits, now_ms));
+        shares.meters.expired.add(count.unwrap_or(0) as u64);
+    }
+}
+
+fn review(shares: &Shares, partition: &Arc<SharePartition>) {
+    let is_current = matches!(shares.tenure(&partition.id), Ok(Some(now)) if partition.is_current(&now));
+    let is_idle = now_ms() > partition.used_ms.load(Ordering::Relaxed) + IDLE_MS
+        && partition.look(|it| it.next_expiry().is_none() && it.given_up().next().is_none()) == Some(true);
+    if is_current && !is_idle {
+        partition.follow_log_start();
+    } else {
+        shares.unload(partition);
+    }
+}

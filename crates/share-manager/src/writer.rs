@@ -1,0 +1,162 @@
+//! Gathers the changes of all share partitions of this broker into one command at a time. While a command is on its way,
+//! the next one grows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use milena_config::OffsetReset;
+use milena_group::StartFrom;
+use milena_replica_manager::replica::OffsetQuery;
+use milena_server_common::clock;
+use milena_share::LeaderState;
+use milena_share::message::{Answer, Command, PartitionState, TakeOver};
+use prost::Message;
+use tracing::debug;
+
+use super::partition::{Phase, SharePartition};
+use super::{Shares, dead_letters};
+
+/// A command takes no further partition beyond this size.
+const COMMAND_BYTES: usize = 2 << 20;
+/// Pause after a command without an answer.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// A command, and the partitions of its writes and of its take-overs.
+#[derive(Default)]
+struct Gathered {
+    command: Command,
+    writing: Vec<Arc<SharePartition>>,
+    loading: Vec<Arc<SharePartition>>,
+}
+
+pub(crate) async fn run(shares: &Arc<Shares>) {
+    let mut dead_letters = FuturesUnordered::new();
+    loop {
+        let storing = store_next(shares);
+        tokio::pin!(storing);
+        let stored = loop {
+            tokio::select! {
+                stored = &mut storing => break stored,
+                Some(()) = dead_letters.next() => {}
+            }
+        };
+        let due = stored.into_iter().filter(dead_letters::begins);
+        dead_letters.extend(due.map(|partition| dead_letters::write_all(shares, partition)));
+    }
+}
+
+/// Proposes one command, and returns the partitions for which it was answered.
+async fn store_next(shares: &Shares) -> Vec<Arc<SharePartition>> {
+    let gathered = gather(shares, shares.queue.take().await);
+    if gathered.writing.is_empty() && gathered.loading.is_empty() {
+        return Vec::new();
+    }
+    let answer = shares.store.propose(&gathered.command).await;
+    let is_answered = answer.map(|answer| distribute(&gathered, answer)).is_some();
+    let partitions = gathered.writing.into_iter().chain(gathered.loading);
+    if is_answered {
+        shares.meters.commands.add(1);
+        return partitions.collect();
+    }
+    partitions.for_each(|it| it.enqueue());
+    tokio::time::sleep(RETRY_PAUSE).await;
+    Vec::new()
+}
+
+fn gather(shares: &Shares, partitions: Vec<Arc<SharePartition>>) -> Gathered {
+    let (mut gathered, mut bytes) = (Gathered::default(), 0);
+    for partition in partitions {
+        if bytes > COMMAND_BYTES {
+            partition.enqueue();
+            continue;
+        }
+        let (write, is_loading) = partition.with_phase(|phase| match phase {
+            Phase::Led(state) => (state.write(&partition.id), false),
+            Phase::Loading => (None, !partition.is_retired()),
+            Phase::Fenced => (None, false),
+        });
+        if let Some(write) = write {
+            bytes += write.encoded_len();
+            gathered.command.writes.push(write);
+            gathered.writing.push(partition);
+        } else if is_loading {
+            let take_over = take_over(shares, &partition);
+            bytes += take_over.encoded_len();
+            gathered.command.take_overs.push(take_over);
+            gathered.loading.push(partition);
+        }
+    }
+    gathered
+}
+
+fn distribute(gathered: &Gathered, answer: Answer) {
+    for ((partition, write), is_owner) in
+        gathered.writing.iter().zip(&gathered.command.writes).zip(answer.written)
+    {
+        if !is_owner {
+            fence(partition);
+            continue;
+        }
+        partition.with_phase(|phase| {
+            if let Phase::Led(state) = phase {
+                state.written(write.version);
+            }
+        });
+        partition.announce_stored();
+    }
+    for (partition, taken_over) in gathered.loading.iter().zip(answer.taken_over) {
+        match taken_over.state {
+            Some(state) => lead(partition, &state),
+            None => fence(partition),
+        }
+    }
+}
+
+fn lead(partition: &Arc<SharePartition>, state: &PartitionState) {
+    let end_of_epoch = |epoch| partition.replica().end_of_epoch(epoch, partition.tenure.leader_epoch);
+    // Without the log nothing says which of the stored offsets still exist.
+    let Ok(end) = state.seen_in_epoch.map_or(Ok(None), end_of_epoch) else { return fence(partition) };
+    let state = LeaderState::new(state, |_| end.map(|(_, end)| end.0));
+    let (id, start_offset) = (&partition.id, state.window.start());
+    debug!(group = ?id.group, topic = %partition.replica().topic, id.partition, start_offset, "share partition loaded");
+    partition.with_phase(|phase| *phase = Phase::Led(state));
+    partition.enqueue();
+    partition.waiters.wake();
+}
+
+fn fence(partition: &SharePartition) {
+    partition.with_phase(|phase| *phase = Phase::Fenced);
+    partition.retire();
+    partition.announce_stored();
+}
+
+fn take_over(shares: &Shares, partition: &SharePartition) -> TakeOver {
+    let tenure = &partition.tenure;
+    let settings = shares.settings(&partition.id.group);
+    let find = |query| {
+        let found = tenure.replica.find_offset(query, tenure.leader_epoch, settings.read_committed);
+        found.ok().map(|it| it.offset)
+    };
+    let (start_offset, is_chosen_by_operator) =
+        match (tenure.start.from, settings.config.share_offset_reset()) {
+            // In Kafka a negative offset stands for none.
+            (StartFrom::Offset(offset @ 0..), _) => (Some(offset), true),
+            (StartFrom::Beginning, _) | (_, OffsetReset::Earliest) => (find(OffsetQuery::Earliest), false),
+            (_, OffsetReset::Latest) => (find(OffsetQuery::Latest), false),
+            (_, OffsetReset::ByDuration(age)) => {
+                let since =
+                    clock::unix_ms().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0);
+                // The end is taken first: a record that arrives between the two is young enough.
+                let (latest, found) = (find(OffsetQuery::Latest), find(OffsetQuery::Timestamp(since)));
+                (found.and_then(|offset| if offset < 0 { latest } else { Some(offset) }), false)
+            }
+        };
+    TakeOver {
+        key: partition.id.to_message(),
+        state_epoch: tenure.start.state_epoch,
+        leader_epoch: tenure.leader_epoch,
+        start_offset,
+        is_chosen_by_operator,
+    }
+}
