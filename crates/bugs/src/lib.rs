@@ -1,11 +1,11 @@
 //! Mistakes that lost data elsewhere, ready to be made again: the test of the tests.
 //!
-//! Each switch takes back one rule of the state machines. `milena-sim` turns them on one by one and must notice; how
+//! Each switch takes back one rule of the product. `milena-sim` turns them on one by one and must notice; how
 //! many seeds that took is in `crates/sim/README.md`. Without the feature `on` all of it compiles to nothing.
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])* $name:ident;)*) => {
-        /// A mistake, named after its row in the catalogue of replication failures.
+        /// A mistake, named after what is done wrong.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug {
             $($(#[doc = $doc])* $name,)*
@@ -27,137 +27,139 @@ macro_rules! bugs {
 
 bugs! {
     /// A follower cuts its log to its high watermark when the leader changes (KIP-101, KAFKA-1211).
-    R1;
+    TruncateToHighWatermark;
     /// The leader sends without looking whether the follower's log diverges (KIP-101).
-    R2;
+    SkipDivergenceCheck;
     /// A follower takes the end of another epoch for the end of its own (KIP-279, KAFKA-6361).
-    R3;
+    TruncateToEndOfOtherEpoch;
     /// A reply is taken although it was asked for in an earlier leader epoch (KAFKA-7164).
-    R4;
+    AcceptResponseOfEarlierEpoch;
     /// An epoch in which nothing was written goes on to cover what follows (KAFKA-7897).
-    R5;
-    /// A flush leaves the file of epochs to itself, and a torn one counts as empty (KAFKA-16541).
-    R6;
+    KeepEmptyEpoch;
+    /// A flush does not sync the leader epoch file, and a torn one counts as empty (KAFKA-16541).
+    SkipEpochFileSync;
     /// Truncation to the log's end leaves later epochs in the cache (KAFKA-10706).
-    R7;
+    KeepEpochsAfterTruncation;
     /// The follower forgets the epoch of its last record (KAFKA-15510).
-    R8;
+    ForgetLastFetchedEpoch;
     /// Batches of a later epoch than was asked in are stored (KAFKA-18723).
-    R9;
+    AppendBatchOfLaterEpoch;
     /// Out of range means to begin anew at the leader's log start (KAFKA-2143).
-    R11;
+    StartOverWhenOutOfRange;
     /// A log that begins anew keeps its high watermark (KAFKA-9491).
-    R13;
+    KeepHighWatermarkOnStartOver;
     /// A replica joins the ISR by the high watermark alone (KAFKA-16452).
-    R14;
-    /// A new leader tells the latest offset before it knows it (KIP-207).
-    R15;
+    JoinIsrByHighWatermark;
+    /// A new leader reports the latest offset before it knows it (KIP-207).
+    ReportLatestOffsetEarly;
     /// The leader's epoch is not compared when a follower fetches (KAFKA-14078).
-    R17;
+    SkipFollowerEpochCheck;
     /// A replica that may have been added to the ISR is not waited for (KIP-497).
-    M1;
+    IgnoreJoiningReplica;
     /// A replica counts as removed from the ISR before the controller agrees (KIP-497).
-    M2;
+    ShrinkIsrBeforeCommit;
     /// Fenced brokers enter the ISR (KIP-841).
-    M3;
+    AddFencedBrokerToIsr;
     /// A change of the ISR that was decided on old metadata takes effect (KAFKA-14140).
-    M4;
-    /// A member of the ISR is not asked which process it is (KIP-903).
-    M5;
+    ApplyStaleIsrChange;
+    /// A member of the ISR is not checked for its broker epoch (KIP-903).
+    SkipBrokerEpochCheck;
     /// The high watermark moves below `min.insync.replicas` (KIP-966).
-    M6;
+    CommitBelowMinIsr;
     /// Eligible replicas outlive a change of `min.insync.replicas`.
-    M8;
+    KeepElrAfterMinIsrChange;
     /// A replica that is dropped and assigned again is remembered as it was.
-    M9;
+    KeepEpochWhenReplicaIsRemoved;
     /// A machine that lost its power claims to have kept everything.
-    M20;
+    TrustLogAfterPowerLoss;
     /// Only the last batch of a producer is remembered (Redpanda #3039).
-    P1;
+    RememberOneBatch;
     /// A repeated batch is acknowledged before it is replicated.
-    P3;
+    AckDuplicateBeforeReplication;
     /// Followers do not learn of producers (AutoMQ #437).
-    P6;
+    SkipProducersOnFollower;
     /// A batch overtakes one that was refused a moment ago.
-    P10;
+    OvertakeRefusedBatch;
     /// Compaction drops a marker while data of its transaction is left (KAFKA-8351, KAFKA-14055).
-    T9;
-    /// A transaction opens without a question to the coordinator (KIP-890, KAFKA-14402).
-    T2;
-    /// A yes of the coordinator about one transaction lets a batch into the next one (KAFKA-14884).
-    T3;
+    CompactMarkerEarly;
+    /// A transaction opens without verification by the coordinator (KIP-890, KAFKA-14402).
+    SkipTxnVerification;
+    /// The verification of one transaction lets a batch into the next one (KAFKA-14884).
+    ReuseTxnVerification;
     /// A snapshot of producers forgets which transactions are open (the last stable offset after a restart).
-    T11;
+    DropOpenTxnsFromSnapshot;
     /// A write is acknowledged by a later epoch's high watermark (KAFKA-20634).
-    G1;
-    /// A coordinator that was replaced and does not know it tells offsets from its memory.
-    G2;
+    AckInLaterLeaderEpoch;
+    /// A node answers a read of replicated state without a quorum, although it may have been deposed.
+    ReadWithoutQuorum;
     /// A commit is fenced when it is proposed, and not when it is applied (KAFKA-2555).
-    G4;
+    FenceCommitOnlyWhenProposed;
     /// Offsets expire by their age alone, whatever the group's members do (KAFKA-13636).
-    G6;
+    ExpireOffsetsInUse;
     /// A member of a consumer group gets a partition of its target that another member still owns.
-    C1;
+    AssignOwnedPartition;
     /// A heartbeat without a list of partitions acknowledges a revocation.
-    C2;
+    RevokeWithoutAcknowledgement;
     /// A commit with an earlier member epoch is taken for any partition (KIP-1251).
-    C3;
-    /// A member hears of its epoch and partitions before they are committed.
-    C4;
+    AcceptCommitOfEarlierEpoch;
+    /// A member is sent its epoch and partitions before they are committed.
+    AnswerHeartbeatBeforeCommit;
     /// A static member that joins again under its own member id is refused.
-    C5;
+    RefuseStaticRejoin;
     /// A change of a consumer group is applied to another state than it was decided on (KAFKA-20845).
-    C6;
+    ApplyStaleGroupChange;
     /// A new coordinator computes a target from older metadata than its predecessor had.
-    C7;
+    AssignFromOlderMetadata;
     /// A member that has missed an answer is fenced.
-    C8;
+    FenceMemberAfterLostResponse;
     /// Classic members own nothing after their group has become a consumer group.
-    C9;
+    DropClassicAssignments;
     /// An acknowledgement of a share consumer is confirmed before it is stored.
-    S1;
+    ConfirmShareAckBeforeStored;
     /// A leader that was replaced still writes the state of a share partition.
-    S2;
+    AcceptWriteOfDeposedLeader;
     /// Offsets between stored ranges count as part of the next range (KAFKA-18494).
-    S3;
+    MergeGapIntoNextRange;
     /// A member acknowledges records that another one holds.
-    S4;
+    AckRecordOfOtherMember;
     /// A late write of a share partition undoes a newer one (KAFKA-19456).
-    S5;
+    ApplyLateShareWrite;
     /// A partition that is added to a topic of a share group begins at its latest offset (KAFKA-20742).
-    S6;
+    StartAddedPartitionAtLatest;
     /// A record is delivered again beyond the limit of deliveries.
-    S7;
+    IgnoreDeliveryLimit;
     /// A share group keeps its progress over records that an unclean election has lost.
-    S8;
+    KeepProgressOverLostRecords;
     /// The session epoch chooses the first partition of a share fetch.
-    S9;
+    RotateBySessionEpoch;
     /// The end of a transaction does not bump the epoch, so a late EndTxn ends the next one (KIP-890, KAFKA-17754).
-    T1;
-    /// Written markers are told by the transactional id alone, whatever transaction they ended (KAFKA-16352).
-    T4;
+    EndTxnWithoutEpochBump;
+    /// Written markers are matched by the transactional id alone, whatever transaction they ended (KAFKA-16352).
+    MatchMarkersByIdOnly;
     /// A repeated EndTxn is taken for the end of the next transaction (KAFKA-20785).
-    T5;
+    TakeRepeatedEndTxnForNew;
     /// The abort of a transaction that nothing was added to is refused (KAFKA-18401).
-    T6;
+    RefuseEmptyAbort;
     /// What becomes part of a transaction is in the coordinator's memory alone (Redpanda #6018).
-    T7;
+    KeepAddedPartitionsInMemory;
     /// A time-out aborts whatever transaction is open (Redpanda #5438).
-    T8;
+    TimeOutLaterTxn;
     /// The decision is in the coordinator's memory alone until the markers are written.
-    T10;
+    KeepDecisionInMemory;
     /// Offsets of a fenced member are taken into a transaction.
-    T12;
+    AcceptOffsetsOfFencedMember;
     /// A late marker ends the next transaction of a client that keeps its epoch (KIP-1228).
-    T13;
+    AcceptLateMarker;
+    /// A new leader takes a marker for a repeat although a former leader may have records of its transaction.
+    SkipMarkerOnNewLeader;
     /// A read of the quorum's leader trusts its lease (etcd#20418, openraft#1747).
-    F7;
+    ReadByLease;
     /// An entry counts as written before it is on disk (d-engine#446).
-    F9;
+    AckEntryBeforeSync;
     /// A vote is given before it is on disk.
-    F15;
+    VoteBeforeSync;
     /// The quorum's log is not flushed.
-    F16;
+    SkipRaftLogSync;
 }
 
 #[cfg(feature = "on")]

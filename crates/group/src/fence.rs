@@ -57,7 +57,10 @@ pub(crate) fn check_txn_commit(
     generation: i32,
     claim: &Claim<'_>,
 ) -> Result<(), Refusal> {
-    if !claim.names_member() || (claim.generation < 0 && state == ClassicState::Empty) || is_on(Bug::T12) {
+    if !claim.names_member()
+        || (claim.generation < 0 && state == ClassicState::Empty)
+        || is_on(Bug::AcceptOffsetsOfFencedMember)
+    {
         return Ok(());
     }
     check_member(roster, claim.member_id, claim.instance_id)?;

@@ -49,7 +49,7 @@ impl stored::ShareTopic {
             let stored::ChosenStart { state_epoch, offset, .. } = self.chosen[at];
             return Some(ShareStart { state_epoch, from: StartFrom::Offset(offset) });
         }
-        let is_added = partition >= self.first_partitions && !is_on(Bug::S6);
+        let is_added = partition >= self.first_partitions && !is_on(Bug::StartAddedPartitionAtLatest);
         let from = if is_added { StartFrom::Beginning } else { StartFrom::Setting };
         (self.state_epoch > 0).then_some(ShareStart { state_epoch: self.state_epoch, from })
     }

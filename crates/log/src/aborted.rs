@@ -119,7 +119,7 @@ impl AbortedIndex {
 
     /// Adds to `found` the transactions that begin before `to` and whose markers are at or after the search position.
     /// Returns where to continue, if later markers may end more such transactions.
-    fn collect(&self, to: Offset, found: &mut Vec<AbortedTransaction>) -> Result<Option<Offset>, Error> {
+    pub fn collect(&self, to: Offset, found: &mut Vec<AbortedTransaction>) -> Result<Option<Offset>, Error> {
         let mut visit = |entry: &AbortedTransaction| {
             if entry.last_offset >= self.from && entry.first_offset < to {
                 found.push(*entry);
@@ -179,7 +179,7 @@ impl Log {
         segment.aborted.push(aborted);
         let written = segment.write_aborted(place);
         if is_first {
-            self.flush.lock().expect("no panic while the lock is held").debts.names_changed();
+            self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         }
         written
     }

@@ -156,7 +156,7 @@ impl Log {
         let active = self.segments.last_mut().expect("never empty");
         let file = active.log_file(place)?;
         if std::mem::take(&mut active.lacks_files) {
-            self.flush.lock().expect("no panic while the lock is held").debts.names_changed();
+            self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         }
         if let Err(source) = write_batches(&*file, batches, active.size) {
             if let Err(error) = file.set_len(active.size) {

@@ -56,7 +56,7 @@ impl Recovery<'_> {
             damage: cut.damage,
             log_end: cut.expected,
         });
-        let mut flush = self.log.flush.lock().expect("nobody else has it yet");
+        let mut flush = self.log.flush.lock().expect("the log is not shared yet");
         flush.recovery_point = flush.recovery_point.min(cut.expected);
         Ok(cut.expected)
     }
@@ -133,7 +133,7 @@ impl Recovery<'_> {
             self.log.segments.pop();
         }
         fs.sync_dir(&dir).map_err(Error::io("sync", &dir))?;
-        tracing::warn!(dir = %dir.display(), log_end = %end, "the power took records that were not flushed; what lay behind them is cut off, and kept in files that end in .lost");
+        tracing::warn!(dir = %dir.display(), log_end = %end, "records that were not flushed were lost in a power failure; the log ends before them, and later records are kept in files that end in .lost");
         Ok(())
     }
 }

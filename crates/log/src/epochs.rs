@@ -1,9 +1,47 @@
-//! The text of `leader-epoch-checkpoint`.
+//! The text of `leader-epoch-checkpoint`, and the repair of a file that lacks the oldest epochs.
 
 use milena_partition::{EpochCache, EpochEntry};
 use milena_records::LeaderEpoch;
 
 use crate::checkpoint::{decode_lines, encode_lines, parse_offset};
+use crate::error::Error;
+use crate::log::Log;
+
+impl Log {
+    /// Reads the epochs of the batches before the first known epoch. The file drops them when the log start offset is
+    /// raised, but a crash before the next checkpoint lowers that offset again. Without them a leader could not see that
+    /// a follower's log diverges there.
+    pub(crate) fn restore_early_epochs(&mut self) -> Result<(), Error> {
+        let known_from = self.epochs.entries().first().map_or(self.log_end, |first| first.start_offset);
+        if known_from <= self.log_start {
+            return Ok(());
+        }
+        let (mut epochs, mut end) = (EpochCache::default(), self.log_start);
+        for segment in &self.segments[self.segment_of(self.log_start)..] {
+            let start = segment.floor_position(self.place(), self.log_start)?;
+            let stopped = segment.batches(self.place())?.find(start, segment.size, |header, _| {
+                // Batches of early Kafka versions have no epoch.
+                if header.base_offset >= known_from || header.partition_leader_epoch < LeaderEpoch(0) {
+                    return Ok(Some(()));
+                }
+                if header.next_offset() > end {
+                    epochs.appended(header.partition_leader_epoch, end);
+                    end = header.next_offset();
+                }
+                Ok(None)
+            })?;
+            if stopped.is_some() {
+                break;
+            }
+        }
+        for entry in self.epochs.entries() {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        self.epochs_changed |= epochs != self.epochs;
+        self.epochs = epochs;
+        Ok(())
+    }
+}
 
 /// Kafka's text.
 pub(crate) fn encode(cache: &EpochCache) -> String {

@@ -152,7 +152,7 @@ impl Error {
 
     /// Whether the operation failed for lack of disk space or file descriptors. A full disk during a sync does not
     /// count: the unwritten data may be lost.
-    pub(crate) fn is_for_want(&self) -> bool {
+    pub(crate) fn is_out_of_resources(&self) -> bool {
         let is_sync = matches!(self, Self::Io { action: "sync", .. });
         self.is_out_of_descriptors() || (self.is_full() && !is_sync)
     }

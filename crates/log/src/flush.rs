@@ -26,16 +26,16 @@ pub(crate) struct FlushState {
     /// The directory and its topic id were created without a sync.
     pub created: bool,
     /// Other files that a flush must sync.
-    pub debts: Debts,
+    pub pending: PendingSyncs,
     /// Serializes flushes. Linux reports a failed write-back once per descriptor, and flushes share descriptors. Of two
     /// concurrent flushes, one could report success for lost data.
-    turn: Arc<Mutex<()>>,
+    flushing: Arc<Mutex<()>>,
 }
 
 /// What is to be synced besides batches. Each stays until a flush that began after it has succeeded: several may be under
 /// way, and whichever ends first moves the recovery point.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Debts {
+pub(crate) struct PendingSyncs {
     /// Sequence number of the newest entry.
     count: u64,
     /// Files were created, renamed or removed.
@@ -46,7 +46,7 @@ pub(crate) struct Debts {
     sealed: Vec<(Offset, u64)>,
 }
 
-impl Debts {
+impl PendingSyncs {
     fn next(&mut self) -> u64 {
         self.count += 1;
         self.count
@@ -71,11 +71,11 @@ impl Debts {
         self.names.is_none() && self.epochs.is_none() && self.sealed.is_empty()
     }
 
-    /// Clears the entries in `paid`, unless they were added again since.
-    fn settle(&mut self, paid: &Self) {
-        self.names = self.names.filter(|at| *at > paid.count);
-        self.epochs = self.epochs.filter(|at| *at > paid.count);
-        self.sealed.retain(|(_, at)| *at > paid.count);
+    /// Clears the entries in `synced`, unless they were added again since.
+    fn settle(&mut self, synced: &Self) {
+        self.names = self.names.filter(|at| *at > synced.count);
+        self.epochs = self.epochs.filter(|at| *at > synced.count);
+        self.sealed.retain(|(_, at)| *at > synced.count);
     }
 }
 
@@ -86,14 +86,14 @@ impl FlushState {
             generation: 0,
             failed: false,
             created,
-            debts: Debts::default(),
-            turn: Arc::default(),
+            pending: PendingSyncs::default(),
+            flushing: Arc::default(),
         }
     }
 
     /// Whether a flush up to `end` would have anything to do.
     pub fn needs_sync(&self, end: Offset) -> bool {
-        self.recovery_point < end || self.created || !self.debts.is_empty()
+        self.recovery_point < end || self.created || !self.pending.is_empty()
     }
 }
 
@@ -109,7 +109,7 @@ pub struct FlushHandle {
     generation: u64,
     target: Offset,
     files: Vec<(PathBuf, Arc<dyn File>)>,
-    debts: Debts,
+    pending: PendingSyncs,
 }
 
 impl Log {
@@ -133,8 +133,9 @@ impl Log {
                 }
             }
         }
-        let is_sealed =
-            |segment: &&Segment| state.debts.sealed.iter().any(|(sealed, _)| *sealed == segment.base_offset);
+        let is_sealed = |segment: &&Segment| {
+            state.pending.sealed.iter().any(|(sealed, _)| *sealed == segment.base_offset)
+        };
         for segment in self.segments.iter().filter(is_sealed) {
             let path = place.path(segment.base_offset, LOG);
             let index = segment.index_file(place).map_err(Error::io("open the index of", &path))?;
@@ -148,7 +149,7 @@ impl Log {
             generation: state.generation,
             target: self.log_end,
             files,
-            debts: state.debts.clone(),
+            pending: state.pending.clone(),
         })
     }
 
@@ -170,8 +171,8 @@ impl FlushHandle {
     /// After an error the log is offline for good: a sync that failed must not be tried again (ATC'20, Rebello et al.).
     /// Running out of descriptors is not a failed sync: the data stays unsynced, and the next flush retries.
     pub fn run(self) -> Result<Offset, Error> {
-        let turn = Arc::clone(&lock(&self.state).turn);
-        let _turn = turn.lock().expect("no panic while the lock is held");
+        let flushing = Arc::clone(&lock(&self.state).flushing);
+        let _flushing = flushing.lock().expect("no panic while the lock is held");
         if lock(&self.state).failed {
             return Err(Error::Offline { dir: self.dir });
         }
@@ -179,7 +180,7 @@ impl FlushHandle {
         let mut state = lock(&self.state);
         match result {
             Ok(()) => {
-                state.debts.settle(&self.debts);
+                state.pending.settle(&self.pending);
                 if state.generation == self.generation {
                     state.recovery_point = state.recovery_point.max(self.target);
                 }
@@ -202,13 +203,13 @@ impl FlushHandle {
         for (path, file) in &self.files {
             file.sync().map_err(Error::io("sync", path))?;
         }
-        let epochs = self.debts.epochs.is_some() && !is_on(Bug::R6);
+        let epochs = self.pending.epochs.is_some() && !is_on(Bug::SkipEpochFileSync);
         if epochs {
             let path = self.dir.join(EPOCHS);
             let sync = || self.storage.fs.open(&path, Open::Existing)?.sync();
             sync().map_err(Error::io("sync", &path))?;
         }
-        if self.debts.names.is_some() || epochs {
+        if self.pending.names.is_some() || epochs {
             self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))?;
         }
         Ok(())

@@ -8,7 +8,7 @@
 //! `.txnindex`, `.snapshot`, `leader-epoch-checkpoint`, `partition.metadata`. Apache's `kafka-dump-log` reads them.
 //!
 //! What is left to others: which batches may be appended (`milena-records`, `milena-partition`), when to
-//! flush, to apply retention or to write checkpoints (`milena-replica-manager`).
+//! flush (`milena-replica`), and when to apply retention or write checkpoints (`milena-replica-manager`).
 
 #![warn(missing_docs)]
 

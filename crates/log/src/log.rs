@@ -174,8 +174,7 @@ impl Log {
     /// Unlike in Kafka, the entry is not synced at once, because a failover would then wait for one sync per partition.
     /// A power failure can only lose an epoch without durable records: epochs below the recovery point were synced with
     /// their batches, and later ones are recovered from the batches at start-up. The metadata quorum never reuses an
-    /// epoch. Without the entry, the replica reports the previous epoch as its last, which matches its log. The
-    /// simulator's disk drops such epochs at every power failure.
+    /// epoch. Without the entry, the replica reports the previous epoch as its last, which matches its log.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) {
         self.epochs_changed |= self.epochs.assign(epoch, self.log_end);
     }
@@ -245,7 +244,7 @@ impl Log {
             active.give_back(place)?;
         }
         if active.seal(place)? {
-            self.flush.lock().expect("no panic while the lock is held").debts.sealed(active.base_offset);
+            self.flush.lock().expect("no panic while the lock is held").pending.sealed(active.base_offset);
         }
         Ok(())
     }
@@ -288,8 +287,8 @@ impl Log {
         }
         self.segments.push(segment);
         let mut flush = self.flush.lock().expect("no panic while the lock is held");
-        flush.debts.sealed(sealed);
-        flush.debts.names_changed();
+        flush.pending.sealed(sealed);
+        flush.pending.names_changed();
         Ok(())
     }
 
@@ -306,7 +305,7 @@ impl Log {
             self.epochs_changed = false;
             self.latest_saved_epoch = self.epochs.latest();
             let mut flush = self.flush.lock().expect("no panic while the lock is held");
-            flush.debts.epochs_replaced(durability == Durability::Synced);
+            flush.pending.epochs_replaced(durability == Durability::Synced);
         }
         Ok(())
     }

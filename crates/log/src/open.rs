@@ -214,7 +214,7 @@ fn read_epochs(storage: &Storage, dir: &Path) -> Option<EpochCache> {
     match checkpoint::read(&*storage.fs, &path) {
         Ok(Some(text)) => match epochs::decode(&text) {
             Ok(epochs) => return Some(epochs),
-            Err(_) if is_on(Bug::R6) => return Some(EpochCache::default()),
+            Err(_) if is_on(Bug::SkipEpochFileSync) => return Some(EpochCache::default()),
             Err(why) => {
                 tracing::warn!(path = %path.display(), why, "leader epochs are gathered from the log")
             }

@@ -124,7 +124,7 @@ impl Recovery<'_> {
         if self.log.segments.is_empty() {
             let start = self.options.log_start;
             self.log.segments.push(Segment::create(place, start, self.options.now_ms)?);
-            self.log.flush.lock().expect("nobody else has it yet").debts.names_changed();
+            self.log.flush.lock().expect("the log is not shared yet").pending.names_changed();
         }
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Recovery<'_> {
         segment.write_aborted(place)?;
         if (rebuild || dirty) && !is_last {
             segment.seal(place)?;
-            self.log.flush.lock().expect("nobody else has it yet").debts.sealed(segment.base_offset);
+            self.log.flush.lock().expect("the log is not shared yet").pending.sealed(segment.base_offset);
         } else if segment.has_due_entries() {
             segment.write_entries(place)?;
         }
@@ -284,7 +284,7 @@ impl Recovery<'_> {
         let segment = self.log.segments.remove(at);
         segment.rename_deleted(self.log.place())?;
         self.log.deleted.push((segment.base_offset, self.options.now_ms));
-        self.log.flush.lock().expect("nobody else has it yet").debts.names_changed();
+        self.log.flush.lock().expect("the log is not shared yet").pending.names_changed();
         Ok(())
     }
 
@@ -305,7 +305,7 @@ impl Recovery<'_> {
             return Err(self.damaged(at, len, damage));
         }
         let state = &log.flush;
-        let mut flush = state.lock().expect("nobody else has it yet");
+        let mut flush = state.lock().expect("the log is not shared yet");
         flush.recovery_point =
             if options.shutdown == LastShutdown::Clean { end } else { flush.recovery_point.min(end) };
         drop(flush);
@@ -324,6 +324,7 @@ impl Recovery<'_> {
             let start = log.log_start;
             log.truncate_fully_and_start_at(start, options.now_ms)?;
         }
+        log.restore_early_epochs()?;
         if log.log_start > Offset::ZERO {
             log.epochs_changed |= log.epochs.truncate_from_start(log.log_start);
         }

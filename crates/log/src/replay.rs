@@ -12,6 +12,8 @@ use crate::snapshot;
 
 /// How far back the newest batches are looked for, step by step.
 const RECENT_BYTES: [u64; 4] = [64 << 10, 512 << 10, 8 << 20, 64 << 20];
+/// Most segments in which they are looked for.
+const RECENT_SEGMENTS: usize = 16;
 
 /// One step of rebuilding what is derived from the log.
 #[derive(Debug)]
@@ -72,16 +74,16 @@ impl Log {
         Ok(())
     }
 
-    /// Headers of the newest batches, oldest first: `enough` of them if the last 64 MiB of the last two segments have
-    /// so many, and more where they are small. Where nothing was written since `since_ms`, only the last 64 KiB are
-    /// read, because no producer is still retrying.
+    /// Headers of the newest batches, oldest first: `enough` of them if the log's last 128 MiB have so many, and at least
+    /// those of the last 64 KiB. At most 16 segments are searched, and 64 MiB of each. Where nothing was written since
+    /// `since_ms`, only the last 64 KiB are read, because no producer is still retrying.
     ///
     /// A snapshot in Kafka's format holds one batch per producer, not the window of five that a client may repeat.
     /// After a clean stop nothing else is replayed. This call restores the windows, usually with one or two reads, so
     /// that a producer can retry batches that the stop left unanswered.
     pub fn recent_batches(&self, enough: usize, since_ms: i64) -> Result<Vec<BatchHeader>, Error> {
-        let mut newest: Vec<BatchHeader> = Vec::new();
-        for segment in self.segments.iter().rev().filter(|segment| segment.size > 0).take(2) {
+        let (mut newest, mut searched) = (Vec::<BatchHeader>::new(), 0);
+        for segment in self.segments.iter().rev().filter(|segment| segment.size > 0).take(RECENT_SEGMENTS) {
             for window in RECENT_BYTES {
                 let start = segment.floor_of_byte(self.place(), segment.size.saturating_sub(window))?;
                 let mut found = Vec::new();
@@ -99,7 +101,9 @@ impl Log {
                     break;
                 }
             }
-            if newest.len() >= enough {
+            searched += segment.size.min(RECENT_BYTES[3]);
+            let has_enough = newest.len() >= enough && searched >= RECENT_BYTES[0];
+            if has_enough || searched >= 2 * RECENT_BYTES[3] || segment.modified_ms < since_ms {
                 break;
             }
         }

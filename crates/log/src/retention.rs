@@ -132,7 +132,7 @@ impl Log {
             }
         }
         if count > 0 {
-            self.flush.lock().expect("no panic while the lock is held").debts.names_changed();
+            self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         }
         Ok(removed)
     }

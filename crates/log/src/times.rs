@@ -55,7 +55,13 @@ impl TimeSearch {
         Ok(None)
     }
 
-    fn look(&self) -> Result<Option<TimestampOffset>, Error> {
+    /// Base offset of the next segment, if the record may be there.
+    pub fn next_segment(&self) -> Option<Offset> {
+        self.next
+    }
+
+    /// Searches this segment.
+    pub fn look(&self) -> Result<Option<TimestampOffset>, Error> {
         let is_candidate = |batch: &BatchHeader| match self.wanted {
             Wanted::Since(timestamp) => batch.max_timestamp >= timestamp,
             Wanted::Exactly(record) => batch.last_offset() == record.offset,

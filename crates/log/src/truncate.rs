@@ -1,5 +1,6 @@
 //! Truncation: on followers after a leader change, and after an append that failed half-way.
 
+use milena_bugs::{Bug, is_on};
 use milena_records::Offset;
 
 use crate::checkpoint::Durability;
@@ -22,10 +23,13 @@ impl Log {
         if offset < self.segments[0].base_offset {
             return self.truncate_fully_and_start_at(offset, self.active().modified_ms).map(|()| offset);
         }
-        if offset < self.log_end {
+        let has_records = offset < self.log_end;
+        if has_records {
             self.cut(offset)?;
         }
-        self.epochs_changed |= self.epochs.truncate_from_end(offset);
+        if has_records || !is_on(Bug::KeepEpochsAfterTruncation) {
+            self.epochs_changed |= self.epochs.truncate_from_end(offset);
+        }
         self.save_epochs(Durability::Synced)?;
         Ok(self.log_end)
     }
@@ -80,10 +84,10 @@ impl Log {
         let mut flush = self.flush.lock().expect("no panic while the lock is held");
         flush.recovery_point = offset;
         if created.is_err() {
-            flush.debts.names_changed();
+            flush.pending.names_changed();
         }
         drop(flush);
-        self.offline = created.as_ref().is_err_and(|error| !error.is_for_want());
+        self.offline = created.as_ref().is_err_and(|error| !error.is_out_of_resources());
         created
     }
 
@@ -108,7 +112,7 @@ impl Log {
         });
         let batches = ready.inspect_err(|error| {
             self.offline = !error.is_out_of_descriptors();
-            self.flush.lock().expect("no panic while the lock is held").debts.names_changed();
+            self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         })?;
         let end = self.cut_active(batches, offset)?;
         self.ends_at(end)?;

@@ -99,7 +99,7 @@ impl<'a> PartitionChange<'a> {
         }
         after.directories = self.directories();
         let dropped = self.before.replicas.iter().any(|id| !after.replicas.contains(id));
-        if after.leader != self.before.leader || (dropped && !is_on(Bug::M9)) {
+        if after.leader != self.before.leader || (dropped && !is_on(Bug::KeepEpochWhenReplicaIsRemoved)) {
             after.leader_epoch = LeaderEpoch(self.before.leader_epoch.0 + 1);
         }
         if after == *self.before {
@@ -146,7 +146,7 @@ impl<'a> PartitionChange<'a> {
         }
         let afresh =
             self.min_insync_replicas != self.before.min_insync_replicas && !self.before.isr.is_empty();
-        let afresh = afresh && !is_on(Bug::M8);
+        let afresh = afresh && !is_on(Bug::KeepElrAfterMinIsrChange);
         let left = self.before.isr.iter().chain(if afresh { &[][..] } else { &self.before.elr[..] });
         let mut elr: Vec<BrokerId> = left
             .copied()

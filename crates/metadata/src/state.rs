@@ -113,5 +113,5 @@ impl State {
 
 /// Whether a command takes effect although it was decided on another state. True only with an injected bug.
 fn is_taken_all_the_same(command: &Command) -> bool {
-    is_on(Bug::M4) && command.records.iter().all(Record::is_of_partition)
+    is_on(Bug::ApplyStaleIsrChange) && command.records.iter().all(Record::is_of_partition)
 }

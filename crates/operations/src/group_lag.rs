@@ -14,6 +14,8 @@ use arc_swap::ArcSwap;
 use milena_coordinators::groups::Coordination;
 use milena_group::{GroupState, GroupType};
 use milena_metadata::BrokerId;
+use milena_records::Offset;
+use milena_replica::TimeRead;
 use milena_replica_manager::partitions::Partitions;
 use milena_reports::{GroupLag, OffsetAge, TopicLag};
 use milena_server_common::clock;
@@ -224,7 +226,11 @@ impl GroupLags {
                 (records_behind(committed, start, end), (topic, partition, committed.max(start)));
             let time = match records {
                 0 => None,
-                _ => known.get(&key).or(used.get(&key)).copied().or_else(|| replica.time_of(committed)),
+                _ => known
+                    .get(&key)
+                    .or(used.get(&key))
+                    .copied()
+                    .or_else(|| replica.read_local(TimeRead::new(Offset(committed)))),
             };
             used.extend(time.map(|time| (key, time)));
             let age_ms = time.filter(|time| *time >= 0).map_or(0, |time| (clock::unix_ms() - time).max(0));

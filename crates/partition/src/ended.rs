@@ -33,7 +33,7 @@ impl Producers {
         // The epoch of a newer coordinator must be written to the log, see `check_marker`.
         let is_known =
             self.by_id.get(&id.0).is_some_and(|it| marker.coordinator_epoch <= it.coordinator_epoch);
-        ended && (is_known || self.open_since(id).is_some()) && !is_on(Bug::T13)
+        ended && (is_known || self.open_since(id).is_some()) && !is_on(Bug::AcceptLateMarker)
     }
 
     /// Records that the marker with this address is in the log: it was just written, or already there, perhaps from an

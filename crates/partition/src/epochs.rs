@@ -90,7 +90,7 @@ impl EpochCache {
         if epoch == self.latest() {
             return false;
         }
-        let forgot = !is_on(Bug::R5) && self.truncate_from_end(end);
+        let forgot = !is_on(Bug::KeepEmptyEpoch) && self.truncate_from_end(end);
         let began = epoch > self.latest() && self.assign(epoch, end);
         forgot || began
     }

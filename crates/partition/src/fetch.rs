@@ -73,7 +73,7 @@ impl ReplicaState {
         epochs: &EpochCache,
     ) -> Result<FetchVerdict, FetchRefusal> {
         self.now_ms = self.now_ms.max(now_ms);
-        if !is_on(Bug::R17) {
+        if !is_on(Bug::SkipFollowerEpochCheck) {
             self.check_exact_epoch(fetch.leader_epoch)?;
         }
         if self.role() != Role::Leader {
@@ -84,7 +84,7 @@ impl ReplicaState {
         }
         if let Some(life) = self.lives.get(&fetch.replica)
             && fetch.broker_epoch < life.epoch
-            && !is_on(Bug::M5)
+            && !is_on(Bug::SkipBrokerEpochCheck)
         {
             return Err(FetchRefusal::EarlierLife { known: life.epoch, got: fetch.broker_epoch });
         }
@@ -111,7 +111,7 @@ impl ReplicaState {
         last_fetched_epoch: LeaderEpoch,
         epochs: &EpochCache,
     ) -> Result<Option<EpochEnd>, FetchRefusal> {
-        if last_fetched_epoch < LeaderEpoch(0) || is_on(Bug::R2) {
+        if last_fetched_epoch < LeaderEpoch(0) || is_on(Bug::SkipDivergenceCheck) {
             return Ok(None);
         }
         let end = self.end_of_epoch(last_fetched_epoch, epochs).ok_or_else(|| self.out_of_range())?;

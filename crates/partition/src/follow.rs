@@ -101,7 +101,7 @@ impl ReplicaState {
 
     /// Epoch of the last record, determined from the log and never from responses (KAFKA-15510).
     fn last_epoch(&self, epochs: &EpochCache) -> LeaderEpoch {
-        if self.log_end == Offset::ZERO || is_on(Bug::R8) {
+        if self.log_end == Offset::ZERO || is_on(Bug::ForgetLastFetchedEpoch) {
             return LeaderEpoch::NONE;
         }
         epochs.epoch_of(Offset(self.log_end.0 - 1)).unwrap_or(LeaderEpoch::NONE)
@@ -110,7 +110,7 @@ impl ReplicaState {
     /// Decides about the response to `asked`.
     pub fn judge_reply(&mut self, asked: &Position, reply: &Reply, epochs: &EpochCache) -> Judgement {
         let still_asked = self.position(epochs).is_some_and(|now| {
-            (now.leader_epoch == asked.leader_epoch || is_on(Bug::R4))
+            (now.leader_epoch == asked.leader_epoch || is_on(Bug::AcceptResponseOfEarlierEpoch))
                 && now.fetch_offset == asked.fetch_offset
                 // In between, the log may have been truncated and appended to up to the same offset.
                 && now.last_fetched_epoch == asked.last_fetched_epoch
@@ -121,7 +121,9 @@ impl ReplicaState {
         match *reply {
             Reply::Batches { .. } => Judgement::Append,
             Reply::Diverging(end) => Judgement::Truncate { to: self.common_end(end, epochs) },
-            Reply::OutOfRange { log_start, .. } if is_on(Bug::R11) => Judgement::StartOver { at: log_start },
+            Reply::OutOfRange { log_start, .. } if is_on(Bug::StartOverWhenOutOfRange) => {
+                Judgement::StartOver { at: log_start }
+            }
             Reply::OutOfRange { log_end, .. } if log_end < self.log_end => {
                 Judgement::Truncate { to: log_end }
             }
@@ -140,7 +142,7 @@ impl ReplicaState {
     /// Whether to append a batch that begins at `base_offset` and was written in `epoch`. Call this before each batch,
     /// and [`Self::appended`] after it.
     pub fn accepts_batch(&self, asked: &Position, base_offset: Offset, epoch: LeaderEpoch) -> BatchVerdict {
-        if epoch > asked.leader_epoch && !is_on(Bug::R9) {
+        if epoch > asked.leader_epoch && !is_on(Bug::AppendBatchOfLaterEpoch) {
             return BatchVerdict::Leave;
         }
         // After a full truncation into the middle of a batch, the log begins at the base offset of that batch
@@ -164,7 +166,7 @@ impl ReplicaState {
     /// Records that the log was emptied and begins at `at`, with the high watermark (KAFKA-9491).
     pub fn started_over(&mut self, at: Offset) {
         (self.log_start, self.log_end) = (at, at);
-        if !is_on(Bug::R13) {
+        if !is_on(Bug::KeepHighWatermarkOnStartOver) {
             self.high_watermark = at;
         }
     }
@@ -174,7 +176,7 @@ impl ReplicaState {
     fn common_end(&self, leaders: EpochEnd, epochs: &EpochCache) -> Offset {
         let end = match epochs.end_offset_of(leaders.epoch, self.log_end) {
             None => leaders.end_offset,
-            Some(_) if is_on(Bug::R3) => leaders.end_offset,
+            Some(_) if is_on(Bug::TruncateToEndOfOtherEpoch) => leaders.end_offset,
             Some(own) if own.epoch != leaders.epoch => own.end_offset,
             Some(own) => own.end_offset.min(leaders.end_offset),
         };

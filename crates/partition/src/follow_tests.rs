@@ -28,7 +28,7 @@ fn a_reply_is_judged_by_what_was_asked() {
     replica.lead(led(1, 8, &[1, 2], &[1, 2], 2), 0);
     assert_eq!(replica.judge_reply(&asked, &batches(0), &epochs), Judgement::Drop);
     replica.lead(led(-1, 9, &[1, 2], &[], 2), 0);
-    assert_eq!(replica.position(&epochs), None, "nobody to fetch from");
+    assert_eq!(replica.position(&epochs), None, "there is no leader");
     assert_eq!(replica.leadership().leader_epoch, LeaderEpoch(9));
 }
 

@@ -41,7 +41,7 @@ pub enum IsrAnswer {
 
 /// Limits that distinguish a stalled follower from a slow one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Patience {
+pub struct IsrLimits {
     /// `replica.lag.time.max.ms`: longest time for which a follower may lag behind and stay in the ISR.
     pub lag_max_ms: i64,
     /// A follower that has not fetched for this long while records wait only for it is removed early, as long as
@@ -49,7 +49,10 @@ pub struct Patience {
     pub stall_max_ms: i64,
 }
 
-impl Default for Patience {
+#[doc(hidden)]
+pub type Patience = IsrLimits;
+
+impl Default for IsrLimits {
     fn default() -> Self {
         Self { lag_max_ms: 1000, stall_max_ms: 300 }
     }
@@ -73,8 +76,8 @@ impl ReplicaState {
     /// All possible members of the ISR by this leader's information; includes at least the controller's members.
     pub fn maximal_isr(&self) -> impl Iterator<Item = i32> {
         let joining = self.pending.iter().flat_map(|pending| pending.joining.iter());
-        let joining = joining.filter(|_| !is_on(Bug::M1));
-        let leaving = |id: i32| is_on(Bug::M2) && self.is_leaving(id);
+        let joining = joining.filter(|_| !is_on(Bug::IgnoreJoiningReplica));
+        let leaving = |id: i32| is_on(Bug::ShrinkIsrBeforeCommit) && self.is_leaving(id);
         self.leadership.isr.iter().chain(joining).copied().filter(move |id| !leaving(*id))
     }
 
@@ -94,10 +97,10 @@ impl ReplicaState {
     ///
     /// Call this periodically, and after each fetch by which a follower made progress. The call may advance the high
     /// watermark, because a replica that is about to join counts only for `lag_max_ms`.
-    pub fn next_isr_change(&mut self, now_ms: i64, patience: &Patience) -> Option<IsrChange> {
+    pub fn next_isr_change(&mut self, now_ms: i64, limits: &IsrLimits) -> Option<IsrChange> {
         self.now_ms = self.now_ms.max(now_ms);
-        self.lag_max_ms = patience.lag_max_ms;
-        self.stall_max_ms = patience.stall_max_ms;
+        self.lag_max_ms = limits.lag_max_ms;
+        self.stall_max_ms = limits.stall_max_ms;
         if self.role() != Role::Leader {
             return None;
         }
@@ -115,7 +118,7 @@ impl ReplicaState {
             };
         }
         let joining = self.joiners();
-        let leaving = if joining.is_empty() { self.leavers(patience) } else { Vec::new() };
+        let leaving = if joining.is_empty() { self.leavers(limits) } else { Vec::new() };
         if joining.is_empty() && leaving.is_empty() && !self.leadership.recovering {
             return None;
         }
@@ -170,7 +173,8 @@ impl ReplicaState {
         let Some(follower) = self.followers.get(id) else { return false };
         !self.leadership.lost.contains(&id)
             && self.lives.get(&id).is_some_and(|life| {
-                (life.active || is_on(Bug::M3)) && (life.epoch == follower.broker_epoch || is_on(Bug::M5))
+                (life.active || is_on(Bug::AddFencedBrokerToIsr))
+                    && (life.epoch == follower.broker_epoch || is_on(Bug::SkipBrokerEpochCheck))
             })
     }
 
@@ -182,7 +186,7 @@ impl ReplicaState {
     /// Replicas that have caught up with the high watermark and with the start of this epoch. The high watermark alone
     /// is not enough, since a new leader's may be too low (KAFKA-16452).
     fn joiners(&self) -> Vec<i32> {
-        let reached = match is_on(Bug::R14) {
+        let reached = match is_on(Bug::JoinIsrByHighWatermark) {
             true => self.high_watermark,
             false => self.high_watermark.max(self.epoch_start),
         };
@@ -206,16 +210,16 @@ impl ReplicaState {
             || self.now_ms - follower.fetched_at <= self.stall_max_ms
     }
 
-    fn leavers(&self, patience: &Patience) -> Vec<i32> {
+    fn leavers(&self, limits: &IsrLimits) -> Vec<i32> {
         let now_ms = self.now_ms;
         let mut leavers: Vec<i32> = Vec::new();
         let mut stalled: Vec<i32> = Vec::new();
         for (id, follower) in self.followers.iter().filter(|(id, _)| self.leadership.isr.contains(id)) {
-            if !follower.is_caught_up(self.log_end, now_ms, patience.lag_max_ms) {
+            if !follower.is_caught_up(self.log_end, now_ms, limits.lag_max_ms) {
                 leavers.push(id);
             } else if follower.log_end.is_none_or(|end| end <= self.high_watermark)
-                && now_ms - follower.fetched_at > patience.stall_max_ms
-                && now_ms - self.watermark_moved_at > patience.stall_max_ms
+                && now_ms - follower.fetched_at > limits.stall_max_ms
+                && now_ms - self.watermark_moved_at > limits.stall_max_ms
                 && self.high_watermark < self.log_end
             {
                 stalled.push(id);

@@ -3,7 +3,7 @@ use crate::BrokerLife;
 use crate::testing::*;
 use crate::{Replication, Transition};
 
-const PATIENCE: Patience = Patience { lag_max_ms: 1000, stall_max_ms: 300 };
+const LIMITS: IsrLimits = IsrLimits { lag_max_ms: 1000, stall_max_ms: 300 };
 
 fn members(change: Option<IsrChange>) -> Option<Vec<i32>> {
     change.map(|change| change.isr.iter().map(|(id, _)| *id).collect())
@@ -22,7 +22,7 @@ fn a_follower_joins_from_the_epochs_start_and_the_high_watermark_on() {
         let mut replica = replica(1, 10, 4, led(1, 1, &[1, 2, 3], &[1, 2], 1));
         replica.appended(Offset(12), 0);
         fetched(&mut replica, 3, offset, 0);
-        let change = replica.next_isr_change(0, &PATIENCE);
+        let change = replica.next_isr_change(0, &LIMITS);
         assert_eq!(members(change), joins.then(|| vec![1, 2, 3]), "offset {offset}");
     }
 }
@@ -34,7 +34,7 @@ fn only_the_process_that_the_metadata_knows_joins() {
         let life = BrokerLife { epoch: known, active };
         replica.see_brokers(&std::sync::Arc::new([(2, life)].into()));
         fetched(&mut replica, 2, 0, 0);
-        assert_eq!(replica.next_isr_change(0, &PATIENCE).is_some(), joins, "{life:?}");
+        assert_eq!(replica.next_isr_change(0, &LIMITS).is_some(), joins, "{life:?}");
     }
 }
 
@@ -47,7 +47,7 @@ fn replica_whose_directory_is_lost_keeps_nobody_else_out() {
     fetched(&mut replica, 3, 5, 0);
     replica.lead(Leadership { lost: vec![3], ..after(&replica, &[1]) }, 1);
     assert!(replica.has_joiners());
-    assert_eq!(members(replica.next_isr_change(1, &PATIENCE)), Some(vec![1, 2]));
+    assert_eq!(members(replica.next_isr_change(1, &LIMITS)), Some(vec![1, 2]));
     replica.lead(Leadership { lost: vec![3], ..after(&replica, &[1, 2]) }, 2);
     assert!(!replica.has_joiners());
 }
@@ -57,7 +57,7 @@ fn replica_whose_directory_is_lost_keeps_nobody_else_out() {
 fn the_high_watermark_waits_for_who_may_be_in_the_isr() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2], &[1], 1));
     fetched(&mut replica, 2, 0, 0);
-    let change = replica.next_isr_change(0, &PATIENCE).unwrap();
+    let change = replica.next_isr_change(0, &LIMITS).unwrap();
     assert_eq!(change.isr, [(1, 1), (2, 1)]);
     replica.see_brokers(&lives(&[(1, 1)]));
     replica.appended(Offset(5), 0);
@@ -66,8 +66,8 @@ fn the_high_watermark_waits_for_who_may_be_in_the_isr() {
     assert_eq!((replica.high_watermark(), replica.is_isr_change_pending()), (Offset(0), true));
     replica.isr_answered(&change, IsrAnswer::Outdated, 10);
     assert_eq!((replica.high_watermark(), replica.is_isr_change_pending()), (Offset(0), true));
-    assert_eq!(replica.next_isr_change(14, &PATIENCE), None, "not yet time");
-    assert_eq!(replica.next_isr_change(15, &PATIENCE).as_ref(), Some(&change), "asked again, unchanged");
+    assert_eq!(replica.next_isr_change(14, &LIMITS), None, "not yet time");
+    assert_eq!(replica.next_isr_change(15, &LIMITS).as_ref(), Some(&change), "asked again, unchanged");
     replica.isr_answered(&change, IsrAnswer::NotApplied, 16);
     assert_eq!((replica.high_watermark(), replica.is_isr_change_pending()), (Offset(5), false));
 }
@@ -76,11 +76,11 @@ fn the_high_watermark_waits_for_who_may_be_in_the_isr() {
 #[test]
 fn a_shrink_lets_the_high_watermark_pass_only_when_applied() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2], &[1, 2], 1));
-    let patience = Patience { stall_max_ms: 10_000, ..PATIENCE };
+    let limits = IsrLimits { stall_max_ms: 10_000, ..LIMITS };
     fetched(&mut replica, 2, 0, 0);
     replica.appended(Offset(5), 0);
-    assert_eq!(replica.next_isr_change(1000, &patience), None, "within the limit");
-    let change = replica.next_isr_change(1001, &patience).unwrap();
+    assert_eq!(replica.next_isr_change(1000, &limits), None, "within the limit");
+    let change = replica.next_isr_change(1001, &limits).unwrap();
     assert_eq!(change.isr, [(1, 1)]);
     assert_eq!(replica.high_watermark(), Offset(0));
     let shrunk = after(&replica, &[1]);
@@ -93,7 +93,7 @@ fn a_shrink_lets_the_high_watermark_pass_only_when_applied() {
 fn a_repeat_of_metadata_leaves_a_change_under_way() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2], &[1], 1));
     fetched(&mut replica, 2, 0, 0);
-    replica.next_isr_change(0, &PATIENCE).unwrap();
+    replica.next_isr_change(0, &LIMITS).unwrap();
     let same = replica.leadership().clone();
     assert_eq!(replica.lead(same, 5), Transition::Ignored);
     assert!(replica.is_isr_change_pending());
@@ -106,7 +106,7 @@ fn a_repeat_of_metadata_leaves_a_change_under_way() {
 fn an_answer_to_an_earlier_change_is_ignored() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2], &[1], 1));
     fetched(&mut replica, 2, 0, 0);
-    let old = replica.next_isr_change(0, &PATIENCE).unwrap();
+    let old = replica.next_isr_change(0, &LIMITS).unwrap();
     let late = after(&replica, &[1, 2]);
     let newer = Leadership { partition_epoch: 7, ..after(&replica, &[1]) };
     replica.lead(newer, 1);
@@ -118,10 +118,10 @@ fn an_answer_to_an_earlier_change_is_ignored() {
 fn an_idle_follower_on_a_stream_stays_in_sync() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2], &[1, 2], 1));
     fetched(&mut replica, 2, 0, 0);
-    assert_eq!(replica.next_isr_change(60_000, &PATIENCE), None);
+    assert_eq!(replica.next_isr_change(60_000, &LIMITS), None);
     replica.appended(Offset(1), 60_000);
-    assert_eq!(replica.next_isr_change(60_001, &PATIENCE), None, "it had all until a moment ago");
-    assert_eq!(members(replica.next_isr_change(61_001, &PATIENCE)), Some(vec![1]));
+    assert_eq!(replica.next_isr_change(60_001, &LIMITS), None, "it had all until a moment ago");
+    assert_eq!(members(replica.next_isr_change(61_001, &LIMITS)), Some(vec![1]));
 }
 
 #[test]
@@ -132,8 +132,8 @@ fn a_follower_that_stalls_a_commit_leaves_early_if_others_suffice() {
         fetched(&mut replica, 3, 0, 0);
         replica.appended(Offset(5), 100);
         fetched(&mut replica, 3, 5, 110);
-        assert_eq!(replica.next_isr_change(400, &PATIENCE), None);
-        assert_eq!(members(replica.next_isr_change(411, &PATIENCE)), want, "min isr {min}");
+        assert_eq!(replica.next_isr_change(400, &LIMITS), None);
+        assert_eq!(members(replica.next_isr_change(411, &LIMITS)), want, "min isr {min}");
     }
 }
 
@@ -147,7 +147,7 @@ fn followers_that_lag_for_long_leave_and_join_no_more_often_than_the_limit_for_l
             replica.appended(Offset(at * 100), now);
             fetched(&mut replica, 2, at * 20, now);
             fetched(&mut replica, 3, at * 30, now);
-            if let Some(change) = replica.next_isr_change(now, &PATIENCE) {
+            if let Some(change) = replica.next_isr_change(now, &LIMITS) {
                 changes += 1;
                 let isr: Vec<i32> = change.isr.iter().map(|(id, _)| *id).collect();
                 let changed = after(&replica, &isr);
@@ -165,26 +165,26 @@ fn followers_that_stall_together_leave_a_majority() {
     fetched(&mut replica, 2, 0, 0);
     fetched(&mut replica, 3, 0, 0);
     replica.appended(Offset(5), 100);
-    let left = members(replica.next_isr_change(411, &PATIENCE)).unwrap();
+    let left = members(replica.next_isr_change(411, &LIMITS)).unwrap();
     assert_eq!(left.len(), 2, "{left:?}");
 }
 
 /// A dead follower that is not fenced yet. Without this rule it would rejoin at once and block commits again.
 #[test]
 fn a_follower_that_was_put_out_for_stalling_holds_nothing_up() {
-    let patience = Patience { lag_max_ms: 30_000, ..PATIENCE };
+    let limits = IsrLimits { lag_max_ms: 30_000, ..LIMITS };
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2, 3], &[1, 2, 3], 2));
     fetched(&mut replica, 2, 0, 0);
     fetched(&mut replica, 3, 0, 0);
     replica.appended(Offset(5), 100);
     fetched(&mut replica, 3, 5, 110);
-    let change = replica.next_isr_change(411, &patience).unwrap();
+    let change = replica.next_isr_change(411, &limits).unwrap();
     let shrunk = after(&replica, &[1, 3]);
     replica.isr_answered(&change, IsrAnswer::Applied(shrunk), 412);
     assert_eq!(replica.high_watermark(), Offset(5), "broker 3 is enough");
-    assert_eq!(replica.next_isr_change(413, &patience), None, "broker 2 stays out");
+    assert_eq!(replica.next_isr_change(413, &limits), None, "broker 2 stays out");
     fetched(&mut replica, 2, 5, 500);
-    assert_eq!(members(replica.next_isr_change(500, &patience)), Some(vec![1, 3, 2]), "until it fetches");
+    assert_eq!(members(replica.next_isr_change(500, &limits)), Some(vec![1, 3, 2]), "until it fetches");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_loaded_follower_that_reaches_where_the_leader_was_stays() {
     for step in 1..100 {
         replica.appended(Offset(step * 10), step * 200);
         fetched(&mut replica, 2, step * 10 - 10, step * 200 + 50);
-        assert_eq!(replica.next_isr_change(step * 200 + 60, &PATIENCE), None, "step {step}");
+        assert_eq!(replica.next_isr_change(step * 200 + 60, &LIMITS), None, "step {step}");
     }
 }
 
@@ -202,7 +202,7 @@ fn a_loaded_follower_that_reaches_where_the_leader_was_stays() {
 fn an_uncleanly_elected_leader_tells_that_it_has_settled() {
     let unclean = Leadership { recovering: true, ..led(1, 1, &[1, 2], &[1], 1) };
     let mut replica = replica(1, 0, 0, unclean);
-    let change = replica.next_isr_change(0, &PATIENCE).unwrap();
+    let change = replica.next_isr_change(0, &LIMITS).unwrap();
     assert_eq!((change.isr, change.recovering), (vec![(1, 1)], false));
 }
 
@@ -211,7 +211,7 @@ fn expansion_makes_a_write_complete_only_with_the_new_member() {
     let mut replica = replica(1, 0, 0, led(1, 1, &[1, 2, 3], &[1, 2], 2));
     fetched(&mut replica, 2, 0, 0);
     fetched(&mut replica, 3, 0, 0);
-    let change = replica.next_isr_change(0, &PATIENCE).unwrap();
+    let change = replica.next_isr_change(0, &LIMITS).unwrap();
     replica.appended(Offset(5), 1);
     fetched(&mut replica, 2, 5, 2);
     assert_eq!(replica.replication_of(LeaderEpoch(1), Offset(5)), Replication::Pending);

@@ -3,7 +3,7 @@
 //! what a follower gets ([`fetch`]) and how it processes that ([`follow`]).
 //!
 //! This crate has no I/O and no clock: the caller appends to the log and then reports it, and passes the time with each
-//! call. Other crates store the log (`milena-log`), hold waiting requests (`milena-replica-manager`) and elect leaders
+//! call. Other crates store the log (`milena-log`), carry out the decisions (`milena-replica`) and elect leaders
 //! (`milena-metadata`).
 
 #[cfg(test)]
@@ -28,7 +28,7 @@ pub use epochs::{EpochCache, EpochEnd, EpochEntry};
 pub use fetch::{FetchRefusal, FetchVerdict, FollowerFetch};
 pub use follow::{BatchVerdict, Judgement, Position, Reply};
 pub use followers::Follower;
-pub use isr::{IsrAnswer, IsrChange, Patience};
+pub use isr::{IsrAnswer, IsrChange, IsrLimits, Patience};
 pub use leadership::{
     AppendRefusal, BrokerLife, EpochRefusal, Leadership, Lives, Replication, Role, Transition,
 };

@@ -139,7 +139,11 @@ fn a_transaction_opens_only_with_the_guard_of_its_own_question() {
     producers.forget_verifications();
     let outdated = Err(SequenceRefusal::Outdated { producer_id: 7 });
     assert_eq!(producers.check_transaction(&next, asked), outdated, "another leader epoch began");
-    assert_eq!(producers.check_transaction(&next, Some(Guard::UNASKED)), outdated, "nobody asked in time");
+    assert_eq!(
+        producers.check_transaction(&next, Some(Guard::UNASKED)),
+        outdated,
+        "the verification is outdated"
+    );
     let mut rebuilt = producers.emptied();
     assert_ne!(rebuilt.verify(&next, false, 0), asked);
     assert_eq!(rebuilt.check_transaction(&next, asked), outdated, "the log was truncated meanwhile");

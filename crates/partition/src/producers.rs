@@ -226,7 +226,7 @@ impl Producers {
         // The producer has expired, or all its records were deleted. Any sequence number is accepted, unless an earlier
         // batch was refused a moment ago: that one will be sent again.
         let Some(producer) = self.by_id.get(&id) else {
-            return match self.refused.get(&id).filter(|_| !is_on(Bug::P10)) {
+            return match self.refused.get(&id).filter(|_| !is_on(Bug::OvertakeRefusedBatch)) {
                 Some(it) if it.epoch == batch.producer_epoch && batch.base_sequence > it.lowest => {
                     Err(SequenceRefusal::OutOfOrder {
                         producer_id: id,
@@ -311,7 +311,7 @@ impl Producers {
         self.idle.remove(&id);
         let producer = self.by_id.entry(id).or_insert_with(|| Producer::new(batch));
         producer.enter_epoch(batch.producer_epoch);
-        let kept = if is_on(Bug::P1) { 1 } else { BATCHES_KEPT };
+        let kept = if is_on(Bug::RememberOneBatch) { 1 } else { BATCHES_KEPT };
         if producer.batches.len() == kept {
             producer.batches.pop_front();
         }
@@ -359,7 +359,7 @@ impl Producers {
         for entry in entries {
             let batches = entry.last_batch().into_iter().collect();
             let open = entry.current_transaction_first_offset;
-            if open.0 >= 0 && !is_on(Bug::T11) {
+            if open.0 >= 0 && !is_on(Bug::DropOpenTxnsFromSnapshot) {
                 self.open.begin(entry.producer_id, open);
             }
             self.by_id.insert(

@@ -10,7 +10,7 @@ use milena_bugs::{Bug, is_on};
 use milena_records::Offset;
 
 use crate::followers::{Follower, Followers};
-use crate::isr::{Patience, Pending};
+use crate::isr::{IsrLimits, Pending};
 use crate::leadership::{AppendRefusal, EpochRefusal, Leadership, Lives, Replication, Role, Transition};
 
 /// Offsets at which a log begins and ends.
@@ -61,8 +61,8 @@ impl ReplicaState {
             pending: None,
             awaits_metadata: false,
             now_ms: 0,
-            lag_max_ms: Patience::default().lag_max_ms,
-            stall_max_ms: Patience::default().stall_max_ms,
+            lag_max_ms: IsrLimits::default().lag_max_ms,
+            stall_max_ms: IsrLimits::default().stall_max_ms,
             watermark_moved_at: 0,
         }
     }
@@ -187,13 +187,14 @@ impl ReplicaState {
     /// Whether the end of the readable records may be reported as the latest offset. Not while a new leader's high
     /// watermark may be lower than its predecessor's: OFFSET_NOT_AVAILABLE (KIP-207).
     pub fn knows_latest_offset(&self) -> bool {
-        self.role() == Role::Leader && (self.high_watermark >= self.epoch_start || is_on(Bug::R15))
+        self.role() == Role::Leader
+            && (self.high_watermark >= self.epoch_start || is_on(Bug::ReportLatestOffsetEarly))
     }
 
     /// State of a batch that ends at `end` and was appended in `leader_epoch`, for `acks=all`.
     pub fn replication_of(&self, leader_epoch: milena_records::LeaderEpoch, end: Offset) -> Replication {
         let is_over = self.role() != Role::Leader || self.leadership.leader_epoch != leader_epoch;
-        if is_over && !is_on(Bug::G1) {
+        if is_over && !is_on(Bug::AckInLaterLeaderEpoch) {
             return Replication::EpochOver;
         }
         if self.high_watermark < end {
@@ -240,7 +241,7 @@ impl ReplicaState {
         if self.role() != Role::Leader {
             return false;
         }
-        if self.leadership.isr.len() < self.leadership.required_copies() && !is_on(Bug::M6) {
+        if self.leadership.isr.len() < self.leadership.required_copies() && !is_on(Bug::CommitBelowMinIsr) {
             return false;
         }
         let slowest = self

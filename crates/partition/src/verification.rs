@@ -77,7 +77,7 @@ impl Producers {
         guard: Option<Guard>,
     ) -> Result<(), SequenceRefusal> {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
-        if !batch.is_transactional() || self.is_open(id, epoch) || is_on(Bug::T2) {
+        if !batch.is_transactional() || self.is_open(id, epoch) || is_on(Bug::SkipTxnVerification) {
             return Ok(());
         }
         let Some(guard) = guard else { return Err(SequenceRefusal::NotVerified { producer_id: id.0 }) };
@@ -85,7 +85,7 @@ impl Producers {
             return Ok(());
         }
         let asked = self.verifications.get(&id.0).filter(|asked| asked.epoch == epoch);
-        if asked.is_none_or(|asked| asked.id != guard.id) && !is_on(Bug::T3) {
+        if asked.is_none_or(|asked| asked.id != guard.id) && !is_on(Bug::ReuseTxnVerification) {
             return Err(SequenceRefusal::Outdated { producer_id: id.0 });
         }
         if guard.begins_at_zero && batch.base_sequence != 0 && !self.by_id.contains_key(&id.0) {

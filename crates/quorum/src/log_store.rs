@@ -150,7 +150,7 @@ impl RaftLogStorage<Types> for LogStore {
             let _ = done.send(result);
         });
         self.wal.save_vote(self.group, vote, done)?;
-        if needs_others || is_on(Bug::F15) {
+        if needs_others || is_on(Bug::VoteBeforeSync) {
             return Ok(());
         }
         durable.await.map_err(|_| io::Error::other("the log is closed"))?
@@ -177,7 +177,7 @@ impl RaftLogStorage<Types> for LogStore {
         let bytes: usize = entries.iter().map(|entry| entry.payload.len() + 64).sum();
         let permits = (bytes / 1024 + 1).min(QUEUED_KIB) as u32;
         let room = self.queue.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?;
-        if is_on(Bug::F9) {
+        if is_on(Bug::AckEntryBeforeSync) {
             callback.io_completed(Ok(()));
             return self.wal.append(self.group, entries, Box::new(move |_| drop(room)));
         }

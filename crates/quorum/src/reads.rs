@@ -57,7 +57,10 @@ async fn serve(
 
 /// One round; `None` if the group has stopped.
 async fn round(raft: &Raft, applied: &mut watch::Receiver<Option<LogId>>) -> Option<Answer> {
-    let policy = if is_on(Bug::F7) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
+    if is_on(Bug::ReadWithoutQuorum) {
+        return Some(Ok(applied.borrow().map_or(0, |applied| applied.index())));
+    }
+    let policy = if is_on(Bug::ReadByLease) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
     let index = match unless_ended(raft, raft.get_read_linearizer(policy)).await? {
         Ok(linearizer) => linearizer.read_log_id().index(),
         Err(RaftError::APIError(error)) => return Some(Err(refused(error))),

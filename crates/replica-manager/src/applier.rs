@@ -16,7 +16,8 @@ use milena_group::TopicId;
 use milena_log::Error;
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
-use milena_roles::{leadership, lives};
+use milena_replica::OnDamage;
+use milena_roles::lives;
 use milena_server_common::settings::Settings;
 use milena_server_common::task::Task;
 use milena_server_common::view::View;
@@ -25,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
 use super::applier_queue::{ApplierQueue, ApplierTask};
-use crate::data_dir::OnDamage;
 use crate::data_dirs::DataDirs;
 use crate::partitions::{Loss, Partitions};
 use crate::replica::Replica;
@@ -200,20 +200,20 @@ impl Applier {
     /// partition would wait for a sync: for a topic of a thousand partitions, or transaction markers in as many.
     fn make_durable(&self, delta: &Delta) {
         let new = delta.partitions.iter().filter(|change| change.before.is_none());
-        let replica: Vec<_> =
+        let replicas: Vec<_> =
             new.filter_map(|change| self.partitions.get(change.topic, change.index)).collect();
-        if replica.len() < SYNC_TOGETHER {
+        if replicas.len() < SYNC_TOGETHER {
             return;
         }
         let data_dirs = Arc::clone(&self.data_dirs);
-        std::thread::spawn(move || data_dirs.make_durable(&replica));
+        std::thread::spawn(move || data_dirs.make_durable(&replicas));
     }
 
     fn drop_topic(&self, topic: &Topic) -> Vec<PathBuf> {
         info!(topic = %topic.name, id = %topic.id, "topic deleted");
-        let replica = self.partitions.remove_topic(topic.id);
-        replica.iter().for_each(|it| self.fetchers.stop(PartitionKey::of(it)));
-        let abandoned = replica.iter().filter(|it| it.abandon().is_some());
+        let replicas = self.partitions.remove_topic(topic.id);
+        replicas.iter().for_each(|it| self.fetchers.stop(PartitionKey::of(it)));
+        let abandoned = replicas.iter().filter(|it| it.abandon().is_some());
         let mut removed_dirs: Vec<_> = abandoned.filter_map(|it| self.data_dirs.rename_deleted(it)).collect();
         let unopened =
             topic.iter().filter_map(|(index, _)| self.data_dirs.drop_unopened(&topic.name, topic.id, index));
@@ -257,8 +257,7 @@ impl Applier {
             }
             None => self.open_partition(image, lives, change)?,
         };
-        let transition = replica.lead(leadership(&change.after));
-        replica.see_move(&change.after);
+        let transition = replica.apply(&change.after);
         match change.after.leader {
             Some(leader) if leader != self.broker => self.fetchers.follow(&replica, leader, transition),
             _ => self.fetchers.stop(key),
@@ -270,7 +269,7 @@ impl Applier {
     /// anew. This holds only for the former leader. A leader remembers how far each follower fetched, and might admit a
     /// follower to the ISR for a log that it no longer has.
     fn is_handed_over(&self, replica: &Replica, after: &Partition) -> bool {
-        let on_damage = || on_damage(self.settings.broker().log_damage(), self.broker, after);
+        let on_damage = || OnDamage::of(self.settings.broker().log_damage(), self.broker, after);
         replica.is_damaged() && replica.is_leader() && on_damage() == OnDamage::SetAside
     }
 
@@ -286,7 +285,7 @@ impl Applier {
         let on_damage = match was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
             // An operator elected this replica although it lacks records.
             true => OnDamage::Cut,
-            false => on_damage(settings.log_damage(), self.broker, &change.after),
+            false => OnDamage::of(settings.log_damage(), self.broker, &change.after),
         };
         let (name, cordoned) = ((&*change.name, change.topic, change.index), settings.cordoned_log_dirs());
         match self.data_dirs.open_partition(name, &config, on_damage, cordoned) {
@@ -373,46 +372,4 @@ impl Applier {
 
 fn was_lost(me: BrokerId, change: &PartitionChanged) -> bool {
     change.before.as_ref().is_some_and(|before| before.is_lost(me))
-}
-
-/// What `milena.log.damage` means for a partition. A log that may be the last copy is never set aside: another broker
-/// must lead, and this one must be in neither the ISR nor the ELR. A replica in the ISR or ELR does not cut off batches
-/// lost in a power failure either, unless it is the only replica: another replica may still have them.
-fn on_damage(setting: &str, me: BrokerId, partition: &Partition) -> OnDamage {
-    let is_spare = partition.leader.is_some_and(|leader| leader != me)
-        && !partition.isr.contains(&me)
-        && !partition.elr.contains(&me);
-    match setting {
-        "cut" => OnDamage::Cut,
-        "refetch" if is_spare => OnDamage::SetAside,
-        "refetch" if partition.replicas == [me] => OnDamage::CutUnflushed,
-        _ => OnDamage::Refuse,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn damaged_log_is_set_aside_only_where_it_cannot_be_the_last() {
-        let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
-        let me = BrokerId(1);
-        for (leader, isr, elr, want) in [
-            (Some(2), &[2, 3][..], &[][..], OnDamage::SetAside),
-            (Some(2), &[1, 2], &[], OnDamage::Refuse),
-            (Some(2), &[2], &[1], OnDamage::Refuse),
-            (Some(1), &[1, 2], &[], OnDamage::Refuse),
-            (None, &[], &[2], OnDamage::Refuse),
-        ] {
-            let mut partition = Partition::new(ids(&[1, 2, 3]), ids(isr), 2);
-            (partition.elr, partition.leader) = (ids(elr), leader.map(BrokerId));
-            assert_eq!(on_damage("refetch", me, &partition), want, "{partition:?}");
-            assert_eq!(on_damage("refuse", me, &partition), OnDamage::Refuse);
-            assert_eq!(on_damage("cut", me, &partition), OnDamage::Cut);
-        }
-        let only_copy = Partition::new(vec![me], vec![me], 1);
-        assert_eq!(on_damage("refetch", me, &only_copy), OnDamage::CutUnflushed);
-        assert_eq!(on_damage("refuse", me, &only_copy), OnDamage::Refuse);
-    }
 }

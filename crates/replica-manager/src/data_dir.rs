@@ -16,29 +16,21 @@ use milena_disk::Health;
 use milena_levels::Level;
 use milena_log::fs::{RealFs, WatchedFs};
 use milena_log::{
-    Checkpoint, CheckpointEntry, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, LogDir,
-    MetaProperties, OpenOptions, ReplayEvent, Storage, Synced, TopicId,
+    Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
+    TopicId,
 };
-use milena_metadata::BrokerEpoch;
 use milena_metadata::decide::brokers::Kept;
-use milena_partition::Producers;
-use milena_records::Offset;
+use milena_replica::{OnDamage, RecoveredLog};
 use milena_server_common::clock;
 use milena_server_common::meters::Counter;
 use milena_wire::Uuid;
 use tracing::{info, warn};
 
-use crate::opened_log::{Checkpointed, OpenedLog};
-use crate::replica::{Replica, log_config};
+use crate::opened_log::OpenedLog;
+use crate::replica::Replica;
 
 use existing_logs::{ExistingLog, ExistingLogs, Name, OpenState};
 use strays::Strays;
-
-/// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
-/// producer may repeat five; the bounds stand for three and a hundred producers.
-const SEARCHED_BATCHES: [usize; 2] = [16, 500];
-/// How long a client retries a batch (`delivery.timeout.ms`, two minutes by default), with a margin.
-const CLIENT_RETRY_MS: i64 = 300_000;
 
 /// A data directory, open and locked.
 pub struct DataDir {
@@ -60,21 +52,6 @@ pub struct DataDir {
     /// Damaged logs that were set aside since the start.
     damaged: Counter,
     strays: Mutex<Strays>,
-}
-
-/// What to do with a damaged log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnDamage {
-    /// Leave the log unchanged and the partition offline.
-    Refuse,
-    /// Like `Refuse`, except that the log ends before batches that were not flushed and were lost in a power failure:
-    /// no other replica has more.
-    CutUnflushed,
-    /// End the log at the damage.
-    Cut,
-    /// Set the log aside and begin empty: the leader has all records, and this replica is not in the ISR until it has
-    /// caught up. If only unflushed batches are missing, the log ends there instead, and less is copied.
-    SetAside,
 }
 
 impl DataDir {
@@ -140,14 +117,7 @@ impl DataDir {
 
     /// Since which registration this directory has lost nothing that was acknowledged.
     pub(crate) fn kept(&self) -> Kept {
-        let LastRun { shutdown, broker_epoch, registering } = &self.last_run;
-        match shutdown {
-            LastShutdown::Clean | LastShutdown::ProcessCrash => Kept {
-                epoch: broker_epoch.map(BrokerEpoch),
-                incarnations: registering.iter().filter_map(|id| id.parse().ok()).collect(),
-            },
-            LastShutdown::Unclean => Kept::default(),
-        }
+        milena_replica::kept(&self.last_run)
     }
 
     /// Whether this process formatted the directory: then no stored record can be missing.
@@ -282,10 +252,9 @@ impl DataDir {
         on_damage: OnDamage,
     ) -> Result<OpenedLog, Error> {
         let (name, id) = ((topic.to_owned(), index), TopicId(id.0));
-        let config = Arc::new(log_config(config));
         let left = self.existing.lock().unwrap().claim(&name);
         if let Some(left) = left
-            && let Some(opened) = self.reopen(&name, id, &config, on_damage, &left)?
+            && let Some(opened) = self.reopen(&name, id, config, on_damage, &left)?
         {
             return Ok(opened);
         }
@@ -296,10 +265,9 @@ impl DataDir {
             self.set_aside(topic, index)?;
         }
         self.clear_checkpoints(&name)?;
-        let log = Log::create(&self.storage, &path, id, config, clock::unix_ms())?;
+        let recovered = RecoveredLog::create(&self.storage, &path, id, config, clock::unix_ms())?;
         self.partitions.fetch_add(1, Ordering::Relaxed);
-        let (producers, high_watermark) = (Producers::default(), Offset::ZERO);
-        Ok(OpenedLog { log, producers, high_watermark, disk: self.health() })
+        Ok(OpenedLog { recovered, disk: self.health() })
     }
 
     /// Opens a log left by the last run; `None` if the partition begins empty.
@@ -307,7 +275,7 @@ impl DataDir {
         &self,
         name: &Name,
         id: TopicId,
-        config: &Arc<LogConfig>,
+        config: &TopicConfig,
         on_damage: OnDamage,
         left: &ExistingLog,
     ) -> Result<Option<OpenedLog>, Error> {
@@ -322,7 +290,10 @@ impl DataDir {
             OpenState::Damaged if on_damage != OnDamage::Cut => {
                 Err(Error::Offline { dir: left.path.clone() })
             }
-            _ => self.open_log(left, Arc::clone(config), on_damage),
+            _ => {
+                let last_run = (left.shutdown, left.offsets);
+                RecoveredLog::open(&self.storage, &left.path, last_run, config, on_damage, clock::unix_ms())
+            }
         };
         let is_damaged = match &opened {
             Ok(_) => false,
@@ -348,38 +319,8 @@ impl DataDir {
                 );
                 Ok(None)
             }
-            opened => opened.map(Some),
+            opened => opened.map(|recovered| Some(OpenedLog { recovered, disk: self.health() })),
         }
-    }
-
-    fn open_log(
-        &self,
-        left: &ExistingLog,
-        config: Arc<LogConfig>,
-        on_damage: OnDamage,
-    ) -> Result<OpenedLog, Error> {
-        let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = left.offsets;
-        let options = OpenOptions {
-            cleaned_to,
-            recovery_point,
-            log_start,
-            damage: match on_damage {
-                OnDamage::Refuse => DamagePolicy::Refuse,
-                OnDamage::CutUnflushed | OnDamage::SetAside => DamagePolicy::CutUnflushed,
-                OnDamage::Cut => DamagePolicy::CutThere,
-            },
-            ..OpenOptions::new(left.shutdown, clock::unix_ms())
-        };
-        let mut producers = Producers::default();
-        let (log, report) =
-            Log::open(&self.storage, &left.path, config, &options, &mut |event: ReplayEvent<'_>| {
-                event.apply(&mut producers);
-            })?;
-        restore_recent_batches(&log, &mut producers);
-        if let Some(torn) = report.torn_tail {
-            warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");
-        }
-        Ok(OpenedLog { log, producers, high_watermark, disk: self.health() })
     }
 
     /// Sets aside the directories that belong to no topic, without deleting them, and removes those of deleted topics.
@@ -487,20 +428,6 @@ fn refuse_other_case(path: &Path) -> Result<(), Error> {
         other.display()
     );
     Err(failed(io::Error::new(io::ErrorKind::AlreadyExists, why)))
-}
-
-/// Restores the newest batches of idempotent producers that are missing in the producer snapshot, so that each producer
-/// may still repeat its last five. A read error does not refuse the log: it matters only if a producer repeats a batch
-/// right now.
-pub(crate) fn restore_recent_batches(log: &Log, producers: &mut Producers) {
-    if producers.is_empty() {
-        return;
-    }
-    let enough = (5 * producers.len()).clamp(SEARCHED_BATCHES[0], SEARCHED_BATCHES[1]);
-    match log.recent_batches(enough, clock::unix_ms() - CLIENT_RETRY_MS) {
-        Ok(newest) => producers.recall(&newest),
-        Err(error) => warn!(%error, "newest batches of idempotent producers not restored"),
-    }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ use milena_disk::SpaceLevel;
 use milena_log::{Error, MetaProperties, TopicId};
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::{Broker, BrokerId, Image, Partition};
+use milena_replica::{Checkpointed, OnDamage};
 use milena_wire::Uuid;
 use tracing::warn;
 
-use crate::data_dir::{DataDir, OnDamage};
-use crate::opened_log::Checkpointed;
+use crate::data_dir::DataDir;
 use crate::opened_log::OpenedLog;
 use crate::partitions::Partitions;
 use crate::replica::Replica;

@@ -101,9 +101,10 @@ impl Housekeeping {
 
     /// Flushes partitions whose `flush.ms` ends before the next round, and segments that were rolled.
     fn flush(&self, all: &[Arc<Replica>], touched: &[&Arc<Replica>], next_round_ms: i64) {
-        let by_time =
-            all.iter().filter_map(|replica| Some((replica, replica.due_flush_by_time(next_round_ms)?)));
-        let by_roll = touched.iter().filter_map(|replica| Some((*replica, replica.due_flush(false)?)));
+        let by_time = all.iter().filter_map(|replica| Some((replica, replica.flush_by_time(next_round_ms)?)));
+        let by_roll = touched
+            .iter()
+            .filter_map(|replica| Some((*replica, replica.flush_if(|state| state.owes_flush_by_roll())?)));
         for (replica, flush) in by_time.chain(by_roll) {
             if let Err(error) = flush.run() {
                 warn!(topic = %replica.topic, partition = replica.index, %error, "flush failed");

@@ -8,6 +8,7 @@ use milena_cluster::client_service::{Clients, Position};
 use milena_metadata::BrokerId;
 use milena_peer::liveness::Lease;
 use milena_records::BatchHeader;
+use milena_replica::RETRY_WINDOW_MS;
 use milena_server_common::clock;
 use milena_server_common::latencies::RequestLatency;
 use milena_server_common::memory_budget::MemoryBudget;
@@ -16,7 +17,7 @@ use milena_server_common::view::View;
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
 
-use crate::replica::{RETRY_WINDOW_MS, Replica};
+use crate::replica::Replica;
 use crate::replication::CopyQuotas;
 
 /// How long producers wait after the leader lease has expired before they get an error. On a busy machine heartbeats
@@ -48,7 +49,7 @@ pub struct Partitions {
     view: Arc<View>,
     lease: Arc<Lease>,
     /// Batches refused because their partition was not here yet, oldest first.
-    missed: Mutex<VecDeque<Missed>>,
+    retried: Mutex<VecDeque<RetriedBatch>>,
     /// Bytes and records of all partitions since the start, including removed ones.
     pub traffic: Traffic,
     /// Counts leader elections of partitions that this broker leads.
@@ -60,7 +61,7 @@ pub struct Partitions {
 }
 
 /// A batch for a partition of which this broker has no replica yet.
-struct Missed {
+struct RetriedBatch {
     topic: TopicRef,
     index: i32,
     batch: BatchHeader,
@@ -68,7 +69,7 @@ struct Missed {
 }
 
 /// Most batches that are remembered.
-const MAX_MISSED: usize = 64;
+const MAX_RETRIED: usize = 64;
 
 #[derive(Default)]
 struct Map {
@@ -105,7 +106,7 @@ impl Partitions {
             answers,
             view,
             lease,
-            missed: Mutex::default(),
+            retried: Mutex::default(),
             traffic: Traffic::default(),
             changes: Changes::default(),
             copies: CopyQuotas::default(),
@@ -247,7 +248,7 @@ impl Partitions {
 
     /// Records a producer's batch that was refused because the partition is not here. If the partition appears soon, as
     /// after its topic was created, later batches of that producer must not be appended before this one.
-    pub fn missed(&self, topic: &TopicRef, index: i32, batch: &[u8]) {
+    pub fn will_be_retried(&self, topic: &TopicRef, index: i32, batch: &[u8]) {
         let Ok(batch) = BatchHeader::parse(batch) else { return };
         if batch.producer_id.0 < 0 {
             return;
@@ -257,22 +258,22 @@ impl Partitions {
             TopicRef::Id(id) => TopicRef::Id(*id),
         };
         let at_ms = clock::monotonic_ms();
-        let mut missed = self.missed.lock().unwrap();
-        if missed.len() == MAX_MISSED {
-            missed.pop_front();
+        let mut retried = self.retried.lock().unwrap();
+        if retried.len() == MAX_RETRIED {
+            retried.pop_front();
         }
-        missed.push_back(Missed { topic: topic_kept, index, batch, at_ms });
-        drop(missed);
+        retried.push_back(RetriedBatch { topic: topic_kept, index, batch, at_ms });
+        drop(retried);
         // The partition may have been added at the same time.
         if let Some(replica) = self.replica(topic, index) {
-            self.apply_missed(&replica);
+            self.pass_retried(&replica);
         }
     }
 
-    fn apply_missed(&self, replica: &Replica) {
+    fn pass_retried(&self, replica: &Replica) {
         let now = clock::monotonic_ms();
         let mut of_it = Vec::new();
-        self.missed.lock().unwrap().retain(|it| {
+        self.retried.lock().unwrap().retain(|it| {
             let is_here = it.index == replica.index
                 && match &it.topic {
                     TopicRef::Name(name) => **name == *replica.topic,
@@ -281,15 +282,15 @@ impl Partitions {
             of_it.extend(is_here.then_some(it.batch));
             !is_here && now - it.at_ms < RETRY_WINDOW_MS
         });
-        // Without the `missed` lock: the partition may be waiting for its disk.
-        of_it.iter().for_each(|batch| replica.record_refused(batch));
+        // Without the `retried` lock: the partition may be waiting for its disk.
+        of_it.iter().for_each(|batch| replica.will_be_retried(Some(batch)));
     }
 
     /// Adds a replica, replacing one of the same topic and index.
     pub(crate) fn insert(&self, replica: Arc<Replica>) {
         let mut map = self.map.write().unwrap();
-        // `missed` looks for the partition after it has recorded a batch, and waits for this lock.
-        self.apply_missed(&replica);
+        // `will_be_retried` looks for the partition after it has recorded a batch, and waits for this lock.
+        self.pass_retried(&replica);
         map.ids.insert(Arc::clone(&replica.topic), replica.topic_id);
         let topic = map.topics.entry(replica.topic_id).or_default();
         let at = replica.index as usize;

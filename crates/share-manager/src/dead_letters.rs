@@ -10,7 +10,7 @@ use std::time::Duration;
 use milena_config::TopicConfig;
 use milena_metadata::decide::topics::{self, NewTopic};
 use milena_metadata::{Image, Resource};
-use milena_replica_manager::replica::FetchRefusal;
+use milena_replica::FetchRefusal;
 use milena_server_common::clock;
 use milena_share::{DeadLetterFormat, GivenUp, Window};
 use milena_wire::ErrorCode;
@@ -165,7 +165,7 @@ async fn write(
         );
     }
     let first = given_up[0].offsets.start;
-    let log = partition.read(first, READ_BYTES, false).map_err(|refusal| {
+    let log = partition.read(first, READ_BYTES, false).await.map_err(|refusal| {
         if matches!(refusal, FetchRefusal::OutOfRange) {
             partition.follow_log_start();
         }

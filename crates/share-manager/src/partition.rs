@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use milena_group::ShareStart;
-use milena_replica_manager::replica::{OffsetQuery, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_replica_manager::waiters::Waiters;
 use milena_server_common::clock;
 use milena_share::{InFlight, LeaderState, SharePartitionId, Window};
@@ -129,7 +129,7 @@ impl SharePartition {
 
     /// The number of unfinished records in the log, and those of them that are in flight.
     pub fn backlog(&self) -> Option<(i64, InFlight)> {
-        let end = self.replica().find_offset(OffsetQuery::Latest, -1, false).ok()?.offset;
+        let end = self.replica().latest_offset(-1).ok()?.0;
         let start = self.replica().log_start().0;
         self.look(|window| (window.lag(start..end), window.in_flight()))
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_log::AbortedTransaction;
 use milena_records::{BatchHeader, batches};
-use milena_replica_manager::replica::{FetchFrom, FetchRefusal, Fetched};
+use milena_replica::{FetchFrom, FetchRead, FetchRefusal, Fetched};
 use milena_share::{Acquisition, Batch, Limits, Window};
 use milena_wire::ErrorCode;
 
@@ -77,7 +77,7 @@ impl SharePartition {
             before = next;
             let expected = record_bytes.saturating_mul(budget.records.min(settings.limits.window) as usize);
             let max_bytes = expected.max(MIN_READ_BYTES << round).min(budget.max_bytes);
-            let fetched = match self.read(offset, max_bytes, settings.read_committed) {
+            let fetched = match self.read(offset, max_bytes, settings.read_committed).await {
                 Ok(fetched) => fetched,
                 Err(refusal) => {
                     self.handle_refused_read(&refusal)?;
@@ -95,7 +95,7 @@ impl SharePartition {
 
     /// Brings `supply` up to date without acquiring anything. Reads only what is new, and stops at so many bytes or
     /// records.
-    pub fn measure(
+    pub async fn measure(
         self: &Arc<Self>,
         supply: &mut Supply,
         fetch: &Acquisition,
@@ -112,7 +112,7 @@ impl SharePartition {
         }
         while supply.bytes < bytes && supply.records < records {
             let (from, max_bytes) = (supply.offsets.end, (bytes - supply.bytes).min(MAX_MEASURED_BYTES));
-            let fetched = match self.read(from, max_bytes, settings.read_committed) {
+            let fetched = match self.read(from, max_bytes, settings.read_committed).await {
                 Ok(fetched) => fetched,
                 Err(refusal) => return self.handle_refused_read(&refusal),
             };
@@ -146,7 +146,7 @@ impl SharePartition {
     }
 
     /// Reads at least one batch, if there is one.
-    pub(crate) fn read(
+    pub(crate) async fn read(
         &self,
         offset: i64,
         max_bytes: usize,
@@ -160,7 +160,7 @@ impl SharePartition {
             last_fetched_epoch: -1,
             from_follower: false,
         };
-        self.replica().fetch(&from, read_committed, true)
+        self.replica().read(FetchRead::new(from, read_committed, true)).await
     }
 }
 

@@ -12,8 +12,9 @@ use milena_peer::share::{
     Partition,
 };
 use milena_quorum::NodeId;
+use milena_replica::Acks;
 use milena_replica_manager::partitions::TopicRef;
-use milena_replica_manager::replica::{Acks, OffsetQuery, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_share::{SharePartitionId, Window};
 use milena_wire::{ErrorCode, Uuid};
 use tokio::runtime::Handle;
@@ -96,8 +97,7 @@ impl Shares {
         let group: Arc<str> = request.group.as_str().into();
         let one = |partition: &Partition| {
             let replica = self.led_here(partition)?;
-            let latest =
-                replica.find_offset(OffsetQuery::Latest, -1, false).map_err(|refusal| refusal.code())?;
+            let latest = replica.latest_offset(-1).map_err(|refusal| refusal.code())?;
             let id = SharePartitionId {
                 group: Arc::clone(&group),
                 topic_id: replica.topic_id,
@@ -110,7 +110,7 @@ impl Shares {
             Ok(Inspected {
                 code: 0,
                 log_start_offset: replica.log_start().0,
-                high_watermark: latest.offset,
+                high_watermark: latest.0,
                 acquired: in_flight.acquired,
                 released: in_flight.released,
                 dead_letters: in_flight.dead_letters,
@@ -129,7 +129,7 @@ impl Shares {
             Err(code) => return code,
         };
         match replica.append(request.batch, Acks::All, true, None) {
-            Ok(appended) => replica.settled(&appended, Acks::All, Instant::now() + REPLICATION).await,
+            Ok(appended) => replica.settled(&appended, Instant::now() + REPLICATION).await,
             Err(refusal) => refusal.code(),
         }
     }

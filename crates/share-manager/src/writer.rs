@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use milena_config::OffsetReset;
 use milena_group::StartFrom;
-use milena_replica_manager::replica::OffsetQuery;
+use milena_replica::{OffsetQuery, OffsetRead};
 use milena_server_common::clock;
 use milena_share::LeaderState;
 use milena_share::message::{Answer, Command, PartitionState, TakeOver};
@@ -48,7 +48,7 @@ pub(crate) async fn run(shares: &Arc<Shares>) {
 
 /// Proposes one command, and returns the partitions for which it was answered.
 async fn store_next(shares: &Shares) -> Vec<Arc<SharePartition>> {
-    let gathered = gather(shares, shares.queue.take().await);
+    let gathered = gather(shares, shares.queue.take().await).await;
     if gathered.writing.is_empty() && gathered.loading.is_empty() {
         return Vec::new();
     }
@@ -64,7 +64,7 @@ async fn store_next(shares: &Shares) -> Vec<Arc<SharePartition>> {
     Vec::new()
 }
 
-fn gather(shares: &Shares, partitions: Vec<Arc<SharePartition>>) -> Gathered {
+async fn gather(shares: &Shares, partitions: Vec<Arc<SharePartition>>) -> Gathered {
     let (mut gathered, mut bytes) = (Gathered::default(), 0);
     for partition in partitions {
         if bytes > COMMAND_BYTES {
@@ -81,7 +81,7 @@ fn gather(shares: &Shares, partitions: Vec<Arc<SharePartition>>) -> Gathered {
             gathered.command.writes.push(write);
             gathered.writing.push(partition);
         } else if is_loading {
-            let take_over = take_over(shares, &partition);
+            let take_over = take_over(shares, &partition).await;
             bytes += take_over.encoded_len();
             gathered.command.take_overs.push(take_over);
             gathered.loading.push(partition);
@@ -131,24 +131,28 @@ fn fence(partition: &SharePartition) {
     partition.announce_stored();
 }
 
-fn take_over(shares: &Shares, partition: &SharePartition) -> TakeOver {
+async fn take_over(shares: &Shares, partition: &SharePartition) -> TakeOver {
     let tenure = &partition.tenure;
     let settings = shares.settings(&partition.id.group);
-    let find = |query| {
-        let found = tenure.replica.find_offset(query, tenure.leader_epoch, settings.read_committed);
+    let (leader_epoch, read_committed) = (tenure.leader_epoch, settings.read_committed);
+    let find = |query| async move {
+        let found = tenure.replica.read(OffsetRead::new(query, leader_epoch, read_committed)).await;
         found.ok().map(|it| it.offset)
     };
     let (start_offset, is_chosen_by_operator) =
         match (tenure.start.from, settings.config.share_offset_reset()) {
             // In Kafka a negative offset stands for none.
             (StartFrom::Offset(offset @ 0..), _) => (Some(offset), true),
-            (StartFrom::Beginning, _) | (_, OffsetReset::Earliest) => (find(OffsetQuery::Earliest), false),
-            (_, OffsetReset::Latest) => (find(OffsetQuery::Latest), false),
+            (StartFrom::Beginning, _) | (_, OffsetReset::Earliest) => {
+                (find(OffsetQuery::Earliest).await, false)
+            }
+            (_, OffsetReset::Latest) => (find(OffsetQuery::Latest).await, false),
             (_, OffsetReset::ByDuration(age)) => {
                 let since =
                     clock::unix_ms().saturating_sub(age.as_millis().try_into().unwrap_or(i64::MAX)).max(0);
                 // The end is taken first: a record that arrives between the two is young enough.
-                let (latest, found) = (find(OffsetQuery::Latest), find(OffsetQuery::Timestamp(since)));
+                let (latest, found) =
+                    (find(OffsetQuery::Latest).await, find(OffsetQuery::Timestamp(since)).await);
                 (found.and_then(|offset| if offset < 0 { latest } else { Some(offset) }), false)
             }
         };

@@ -19,7 +19,9 @@ impl LeaderState {
     /// unclean election that is below offsets that the group has finished, and the records that follow are new.
     pub fn new(state: &PartitionState, end_of_epoch: impl FnOnce(i32) -> Option<i64>) -> Self {
         let mut window = state.window();
-        if let Some(end) = state.seen_in_epoch.and_then(end_of_epoch).filter(|_| !is_on(Bug::S8)) {
+        if let Some(end) =
+            state.seen_in_epoch.and_then(end_of_epoch).filter(|_| !is_on(Bug::KeepProgressOverLostRecords))
+        {
             window.truncate(end);
         }
         Self { window, owner: state.owner, stored_version: 0 }
@@ -42,6 +44,6 @@ impl LeaderState {
 
     /// Whether the changes up to this version of the window are stored, so that they may be confirmed.
     pub fn is_stored(&self, version: u64) -> bool {
-        version <= self.stored_version || is_on(Bug::S1)
+        version <= self.stored_version || is_on(Bug::ConfirmShareAckBeforeStored)
     }
 }

@@ -128,7 +128,7 @@ impl Sessions {
             return Err(Refusal::SessionLimitReached);
         }
         let mut queue: Vec<_> = session.partitions.iter().collect();
-        if is_on(Bug::S9) {
+        if is_on(Bug::RotateBySessionEpoch) {
             queue.rotate_left((session.next_epoch as usize - 1) % session.partitions.len().max(1));
         } else {
             queue.sort_unstable_by_key(|(_, position)| **position);

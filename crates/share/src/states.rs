@@ -52,8 +52,11 @@ impl ShareStates {
     /// `None` if the writer is fenced. A write that is repeated, or overtaken by a later one, succeeds without effect.
     fn write(&mut self, write: &Write, changes: &mut Changes) -> Option<()> {
         let id = SharePartitionId::from_message(&write.key)?;
-        let state = self.partitions.get(&id).filter(|it| it.owner == write.owner || is_on(Bug::S2))?;
-        if state.version < write.version || is_on(Bug::S5) {
+        let state = self
+            .partitions
+            .get(&id)
+            .filter(|it| it.owner == write.owner || is_on(Bug::AcceptWriteOfDeposedLeader))?;
+        if state.version < write.version || is_on(Bug::ApplyLateShareWrite) {
             let (progress, seen_in_epoch) = (write.progress.clone(), Some(state.leader_epoch));
             let state = PartitionState { version: write.version, progress, seen_in_epoch, ..*state };
             self.replay((id, Some(state)), changes);

@@ -3,13 +3,14 @@
 
 use std::collections::VecDeque;
 
-use milena_partition::Role;
+use milena_replica::{FetchFrom, FetchRead, OffsetQuery, OffsetRead, Read};
+use milena_wire::ErrorCode;
 
 use crate::message::{Event, Produce, ProduceAnswer};
 use crate::queue::Time;
 use crate::world::{TOPIC, World};
 
-/// Records of one producer and partition on their way at a time.
+/// Batches of one producer and partition on their way at a time.
 const IN_FLIGHT: usize = 5;
 
 /// How long a producer waits for an answer, in microseconds.
@@ -35,9 +36,11 @@ pub(crate) struct Stream {
     arrival: Time,
 }
 
-/// A record without an answer.
+/// A batch without an answer.
 pub(crate) struct Outstanding {
     pub(crate) sequence: i32,
+    /// Number of records.
+    count: i32,
     sent_at: Option<Time>,
     answer: Option<ProduceAnswer>,
 }
@@ -79,9 +82,9 @@ impl World {
             let now = self.now;
             let stream = &mut self.clients[client].streams[partition];
             if produces && stream.queue.len() < IN_FLIGHT {
-                let sequence = stream.next_sequence;
-                stream.next_sequence += 1;
-                stream.queue.push_back(Outstanding { sequence, sent_at: None, answer: None });
+                let (sequence, count) = (stream.next_sequence, 1 + self.random.below(3) as i32);
+                stream.next_sequence += count;
+                stream.queue.push_back(Outstanding { sequence, count, sent_at: None, answer: None });
             }
             let head = stream.queue.front().and_then(|it| it.sent_at);
             if head.is_some_and(|at| now - at > REQUEST_TIMEOUT_US) {
@@ -124,6 +127,7 @@ impl World {
                 partition,
                 producer: stream.producer,
                 sequence: it.sequence,
+                count: it.count,
                 all: stream.all,
             };
             self.queue.push(stream.arrival, Event::Produce { to: leader, request });
@@ -158,30 +162,37 @@ impl World {
         let stream = &mut self.clients[client].streams[partition];
         match answer {
             ProduceAnswer::Stored(offset) => {
-                stream.queue.pop_front();
+                let count = stream.queue.pop_front().expect("it was answered").count;
                 let (producer, all) = (stream.producer, stream.all);
-                self.oracle_acked(partition, (producer, sequence), offset, all);
+                for at in 0..count {
+                    self.oracle_acked(partition, (producer, sequence + at), offset + i64::from(at), all);
+                }
             }
-            ProduceAnswer::NotLeader => stream.reset(now, now + 20_000),
-            ProduceAnswer::NotEnoughReplicas | ProduceAnswer::NotEnoughReplicasAfterAppend => {
-                stream.reset(now, now + 50_000);
+            ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower) | ProduceAnswer::RefusedByDeposed => {
+                stream.reset(now, now + 20_000);
             }
-            ProduceAnswer::OutOfOrder | ProduceAnswer::Fenced if stream.all => {
+            ProduceAnswer::Refused(
+                ErrorCode::NotEnoughReplicas
+                | ErrorCode::NotEnoughReplicasAfterAppend
+                | ErrorCode::KafkaStorageError,
+            ) => stream.reset(now, now + 50_000),
+            // Records acknowledged with acks=1 were lost. Restart with a new producer id, as clients do.
+            ProduceAnswer::Refused(ErrorCode::OutOfOrderSequenceNumber) if !stream.all => {
+                stream.producer = self.next_producer;
+                self.next_producer += 1;
+                stream.next_sequence = 0;
+                for it in &mut stream.queue {
+                    it.sequence = stream.next_sequence;
+                    stream.next_sequence += it.count;
+                }
+                stream.reset(now, now + 10_000);
+            }
+            ProduceAnswer::Refused(code) => {
                 let producer = stream.producer;
                 stream.reset(now, now);
                 self.violate(|| {
-                    format!("producer {producer} is refused sequence {sequence}, its oldest: {answer:?}")
+                    format!("producer {producer} is refused sequence {sequence}, its oldest: {code:?}")
                 });
-            }
-            // Records acknowledged with acks=1 were lost. Restart with a new producer id, as clients do.
-            ProduceAnswer::OutOfOrder | ProduceAnswer::Fenced => {
-                stream.producer = self.next_producer;
-                self.next_producer += 1;
-                for (sequence, it) in (0..).zip(stream.queue.iter_mut()) {
-                    it.sequence = sequence;
-                }
-                stream.next_sequence = stream.queue.len() as i32;
-                stream.reset(now, now + 10_000);
             }
         }
     }
@@ -195,11 +206,21 @@ impl World {
         if !self.runs(node) {
             return;
         }
-        let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let high_watermark = hosted.replica.high_watermark();
-        if hosted.replica.role() == Role::Leader && hosted.replica.knows_latest_offset() {
-            self.oracle_latest(node, partition, high_watermark);
+        let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
+        let replica = &mut hosted.replica;
+        let latest = OffsetRead::new(OffsetQuery::Latest, -1, false).complete(replica);
+        let offset = (replica.high_watermark().0 - 20).max(replica.log_start().0);
+        let from = FetchFrom {
+            offset,
+            max_bytes: 4_096,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            from_follower: true,
+        };
+        let fetched = FetchRead::new(from, false, true).complete(replica);
+        if let Ok(latest) = latest {
+            self.oracle_latest(node, partition, latest.offset);
         }
-        self.oracle_consumed(node, partition);
+        self.oracle_consumed(node, partition, offset, fetched);
     }
 }

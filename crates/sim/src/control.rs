@@ -206,9 +206,9 @@ impl World {
             Err(Some(Refusal::IneligibleReplica(_))) => IsrAnswer::NotApplied,
             Err(Some(_)) => IsrAnswer::Outdated,
         };
-        let now_ms = self.now_ms(node);
+        let now = self.clock(node);
         if let Some(hosted) = &mut self.nodes[node].hosted[partition] {
-            hosted.replica.isr_answered(&change, answer, now_ms);
+            hosted.replica.isr_answered(&change, answer, now);
         }
         self.settle(node, partition);
     }
@@ -242,7 +242,7 @@ impl World {
         let silent: Vec<(BrokerId, BrokerEpoch)> = self.nodes[node]
             .image
             .live_brokers()
-            .filter(|it| now_ms - self.nodes[node].heard[it.id.0 as usize] > SESSION_MS)
+            .filter(|it| now_ms - self.nodes[node].heartbeat_ms[it.id.0 as usize] > SESSION_MS)
             .filter(|it| it.id.0 != node as i32)
             .map(|it| (it.id, it.epoch))
             .collect();
@@ -266,7 +266,7 @@ impl World {
         }
         let id = BrokerId(from as i32);
         let Some(broker) = it.image.broker(id).filter(|broker| broker.epoch == epoch) else { return };
-        it.heard[from] = now_ms;
+        it.heartbeat_ms[from] = now_ms;
         if wants_shutdown {
             if !broker.in_controlled_shutdown {
                 self.propose(node, Intent::Shutdown { id, epoch });

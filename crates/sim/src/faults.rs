@@ -1,7 +1,6 @@
 //! Starts and ends faults, and makes operators' requests.
 
 use milena_metadata::BrokerId;
-use milena_records::Offset;
 
 use crate::control::Intent;
 use crate::message::Event;
@@ -12,25 +11,38 @@ impl World {
     /// Stops a broker in controlled shutdown that leads no partition any more.
     pub(crate) fn complete_shutdown(&mut self, node: usize) {
         let down_ms = self.nodes[node].stopping.take().unwrap_or(0);
-        for hosted in self.nodes[node].hosted.iter_mut().flatten() {
-            hosted.log.durable = hosted.log.end().0;
-            hosted.log.checkpoint = hosted.replica.high_watermark().0;
+        let now = self.clock(node);
+        let it = &mut self.nodes[node];
+        let mut closed = Vec::new();
+        for (partition, hosted) in it.hosted.iter_mut().enumerate() {
+            let Some(hosted) = hosted.take() else { continue };
+            it.ends[partition] = hosted.replica.log_end().0;
+            closed.push(hosted.replica.close(now).map(|offsets| (partition, offsets)));
+        }
+        // A log that is not open, or cannot be closed, must be recovered at the next start.
+        let id = BrokerId(node as i32);
+        let records = (0..self.plan.partitions).filter_map(|index| it.image.partition(TOPIC, index as i32));
+        let are_all_open = records.filter(|record| record.replicas.contains(&id)).count() == closed.len();
+        let closed: Result<Vec<_>, _> = closed.into_iter().collect();
+        if let (Some(epoch), Ok(closed), true) = (it.epoch, closed, are_all_open) {
+            it.disk.mark_clean(epoch, &closed);
         }
         self.trace(|_| format!("node {node} stops"));
-        self.stop(node, false);
-        self.queue.push(self.now + down_ms * 1_000, Event::Restart { node });
+        self.kill(node, down_ms);
     }
 
-    pub(crate) fn befall(&mut self, number: usize) {
+    pub(crate) fn inject_fault(&mut self, number: usize) {
         let fault = self.plan.faults[number].1.clone();
         self.stats.faults += 1;
         self.trace(|_| format!("fault {fault:?}"));
         let now = self.now;
         let mut heal = |after_ms: u64| self.queue.push(now + after_ms * 1_000, Event::Heal { number });
         match fault {
-            Fault::Kill { node, down_ms } => {
-                self.stop(node, false);
-                self.queue.push(now + down_ms * 1_000, Event::Restart { node });
+            Fault::Kill { node, down_ms } => self.kill(node, down_ms),
+            Fault::DiskError { node } => {
+                if self.nodes[node].epoch.is_some() {
+                    self.nodes[node].disk.fail_once(&mut self.random);
+                }
             }
             Fault::PowerLoss { node, down_ms } => {
                 if !self.may_lose_power(node) {
@@ -80,23 +92,12 @@ impl World {
             }
             Fault::MinIsr { to } => self.operate(Intent::MinIsr { to }),
             Fault::Preferred => self.operate(Intent::Preferred),
-            Fault::DeleteRecords { partition } => {
-                let Some(node) =
-                    (0..self.nodes.len()).find(|it| self.runs(*it) && self.leads(*it, partition))
-                else {
-                    return;
-                };
-                let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-                // Keep records that a producer may still retry: a new replica would not recognize the duplicates.
-                let start = Offset((hosted.replica.high_watermark().0 - 200).max(hosted.log.start));
-                hosted.log.move_start(start);
-                hosted.replica.log_start_moved(start);
-            }
+            Fault::DeleteRecords { partition } => self.delete_records(partition),
         }
         self.connect_all();
     }
 
-    pub(crate) fn mend(&mut self, number: usize) {
+    pub(crate) fn end_fault(&mut self, number: usize) {
         match self.plan.faults[number].1 {
             Fault::Cut { from, to, .. } => self.network.cut(from, to, -1),
             Fault::Isolate { node, .. } => self.isolate(node, -1),
@@ -107,6 +108,20 @@ impl World {
             _ => {}
         }
         self.connect_all();
+    }
+
+    fn delete_records(&mut self, partition: usize) {
+        let leads = |node: &usize| {
+            self.runs(*node) && self.replica(*node, partition).is_some_and(|it| it.is_leader())
+        };
+        let Some(node) = (0..self.nodes.len()).find(leads) else { return };
+        let it = &mut self.nodes[node];
+        let Some(hosted) = &mut it.hosted[partition] else { return };
+        // Keep records that a producer may still retry: a new replica would not recognize the duplicates.
+        let start = (hosted.replica.high_watermark().0 - 400).max(0);
+        hosted.replica.delete_records(start).expect("the offset is committed");
+        it.disk.checkpoints[partition] = hosted.replica.checkpointed();
+        self.settle(node, partition);
     }
 
     fn isolate(&mut self, node: usize, by: i32) {

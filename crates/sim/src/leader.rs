@@ -1,191 +1,196 @@
-//! The leader's side: producers' requests, followers' fetches, the high watermark.
+//! Passes producers' requests and followers' positions to a leader, and sends its responses.
 
-use milena_bugs::{Bug, is_on};
-use milena_partition::{
-    AppendRefusal, FetchRefusal, FetchVerdict, FollowerFetch, Position, Replication, Reply, Role,
-    SequenceRefusal, SequenceVerdict,
+use milena_log::ReadPlan;
+use milena_replica::{
+    Acks, Appended, Follower, FollowerRead, Position, PositionResult, Read, Response, Step,
 };
-use milena_records::{LeaderEpoch, Offset};
+use milena_wire::ErrorCode;
 
 use crate::control::Intent;
-use crate::disk::{Record, offset_of};
-use crate::message::{Event, Message, Produce, ProduceAnswer, Read};
-use crate::node::Hosted;
+use crate::hosted::Hosted;
+use crate::message::{Event, Message, Produce, ProduceAnswer};
+use crate::records;
 use crate::world::World;
 
-/// Records in one reply to a follower.
-const RECORDS_PER_REPLY: usize = 64;
+/// Bytes in one response to a follower: about 64 batches.
+const RESPONSE_BYTES: usize = 5_000;
 
-/// A fetch that waits for data, or for a newer high watermark.
-#[derive(Debug, Clone)]
-pub(crate) struct Parked {
-    pub(crate) since_ms: i64,
-    pub(crate) read: Read,
+/// The leader's end of a replication stream.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Stream {
+    /// The follower's process, and the number of its newest position.
+    newest: (u32, u64),
+    /// That position, unless it has been answered.
+    position: Option<Position>,
 }
 
-/// A produce request that waits for replicas.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Waiting {
+/// A read for a follower that runs later, when the log may have changed.
+pub(crate) struct SlowRead {
+    follower: usize,
+    follower_life: u32,
+    read: FollowerRead,
+    plan: (ReadPlan, Response),
+}
+
+/// A request whose batch is in the log.
+pub(crate) struct Unanswered {
     request: Produce,
-    epoch: LeaderEpoch,
-    offset: Offset,
+    appended: Appended,
 }
 
 impl World {
     pub(crate) fn on_produce(&mut self, node: usize, request: Produce) {
-        let now_ms = self.now_ms(node);
-        let partition = request.partition;
+        let (now, partition) = (self.clock(node), request.partition);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
-            return self.answer(&request, ProduceAnswer::NotLeader);
+            return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
         };
-        let epoch = hosted.replica.leadership().leader_epoch;
-        let record = Record { producer: request.producer, sequence: request.sequence, epoch };
-        let end = hosted.log.end();
-        let header = record.header(end);
-        if let Err(refusal) = hosted.replica.check_append(request.all) {
-            let answer = match refusal {
-                AppendRefusal::NotLeader { .. } => ProduceAnswer::NotLeader,
-                AppendRefusal::NotEnoughReplicas { .. } => {
-                    hosted.producers.refused(&header, now_ms);
-                    ProduceAnswer::NotEnoughReplicas
-                }
-            };
-            return self.answer(&request, answer);
-        }
-        let offset = match hosted.producers.check(&header) {
-            Err(refusal @ SequenceRefusal::OutOfOrder { .. }) => {
+        let (replica, acks) = (&mut hosted.replica, if request.all { Acks::All } else { Acks::Leader });
+        let end = replica.log_end();
+        let batch =
+            replica.admit(records::batch(&request, now.unix_ms), acks, now).and_then(|it| it.validate(true));
+        let appended = match batch.and_then(|batch| replica.append(batch, None, now)) {
+            Ok(appended) => appended,
+            Err(refusal) => {
                 self.trace(|_| format!("node {node} partition {partition}: {refusal}"));
-                // A stale leader may refuse a sequence that its successor would accept. Kafka's protocol does not
-                // prevent that; the producer retries at another broker.
-                let deposed = self.promised[partition].newest_epoch() != epoch;
-                self.stats.deposed_refusals += u64::from(deposed);
-                let answer = if deposed { ProduceAnswer::NotLeader } else { ProduceAnswer::OutOfOrder };
+                let answer = self.oracle_refused(node, partition, refusal.code());
                 return self.answer(&request, answer);
             }
-
-            Err(_) => return self.answer(&request, ProduceAnswer::Fenced),
-            Ok(SequenceVerdict::Duplicate(known)) if is_on(Bug::P3) => {
-                return self.answer(&request, ProduceAnswer::Stored(offset_of(&known)));
-            }
-            Ok(SequenceVerdict::Duplicate(known)) => offset_of(&known),
-            Ok(SequenceVerdict::Accept) => {
-                hosted.log.append(record);
-                hosted.producers.record(&header);
-                hosted.replica.appended(end + 1, now_ms);
-                self.stats.appended += 1;
-                self.oracle_appended(node, partition, epoch);
-                end
-            }
         };
-        if request.all {
-            let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-            hosted.waiting.push_back(Waiting { request, epoch, offset });
-        } else {
-            self.answer(&request, ProduceAnswer::Stored(offset));
+        self.stats.appended += (replica.log_end().0 - end.0) as u64;
+        if appended.must_flush {
+            let _ = replica.begin_flush().map(|flush| flush.run());
+        }
+        let is_flushed = !appended.must_flush || replica.is_flushed_to(appended.end);
+        let waits = is_flushed && appended.needs_replicas();
+        if waits {
+            hosted.acks.push(&appended, Unanswered { request, appended });
+        }
+        self.oracle_appended(node, partition, &request, &appended, is_flushed);
+        if !waits {
+            let code = if is_flushed { ErrorCode::None } else { ErrorCode::KafkaStorageError };
+            self.acknowledge(&Unanswered { request, appended }, code);
         }
         self.settle(node, partition);
     }
 
-    pub(crate) fn answer(&mut self, request: &Produce, answer: ProduceAnswer) {
+    fn acknowledge(&mut self, unanswered: &Unanswered, code: ErrorCode) {
+        let answer = match code {
+            ErrorCode::None => ProduceAnswer::Stored(unanswered.appended.base_offset),
+            code => ProduceAnswer::Refused(code),
+        };
+        self.answer(&unanswered.request, answer);
+    }
+
+    fn answer(&mut self, request: &Produce, answer: ProduceAnswer) {
         let delay = self.network.delay(&self.plan, &mut self.random);
         let (to, generation) = (request.client, request.generation);
         let (partition, sequence) = (request.partition, request.sequence);
         self.queue.push(self.now + delay, Event::ToClient { to, generation, partition, sequence, answer });
     }
 
-    pub(crate) fn on_fetch(
+    pub(crate) fn on_position(
         &mut self,
         node: usize,
-        from: usize,
         partition: usize,
-        number: u64,
-        asked: Position,
-        fetch: &FollowerFetch,
+        follower: Follower,
+        number: (u32, u64),
+        position: Position,
     ) {
-        let now_ms = self.now_ms(node);
-        let follower_life = self.nodes[from].life;
-        let slow = self.random.per_mille(self.plan.slow_read_per_mille);
-        let late = self.random.range(5_000, 400_000);
+        let (now, from) = (self.clock(node), follower.broker as usize);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
-            let reply =
-                Message::FetchReply { partition, number, asked, reply: Reply::Retry, records: Vec::new() };
-            return self.send(node, from, reply);
+            return self.respond(node, from, partition, Response::unknown_topic(&position));
         };
-        let verdict = hosted.replica.follower_fetched(fetch, now_ms, &hosted.log.epochs);
-        let reply = match verdict {
-            Ok(FetchVerdict::Read) => {
-                let read = Read {
-                    follower: from,
-                    follower_life,
-                    number,
-                    asked,
-                    high_watermark: hosted.replica.high_watermark(),
-                    log_start: hosted.replica.log_start(),
-                };
-                let has_data = fetch.fetch_offset < hosted.log.end();
-                let knows_all = hosted.told[from] >= hosted.replica.high_watermark();
-                hosted.parked.retain(|parked| parked.read.follower != from);
-                if !has_data && knows_all {
-                    hosted.parked.push(Parked { since_ms: now_ms, read });
-                } else if slow {
-                    let life = self.nodes[node].life;
-                    self.queue.push(self.now + late, Event::LateRead { node, life, partition, read });
-                } else {
-                    self.answer_read(node, partition, read);
-                }
-                self.change_isr(node, partition);
-                return self.settle(node, partition);
-            }
-            Ok(FetchVerdict::Diverging(end)) => Reply::Diverging(end),
-            Err(FetchRefusal::OutOfRange { log_start, log_end }) => Reply::OutOfRange { log_start, log_end },
-            Err(FetchRefusal::Epoch(milena_partition::EpochRefusal::Fenced { .. })) => Reply::Fenced,
-            Err(_) => Reply::Retry,
-        };
-        self.send(node, from, Message::FetchReply { partition, number, asked, reply, records: Vec::new() });
-    }
-
-    /// Reads what the log has *now*, and sends it with the bounds that held when the fetch was judged.
-    pub(crate) fn answer_read(&mut self, node: usize, partition: usize, read: Read) {
-        if self.nodes[read.follower].life != read.follower_life {
-            return;
+        let result = hosted.replica.take_position(&follower, &position, now);
+        // A position that was overtaken belongs to an earlier connection: it counts, but its response goes nowhere.
+        let stream = &mut hosted.streams[from];
+        let is_newest = number > stream.newest;
+        if is_newest {
+            let is_accepted = matches!(result, PositionResult::Accepted { .. });
+            *stream = Stream { newest: number, position: is_accepted.then_some(position) };
         }
-        let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-        let records = hosted.log.read(read.asked.fetch_offset.0, RECORDS_PER_REPLY).to_vec();
-        let high_watermark = match hosted.replica.role() {
-            Role::Leader if hosted.replica.leadership().leader_epoch == read.asked.leader_epoch => {
-                hosted.replica.high_watermark()
-            }
-            _ => read.high_watermark,
-        };
-        hosted.told[read.follower] = high_watermark;
-        let reply = Reply::Batches { high_watermark, log_start: read.log_start };
-        let message =
-            Message::FetchReply { partition, number: read.number, asked: read.asked, reply, records };
-        self.send(node, read.follower, message);
+        match result {
+            PositionResult::Accepted { isr_may_change: true } => self.change_isr(node, partition),
+            PositionResult::Refused(response) if is_newest => self.respond(node, from, partition, response),
+            PositionResult::Accepted { isr_may_change: false } | PositionResult::Refused(_) => {}
+        }
+        self.settle(node, partition);
     }
 
-    pub(crate) fn refuse_read(&mut self, node: usize, partition: usize, read: Read) {
-        let (number, asked) = (read.number, read.asked);
-        let reply =
-            Message::FetchReply { partition, number, asked, reply: Reply::Retry, records: Vec::new() };
-        self.send(node, read.follower, reply);
+    /// Answers a follower's position if there are batches or newer offsets.
+    fn feed(&mut self, node: usize, partition: usize, follower: usize) {
+        let it = &mut self.nodes[node];
+        let Some(hosted) = &mut it.hosted[partition] else { return };
+        let stream = &mut hosted.streams[follower];
+        let (Some(position), follower_life) = (&mut stream.position, stream.newest.0) else { return };
+        let mut read = FollowerRead::new(*position, RESPONSE_BYTES);
+        let response = match read.plan(&mut hosted.replica) {
+            Step::Done(response) if response.ends_position() => response,
+            Step::Done(response) => {
+                if !response.has_newer_offsets(position) {
+                    return;
+                }
+                (position.high_watermark, position.log_start) = (response.high_watermark, response.log_start);
+                return self.respond_to(node, (follower, follower_life), partition, response);
+            }
+            Step::Read(plan) | Step::Scan(plan) if self.random.per_mille(self.plan.slow_read_per_mille) => {
+                stream.position = None;
+                it.next_number += 1;
+                let (life, number) = (it.life, it.next_number);
+                hosted.slow_reads.insert(number, SlowRead { follower, follower_life, read, plan });
+                let at = self.now + self.random.range(5_000, 400_000);
+                return self.queue.push(at, Event::LateRead { node, life, partition, number });
+            }
+            Step::Read(plan) | Step::Scan(plan) => {
+                read.run(plan).unwrap_or_else(|| read.complete(&mut hosted.replica))
+            }
+        };
+        stream.position = None;
+        self.respond_to(node, (follower, follower_life), partition, response);
+    }
+
+    pub(crate) fn on_late_read(&mut self, node: usize, partition: usize, number: u64) {
+        let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
+        let Some(SlowRead { follower, follower_life, mut read, plan }) = hosted.slow_reads.remove(&number)
+        else {
+            return;
+        };
+        let response = read.run(plan).unwrap_or_else(|| read.complete(&mut hosted.replica));
+        self.respond_to(node, (follower, follower_life), partition, response);
+    }
+
+    /// Sends a response, unless the follower's process has ended.
+    fn respond_to(
+        &mut self,
+        node: usize,
+        (follower, life): (usize, u32),
+        partition: usize,
+        response: Response,
+    ) {
+        if self.nodes[follower].life == life {
+            self.respond(node, follower, partition, response);
+        }
+    }
+
+    fn respond(&mut self, node: usize, follower: usize, partition: usize, response: Response) {
+        self.send(node, follower, Message::Response { partition, response });
     }
 
     /// Refuses all requests that wait for a closed replica.
-    pub(crate) fn refuse_all(&mut self, node: usize, partition: usize, hosted: Hosted) {
-        for waiting in &hosted.waiting {
-            self.answer(&waiting.request, ProduceAnswer::NotLeader);
+    pub(crate) fn refuse_all(&mut self, node: usize, partition: usize, mut hosted: Hosted) {
+        for unanswered in hosted.acks.drain() {
+            self.acknowledge(&unanswered, ErrorCode::NotLeaderOrFollower);
         }
-        for parked in hosted.parked {
-            self.refuse_read(node, partition, parked.read);
+        for (follower, stream) in hosted.streams.iter().enumerate() {
+            let Some(position) = &stream.position else { continue };
+            self.respond_to(node, (follower, stream.newest.0), partition, Response::unknown_topic(position));
         }
     }
 
     /// Asks for another ISR, if the replica wants one.
     pub(crate) fn change_isr(&mut self, node: usize, partition: usize) {
-        let now_ms = self.now_ms(node);
+        let now = self.clock(node);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-        if let Some(change) = hosted.replica.next_isr_change(now_ms, &self.patience) {
+        if let Some(change) = hosted.replica.next_isr_change(&self.isr_limits, now) {
             self.propose(node, Intent::Alter { partition, change, after: None });
         }
     }
@@ -195,29 +200,12 @@ impl World {
         self.oracle_high_watermark(node, partition);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
         let mut answers = Vec::new();
-        while let Some(waiting) = hosted.waiting.front() {
-            let answer = match hosted.replica.replication_of(waiting.epoch, waiting.offset + 1) {
-                Replication::Pending => break,
-                Replication::Done => ProduceAnswer::Stored(waiting.offset),
-                Replication::NotEnoughReplicas => ProduceAnswer::NotEnoughReplicasAfterAppend,
-                Replication::EpochOver => ProduceAnswer::NotLeader,
-            };
-            answers.push((waiting.request, answer));
-            hosted.waiting.pop_front();
+        hosted.acks.settle(&hosted.replica, |unanswered, code| answers.push((unanswered, code)));
+        for (unanswered, code) in answers {
+            self.acknowledge(&unanswered, code);
         }
-        let mut ready = Vec::new();
-        if !hosted.parked.is_empty() {
-            let (end, high_watermark) = (hosted.log.end(), hosted.replica.high_watermark());
-            let told = &hosted.told;
-            ready.extend(hosted.parked.extract_if(.., |parked| {
-                parked.read.asked.fetch_offset < end || told[parked.read.follower] < high_watermark
-            }));
-        }
-        for (request, answer) in answers {
-            self.answer(&request, answer);
-        }
-        for parked in ready {
-            self.answer_read(node, partition, parked.read);
+        for follower in 0..self.nodes.len() {
+            self.feed(node, partition, follower);
         }
     }
 }

@@ -122,7 +122,7 @@ struct World {
     now: u64,
     nodes: Vec<Node>,
     log: Vec<Bytes>,
-    /// The metadata after each entry, by whoever applied it first.
+    /// The metadata after each entry, as the first node applied it.
     images: Vec<Image>,
     /// What the nodes said when they were last asked, and when that was.
     members: Vec<Member>,

@@ -1,7 +1,7 @@
 //! A whole cluster on one thread, from one seed.
 //!
-//! The decisions are the product's: `partition` for replicas and producers, `metadata` for the controller. What
-//! surrounds them is simulated: network, clocks, disks, a Raft that is always right, clients. Faults come from a
+//! The product's own code runs in it: `replica` and `log` for the replicas, `metadata` for the controller. What
+//! surrounds them is simulated: network, clocks, file systems, a Raft that is always right, clients. Faults come from a
 //! schedule that the seed draws. After every event the oracles check safety. At the end, with all faults healed, they
 //! check that the cluster has converged.
 //!
@@ -23,6 +23,7 @@ mod disk;
 mod faults;
 mod follower;
 pub mod groups;
+mod hosted;
 #[cfg(feature = "bugs")]
 pub mod hunt;
 mod incidents;
@@ -39,6 +40,8 @@ mod queue;
 pub mod quorum;
 mod raft;
 pub mod random;
+mod records;
+mod replica_oracle;
 pub mod report;
 mod second_mode;
 pub mod shares;

@@ -1,10 +1,9 @@
 //! What can happen, and what is sent.
 
 use milena_metadata::{BrokerEpoch, Command};
-use milena_partition::{FollowerFetch, Position, Reply};
 use milena_records::Offset;
-
-use crate::disk::Record;
+use milena_replica::{Follower, Position, Response};
+use milena_wire::ErrorCode;
 
 /// An entry of the queue. `life` identifies a process, so that events for an earlier process are dropped like its
 /// connections.
@@ -21,7 +20,7 @@ pub(crate) enum Event {
     /// A broker asks its leader again.
     Refetch { node: usize, life: u32, partition: usize },
     /// A slow read on a leader ends only now.
-    LateRead { node: usize, life: u32, partition: usize, read: Read },
+    LateRead { node: usize, life: u32, partition: usize, number: u64 },
     /// A producer's periodic timer.
     ClientTick { client: usize },
     /// A consumer polls.
@@ -43,22 +42,30 @@ pub(crate) enum Event {
 /// Broker to broker.
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
-    Fetch { partition: usize, number: u64, asked: Position, fetch: FollowerFetch },
-    FetchReply { partition: usize, number: u64, asked: Position, reply: Reply, records: Vec<Record> },
-    Propose { number: u64, command: Command },
-    Proposed { number: u64, outcome: Proposed },
-    Heartbeat { epoch: BrokerEpoch, wants_fence: bool, wants_shutdown: bool },
-}
-
-/// A read that a leader does for a follower.
-#[derive(Debug, Clone)]
-pub(crate) struct Read {
-    pub(crate) follower: usize,
-    pub(crate) follower_life: u32,
-    pub(crate) number: u64,
-    pub(crate) asked: Position,
-    pub(crate) high_watermark: Offset,
-    pub(crate) log_start: Offset,
+    /// `number` is the follower's process and a count of its messages.
+    Position {
+        partition: usize,
+        follower: Follower,
+        number: (u32, u64),
+        position: Position,
+    },
+    Response {
+        partition: usize,
+        response: Response,
+    },
+    Propose {
+        number: u64,
+        command: Command,
+    },
+    Proposed {
+        number: u64,
+        outcome: Proposed,
+    },
+    Heartbeat {
+        epoch: BrokerEpoch,
+        wants_fence: bool,
+        wants_shutdown: bool,
+    },
 }
 
 /// The outcome of a proposal.
@@ -72,14 +79,17 @@ pub(crate) enum Proposed {
     NotLeader,
 }
 
-/// A producer's request: one record.
+/// A producer's request: one batch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Produce {
     pub(crate) client: usize,
     pub(crate) generation: u32,
     pub(crate) partition: usize,
     pub(crate) producer: u32,
+    /// Sequence of the first record.
     pub(crate) sequence: i32,
+    /// Number of records.
+    pub(crate) count: i32,
     pub(crate) all: bool,
 }
 
@@ -87,9 +97,8 @@ pub(crate) struct Produce {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProduceAnswer {
     Stored(Offset),
-    NotLeader,
-    NotEnoughReplicas,
-    NotEnoughReplicasAfterAppend,
-    OutOfOrder,
-    Fenced,
+    Refused(ErrorCode),
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER from a leader that has a successor. Kafka's protocol does not prevent it, so the
+    /// oracle excuses it, and the producer asks another broker.
+    RefusedByDeposed,
 }

@@ -1,30 +1,23 @@
-//! A broker: its process life, its disk, its clock, the metadata that it knows, the partitions that it hosts.
+//! A broker: its process life, its disk, its clock and the metadata that it knows.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use milena_bugs::{Bug, is_on};
 use milena_metadata::decide::brokers::Kept;
-use milena_metadata::{BrokerEpoch, BrokerId, Delta, Image, Partition};
-use milena_partition::{Lives, LogBounds, Producers, ReplicaState, Role, Transition};
-use milena_records::Offset;
-use milena_roles::{leadership, lives};
+use milena_metadata::{BrokerEpoch, BrokerId, Delta, Image};
+use milena_partition::Lives;
+use milena_replica::Now;
+use milena_roles::lives;
 use milena_wire::Uuid;
 
 use crate::control::Proposal;
-use crate::disk::Log;
-use crate::leader::{Parked, Waiting};
+use crate::disk::Disk;
+use crate::hosted::Hosted;
 use crate::message::{Event, Message};
 use crate::queue::Time;
 use crate::world::{TOPIC, World};
 
 /// A broker's tick interval, in microseconds of its own clock.
 const TICK_US: Time = 50_000;
-
-/// How long an unanswered fetch is waited for, in milliseconds.
-const FETCH_TIMEOUT_MS: i64 = 700;
-
-/// How long a fetch is parked, in milliseconds.
-const PARKED_MS: i64 = 300;
 
 /// A broker.
 pub(crate) struct Node {
@@ -40,42 +33,31 @@ pub(crate) struct Node {
     pub(crate) incarnation: Uuid,
     /// Epoch of this process, once it knows of its registration.
     pub(crate) epoch: Option<BrokerEpoch>,
-    /// The last processes whose data is all there.
+    /// What its data directory says about the last processes.
     pub(crate) kept: Kept,
+    /// For the oracles: whether the disk really has all that was written since the last registration.
+    pub(crate) has_all_data: bool,
     /// Set during a controlled shutdown: how long the broker will stay down.
     pub(crate) stopping: Option<u64>,
     /// Lost a tail, and has not been in sync since.
     pub(crate) tainted: bool,
-    pub(crate) disks: Vec<Option<Log>>,
+    pub(crate) disk: Disk,
+    /// For the oracles: the log end offsets when the process stopped.
+    pub(crate) ends: Vec<i64>,
     pub(crate) hosted: Vec<Option<Hosted>>,
     pub(crate) lives: Lives,
     pub(crate) proposals: BTreeMap<u64, Proposal>,
     pub(crate) next_number: u64,
     /// Term in which it believes to lead the quorum.
     pub(crate) believes: Option<u64>,
-    /// When it last heard of each broker, by its own clock.
-    pub(crate) heard: Vec<i64>,
-}
-
-/// A replica with its log.
-pub(crate) struct Hosted {
-    pub(crate) log: Log,
-    pub(crate) replica: ReplicaState,
-    pub(crate) producers: Producers,
-    /// Fetches that wait for data, one per follower.
-    pub(crate) parked: Vec<Parked>,
-    /// The high watermark last sent to each broker.
-    pub(crate) told: Vec<Offset>,
-    /// Requests that wait for replicas.
-    pub(crate) waiting: VecDeque<Waiting>,
-    /// Number and time of the fetch on its way.
-    pub(crate) asked: Option<(u64, i64)>,
-    /// Records below are known to be those that were committed.
-    pub(crate) verified: i64,
+    /// When it got the last heartbeat of each broker, by its own clock.
+    pub(crate) heartbeat_ms: Vec<i64>,
 }
 
 impl Node {
-    pub(crate) fn new(partitions: usize, nodes: usize, rate_ppm: u64) -> Self {
+    pub(crate) fn new(partitions: usize, nodes: usize, rate_ppm: u64, incarnation: Uuid) -> Self {
+        let mut disk = Disk::new(partitions);
+        let kept = disk.open(incarnation);
         Self {
             life: 0,
             up: true,
@@ -83,24 +65,21 @@ impl Node {
             rate_ppm,
             applied: 0,
             image: Image::default(),
-            incarnation: Uuid::ZERO,
+            incarnation,
             epoch: None,
-            kept: Kept::default(),
+            kept,
+            has_all_data: false,
             stopping: None,
             tainted: false,
-            disks: vec![None; partitions],
+            disk,
+            ends: vec![0; partitions],
             hosted: (0..partitions).map(|_| None).collect(),
             lives: Lives::default(),
             proposals: BTreeMap::new(),
             next_number: 0,
             believes: None,
-            heard: vec![0; nodes],
+            heartbeat_ms: vec![0; nodes],
         }
-    }
-
-    /// The log of a partition, whether the process runs or not.
-    pub(crate) fn log(&self, partition: usize) -> Option<&Log> {
-        self.hosted[partition].as_ref().map(|hosted| &hosted.log).or(self.disks[partition].as_ref())
     }
 }
 
@@ -115,6 +94,12 @@ impl World {
         (self.now as u128 * u128::from(self.nodes[node].rate_ppm) / 1_000_000_000) as i64
     }
 
+    /// Both clocks of the node; its wall clock begins in 1970.
+    pub(crate) fn clock(&self, node: usize) -> Now {
+        let now_ms = self.now_ms(node);
+        Now { unix_ms: now_ms, monotonic_ms: now_ms }
+    }
+
     /// Starts a process: it knows what it had applied, and must register anew.
     pub(crate) fn start(&mut self, node: usize) {
         let incarnation =
@@ -126,6 +111,7 @@ impl World {
         it.up = true;
         it.life += 1;
         it.incarnation = incarnation;
+        it.kept = it.disk.open(incarnation);
         let life = it.life;
         if self.consensus.is_some() {
             // The Raft node reports the state that it restores.
@@ -149,29 +135,23 @@ impl World {
         it.believes = None;
         it.proposals.clear();
         it.lives = Lives::default();
-        match it.epoch.take() {
-            Some(epoch) => it.kept = Kept { epoch: Some(epoch), ..Kept::default() },
-            // It may be registered all the same.
-            None if it.kept.epoch.is_some() => it.kept.incarnations.push(it.incarnation),
-            None => {}
+        it.has_all_data = (it.epoch.take().is_some() || it.has_all_data) && !power_lost;
+        for (hosted, end) in it.hosted.iter_mut().zip(&mut it.ends) {
+            *end = hosted.take().map_or(*end, |it| it.replica.log_end().0);
         }
-        for partition in 0..it.hosted.len() {
-            let Some(hosted) = it.hosted[partition].take() else { continue };
-            it.disks[partition] = Some(hosted.log);
+        it.disk.close();
+        if power_lost {
+            it.tainted = true;
+            it.disk.lose_power(&mut self.random);
         }
         self.forget_taken(node);
         self.with_consensus(|it| it.stop(node, power_lost));
-        let it = &mut self.nodes[node];
-        if power_lost {
-            if !is_on(Bug::M20) {
-                it.kept = Kept::default();
-            }
-            it.tainted = true;
-            for log in it.disks.iter_mut().flatten() {
-                let kept = self.random.range(log.durable as u64, log.end().0 as u64 + 1);
-                log.lose_power(kept as i64);
-            }
-        }
+    }
+
+    /// Ends a process and starts it again later.
+    pub(crate) fn kill(&mut self, node: usize, down_ms: u64) {
+        self.stop(node, false);
+        self.queue.push(self.now + down_ms * 1_000, Event::Restart { node });
     }
 
     pub(crate) fn on_tick(&mut self, node: usize) {
@@ -184,30 +164,6 @@ impl World {
         for partition in 0..self.plan.partitions {
             self.tick_partition(node, partition);
         }
-    }
-
-    fn tick_partition(&mut self, node: usize, partition: usize) {
-        let now_ms = self.now_ms(node);
-        let flushes = self.random.per_mille(self.plan.flush_per_mille);
-        let checkpoints = self.random.per_mille(10);
-        let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-        if flushes {
-            hosted.log.durable = hosted.log.end().0;
-        }
-        if checkpoints {
-            hosted.log.checkpoint = hosted.replica.high_watermark().0;
-        }
-        if hosted.asked.is_some_and(|(_, at)| now_ms - at > FETCH_TIMEOUT_MS) {
-            hosted.asked = None;
-        }
-        let overdue: Vec<Parked> =
-            hosted.parked.extract_if(.., |it| now_ms - it.since_ms > PARKED_MS).collect();
-        for parked in overdue {
-            self.answer_read(node, partition, parked.read);
-        }
-        self.fetch(node, partition);
-        self.change_isr(node, partition);
-        self.settle(node, partition);
     }
 
     /// Applies newly committed metadata on a broker.
@@ -245,7 +201,7 @@ impl World {
                 let Some(record) = after.partition(TOPIC, partition as i32) else { continue };
                 self.apply_partition(node, partition, &record.clone());
             }
-            return;
+            return self.nodes[node].disk.mark_running(epoch);
         }
         let delta = Delta::between(&before, &after);
         if !delta.brokers.is_empty() {
@@ -261,67 +217,6 @@ impl World {
         }
     }
 
-    fn apply_partition(&mut self, node: usize, partition: usize, record: &Partition) {
-        let now_ms = self.now_ms(node);
-        let nodes = self.nodes.len();
-        let it = &mut self.nodes[node];
-        if !record.replicas.contains(&BrokerId(node as i32)) {
-            // An unassigned replica is deleted. If it is assigned again, it starts empty.
-            it.disks[partition] = None;
-            if let Some(hosted) = it.hosted[partition].take() {
-                self.refuse_all(node, partition, hosted);
-            }
-            return;
-        }
-        if it.hosted[partition].is_none() {
-            let log = it.disks[partition].take().unwrap_or_default();
-            let bounds = LogBounds { start: Offset(log.start), end: log.end() };
-            let mut replica = ReplicaState::new(node as i32, bounds, Offset(log.checkpoint));
-            replica.see_brokers(&it.lives);
-            let producers = log.replayed_producers();
-            it.hosted[partition] = Some(Hosted {
-                log,
-                replica,
-                producers,
-                parked: Vec::new(),
-                told: vec![Offset::NONE; nodes],
-                waiting: VecDeque::new(),
-                asked: None,
-                verified: 0,
-            });
-        }
-        let Some(hosted) = &mut it.hosted[partition] else { return };
-        let transition = hosted.replica.lead(leadership(record), now_ms);
-        if let Transition::BecameLeader { epoch, start } = transition {
-            hosted.log.epochs.assign(epoch, start);
-        }
-        if is_on(Bug::R1) && matches!(transition, Transition::BecameFollower { .. }) {
-            let high_watermark = hosted.replica.high_watermark();
-            hosted.log.truncate(high_watermark);
-            hosted.replica.truncated(high_watermark);
-            hosted.producers = hosted.log.replayed_producers();
-        }
-        if transition.is_new_epoch() {
-            hosted.asked = None;
-            hosted.told.fill(Offset::NONE);
-            let parked = std::mem::take(&mut hosted.parked);
-            for parked in parked {
-                self.refuse_read(node, partition, parked.read);
-            }
-            if let Transition::BecameLeader { epoch, .. } = transition {
-                self.trace(|_| format!("node {node} leads partition {partition} in epoch {}", epoch.0));
-                self.oracle_leader_elected(node, partition);
-            }
-        }
-        self.settle(node, partition);
-        self.fetch(node, partition);
-    }
-
-    /// Whether the node leads the partition, as far as it knows.
-    pub(crate) fn leads(&self, node: usize, partition: usize) -> bool {
-        self.nodes[node].hosted[partition].as_ref().is_some_and(|it| it.replica.role() == Role::Leader)
-    }
-
     /// Sends a message from process to process.
     pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
         let to_life = self.nodes[to].life;
@@ -333,12 +228,10 @@ impl World {
 
     pub(crate) fn on_message(&mut self, to: usize, from: usize, message: Message) {
         match message {
-            Message::Fetch { partition, number, asked, fetch } => {
-                self.on_fetch(to, from, partition, number, asked, &fetch);
+            Message::Position { partition, follower, number, position } => {
+                self.on_position(to, partition, follower, number, position);
             }
-            Message::FetchReply { partition, number, asked, reply, records } => {
-                self.on_fetch_reply(to, partition, number, &asked, &reply, &records);
-            }
+            Message::Response { partition, response } => self.on_response(to, partition, &response),
             Message::Propose { number, command } => self.on_propose(to, from, number, command),
             Message::Proposed { number, outcome } => self.on_proposed(to, number, outcome),
             Message::Heartbeat { epoch, wants_fence, wants_shutdown } => {

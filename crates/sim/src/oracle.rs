@@ -1,13 +1,16 @@
-//! The safety invariants. The names are those of the properties of Vanlightly's specification of KIP-966.
+//! The invariants of the metadata and of what clients are told; `replica_oracle` has those of the logs.
+//!
+//! The names are those of the properties of Vanlightly's specification of KIP-966.
 
 use std::collections::BTreeMap;
 
-use milena_metadata::decide::brokers::Kept;
 use milena_metadata::{BrokerId, Image, Partition};
-use milena_partition::Role;
 use milena_records::{LeaderEpoch, Offset};
+use milena_replica::{FetchRefusal, Fetched};
+use milena_wire::ErrorCode;
 
-use crate::disk::Record;
+use crate::message::ProduceAnswer;
+use crate::records::{self, Record};
 use crate::world::{TOPIC, World};
 
 /// A violated invariant.
@@ -25,20 +28,13 @@ pub(crate) struct Promised {
     /// Every record below a high watermark that a leader ever had, by offset.
     pub(crate) committed: Vec<Record>,
     /// The last sequence of each producer among them.
-    sequences: BTreeMap<u32, i32>,
+    pub(crate) sequences: BTreeMap<u32, i32>,
     /// The leader of each epoch.
-    leaders: BTreeMap<LeaderEpoch, usize>,
+    pub(crate) leaders: BTreeMap<LeaderEpoch, usize>,
     /// The largest end offset returned to a consumer.
     latest: i64,
     /// Records acknowledged with `acks=all`.
     pub(crate) acked: u64,
-}
-
-impl Promised {
-    /// The epoch of the newest leader.
-    pub(crate) fn newest_epoch(&self) -> LeaderEpoch {
-        self.leaders.keys().next_back().copied().unwrap_or(LeaderEpoch::NONE)
-    }
 }
 
 impl World {
@@ -46,72 +42,6 @@ impl World {
         if self.violation.is_none() {
             self.violation = Some(Violation { at_us: self.now, what: what() });
         }
-    }
-
-    /// LeaderCompleteness: a new leader has all that was ever committed. One leader per epoch.
-    pub(crate) fn oracle_leader_elected(&mut self, node: usize, partition: usize) {
-        let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let epoch = hosted.replica.leadership().leader_epoch;
-        let promised = &mut self.promised[partition];
-        let is_newest = promised.leaders.keys().all(|known| *known < epoch);
-        let before = *promised.leaders.entry(epoch).or_insert(node);
-        if before != node {
-            return self
-                .violate(|| format!("both {before} and {node} lead partition {partition} in {epoch:?}"));
-        }
-        if is_newest && let Some(what) = missing(&promised.committed, &hosted.log) {
-            self.violate(|| {
-                format!("LeaderCompleteness: node {node} leads partition {partition} without {what}")
-            });
-        }
-        self.stats.elections += 1;
-    }
-
-    pub(crate) fn oracle_appended(&mut self, node: usize, partition: usize, epoch: LeaderEpoch) {
-        if self.promised[partition].leaders.get(&epoch) != Some(&node) {
-            self.violate(|| {
-                format!("node {node} appends to partition {partition} in {epoch:?}, which it does not lead")
-            });
-        }
-    }
-
-    /// The high watermark of a leader says what is committed: for ever, in this order, once.
-    pub(crate) fn oracle_high_watermark(&mut self, node: usize, partition: usize) {
-        let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let replica = &hosted.replica;
-        let (start, high_watermark, end) = (replica.log_start(), replica.high_watermark(), replica.log_end());
-        if !(start <= high_watermark && high_watermark <= end) || end != hosted.log.end() {
-            let log_end = hosted.log.end();
-            return self.violate(|| {
-                format!("node {node} partition {partition}: {start} <= {high_watermark} <= {end}, log end {log_end}")
-            });
-        }
-        let promised = &mut self.promised[partition];
-        let known = promised.committed.len() as i64;
-        if replica.role() != Role::Leader || high_watermark.0 <= known {
-            return;
-        }
-        for offset in known..high_watermark.0 {
-            let Some(record) = hosted.log.get(offset) else {
-                return self.violate(|| {
-                    format!("node {node} partition {partition}: committed {offset} is not there")
-                });
-            };
-            promised.committed.push(*record);
-            let last = promised.sequences.insert(record.producer, record.sequence).unwrap_or(-1);
-            // What acks=1 acknowledged may be gone, and an unknown producer begins anywhere.
-            let may_skip = !self.patient.contains(&record.producer) && record.sequence > last;
-            if record.sequence != last + 1 && !may_skip {
-                let (record, kind) =
-                    (*record, if record.sequence <= last { "twice" } else { "out of order" });
-                return self.violate(|| {
-                    format!(
-                        "partition {partition} offset {offset}: {record:?} is committed {kind}, after {last}"
-                    )
-                });
-            }
-        }
-        self.oracle_candidates(partition);
     }
 
     /// LeaderCandidateCompleteness: every eligible replica has all committed records.
@@ -122,9 +52,10 @@ impl World {
         for id in record.isr.iter().chain(&record.elr) {
             let node = &self.nodes[id.0 as usize];
             // A replica that lost its log tail becomes ineligible when its broker registers, before it can lead.
-            let lost_tail = node.kept == Kept::default() && node.epoch.is_none();
-            let end = node.log(partition).map_or(Offset(0), |log| log.end());
-            if !lost_tail && end.0 < committed.len() as i64 {
+            let lost_tail = !node.has_all_data && node.epoch.is_none();
+            let end =
+                node.hosted[partition].as_ref().map_or(node.ends[partition], |it| it.replica.log_end().0);
+            if !lost_tail && end < committed.len() as i64 {
                 let (id, record, known) = (*id, record.clone(), committed.len());
                 return self.violate(|| {
                     format!(
@@ -180,7 +111,7 @@ impl World {
         let incarnation = |image: &Image, id| image.broker(id).map(|broker| broker.incarnation);
         let may_lead = |record: &Partition, id| record.isr.contains(&id) || record.elr.contains(&id);
         new.replicas.iter().copied().find(|&id| {
-            self.nodes[id.0 as usize].kept != Kept::default()
+            self.nodes[id.0 as usize].has_all_data
                 && incarnation(before, id) != incarnation(after, id)
                 && may_lead(old, id)
                 && !may_lead(new, id)
@@ -188,67 +119,61 @@ impl World {
         })
     }
 
-    /// A truncation must not remove committed records.
-    pub(crate) fn oracle_truncates(&mut self, node: usize, partition: usize, to: Offset) {
-        let Some(log) = self.nodes[node].log(partition) else { return };
+    /// ConsistentRead: a consumer gets the committed records from its offset on, from any replica.
+    pub(crate) fn oracle_consumed(
+        &mut self,
+        node: usize,
+        partition: usize,
+        offset: i64,
+        fetched: Result<Fetched, FetchRefusal>,
+    ) {
         let committed = &self.promised[partition].committed;
-        let cut = (to.0..log.end().0).find(|offset| {
-            let kept = committed.get(*offset as usize);
-            kept.is_some() && kept == log.get(*offset)
-        });
-        if let Some(offset) = cut {
-            self.violate(|| format!("node {node} partition {partition} cuts committed offset {offset}"));
-        }
-    }
-
-    /// LogMatching: below a follower's high watermark is what was committed.
-    pub(crate) fn oracle_followed(&mut self, node: usize, partition: usize) {
-        let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
-        let committed = &self.promised[partition].committed;
-        let high_watermark = hosted.replica.high_watermark().0;
-        let from = hosted.verified.max(hosted.log.start);
-        let wrong =
-            (from..high_watermark).find(|offset| hosted.log.get(*offset) != committed.get(*offset as usize));
-        hosted.verified = hosted.verified.max(high_watermark);
-        if let Some(offset) = wrong {
-            let (got, want) = (hosted.log.get(offset).copied(), committed.get(offset as usize).copied());
+        let wrong = match &fetched {
+            Ok(fetched) => {
+                let mut records =
+                    records::decode(&fetched.records).filter(|(at, _)| *at >= offset).peekable();
+                let first = (offset < fetched.high_watermark.0).then_some(offset);
+                match records.peek().map(|(at, _)| *at) {
+                    got if got != first => Some(format!("it begins at {got:?}")),
+                    _ => records.find(|(at, record)| committed.get(*at as usize) != Some(record)).map(
+                        |(at, record)| format!("{record:?} at {at}, not {:?}", committed.get(at as usize)),
+                    ),
+                }
+            }
+            Err(refusal) => self.replica(node, partition).map(|_| format!("{refusal:?}")),
+        };
+        self.stats.reads += 1;
+        if let Some(wrong) = wrong {
             self.violate(|| {
-                format!("LogMatching: node {node} partition {partition} offset {offset}: {got:?}, committed {want:?}")
+                format!("ConsistentRead: node {node} partition {partition} from {offset}: {wrong}")
             });
         }
     }
 
-    /// ConsistentRead: a consumer gets only committed records, from any replica.
-    pub(crate) fn oracle_consumed(&mut self, node: usize, partition: usize) {
-        let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let committed = &self.promised[partition].committed;
-        let high_watermark = hosted.replica.high_watermark().0;
-        let from = (high_watermark - 20).max(hosted.log.start);
-        for offset in from..high_watermark {
-            let (got, want) = (hosted.log.get(offset), committed.get(offset as usize));
-            if got != want {
-                let (got, want) = (got.copied(), want.copied());
-                return self.violate(|| {
-                    format!("ConsistentRead: node {node} partition {partition} offset {offset}: {got:?}, not {want:?}")
-                });
-            }
+    /// The answer to a refused batch. A deposed leader may refuse a sequence that its successor would accept.
+    pub(crate) fn oracle_refused(&mut self, node: usize, partition: usize, code: ErrorCode) -> ProduceAnswer {
+        let epoch = self.nodes[node].hosted[partition].as_ref().map(|it| it.replica.leader_epoch());
+        let is_deposed = self.promised[partition].leaders.keys().next_back().copied() != epoch;
+        if code != ErrorCode::OutOfOrderSequenceNumber || !is_deposed {
+            return ProduceAnswer::Refused(code);
         }
-        self.stats.reads += 1;
+        self.stats.deposed_refusals += 1;
+        ProduceAnswer::RefusedByDeposed
     }
 
     /// The end offset returned to consumers does not go back, among leaders of the newest epoch (KIP-207).
-    pub(crate) fn oracle_latest(&mut self, node: usize, partition: usize, latest: Offset) {
+    pub(crate) fn oracle_latest(&mut self, node: usize, partition: usize, latest: i64) {
         let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let epoch = hosted.replica.leadership().leader_epoch;
+        let epoch = hosted.replica.leader_epoch();
         let promised = &mut self.promised[partition];
         if promised.leaders.keys().next_back() != Some(&epoch) {
             return;
         }
-        let told = promised.latest;
-        promised.latest = told.max(latest.0);
-        if latest.0 < told {
+        let before = promised.latest;
+        promised.latest = before.max(latest);
+        if latest < before {
             self.violate(|| {
-                format!("node {node} partition {partition}: the latest offset goes from {told} to {latest}")
+                format!("node {node} partition {partition}: the latest offset goes from {before} to {latest}")
             });
         }
     }
@@ -267,26 +192,6 @@ impl World {
                     "partition {partition}: {value:?} is acknowledged at {offset}, where {committed:?} is"
                 )
             });
-        }
-    }
-
-    /// Expensive checks of one log: its epochs and producer state match its records.
-    pub(crate) fn oracle_derived(&mut self, node: usize, partition: usize) {
-        let Some(hosted) = &self.nodes[node].hosted[partition] else { return };
-        let grows = hosted
-            .log
-            .epochs
-            .entries()
-            .windows(2)
-            .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].start_offset < pair[1].start_offset);
-        let wrong = (hosted.log.start..hosted.log.end().0)
-            .find(|offset| hosted.log.epochs.epoch_of(Offset(*offset)) != hosted.log.epoch_at(*offset));
-        if !grows || wrong.is_some() {
-            return self
-                .violate(|| format!("node {node} partition {partition}: epochs are wrong at {wrong:?}"));
-        }
-        if hosted.producers.entries() != hosted.log.replayed_producers().entries() {
-            self.violate(|| format!("node {node} partition {partition}: producers are not those of the log"));
         }
     }
 
@@ -309,13 +214,15 @@ impl World {
             if record.leader.is_none() || !all_in_sync || record.is_reassigning() {
                 return Some(format!("partition {partition} is {}", shape(record)));
             }
-            let end = self.nodes[record.leader?.0 as usize].log(partition)?.end();
+            let end = self.replica(record.leader?.0 as usize, partition).map(|it| it.log_end());
             for id in &record.replicas {
-                let hosted = self.nodes[id.0 as usize].hosted[partition].as_ref()?;
-                if hosted.log.end() != end || hosted.replica.high_watermark() != end {
+                let Some(hosted) = &self.nodes[id.0 as usize].hosted[partition] else {
+                    return Some(format!("node {id} has not opened partition {partition}"));
+                };
+                if Some(hosted.replica.log_end()) != end || Some(hosted.replica.high_watermark()) != end {
                     return Some(format!("node {id} is behind in partition {partition}"));
                 }
-                if hosted.replica.is_isr_change_pending() || !hosted.waiting.is_empty() {
+                if hosted.replica.state().is_isr_change_pending() || !hosted.acks.is_empty() {
                     return Some(format!("node {id} has something pending in partition {partition}"));
                 }
             }
@@ -328,32 +235,6 @@ impl World {
         }
         None
     }
-
-    /// In the end every replica has exactly what was committed.
-    pub(crate) fn oracle_end(&mut self) {
-        for partition in 0..self.plan.partitions {
-            for node in 0..self.nodes.len() {
-                let Some(hosted) = &self.nodes[node].hosted[partition] else { continue };
-                let committed = &self.promised[partition].committed;
-                let what = missing(committed, &hosted.log).or_else(|| {
-                    (hosted.log.end().0 > committed.len() as i64).then(|| "an uncommitted end".to_owned())
-                });
-                if let Some(what) = what {
-                    self.violate(|| {
-                        format!("in the end node {node} is without {what} in partition {partition}")
-                    });
-                }
-                self.oracle_derived(node, partition);
-            }
-        }
-    }
-}
-
-/// The first committed record that a log does not have.
-fn missing(committed: &[Record], log: &crate::disk::Log) -> Option<String> {
-    let offset =
-        (log.start..committed.len() as i64).find(|at| log.get(*at) != committed.get(*at as usize))?;
-    Some(format!("{:?} at {offset}, it has {:?}", committed[offset as usize], log.get(offset)))
 }
 
 /// A partition's record at a glance.

@@ -28,6 +28,10 @@ pub struct Plan {
     pub slow_read_per_mille: u64,
     /// Share of broker ticks that flush a log, per mille.
     pub flush_per_mille: u64,
+    /// `segment.ms`.
+    pub segment_ms: i64,
+    /// Whether `flush.messages` is 1.
+    pub flushes_each_batch: bool,
     /// Clocks are off by up to so many parts in a million.
     pub drift_ppm: u64,
     /// Events until the faults end.
@@ -45,6 +49,8 @@ pub enum Fault {
     /// The machine dies; of what was not flushed only a beginning is left. Passed over when more copies would be
     /// lost at once than the cluster is built for.
     PowerLoss { node: usize, down_ms: u64 },
+    /// One of the next writes or syncs fails.
+    DiskError { node: usize },
     /// The process is paused without noticing it.
     Pause { node: usize, for_ms: u64 },
     /// No message goes this way.
@@ -86,11 +92,13 @@ impl Plan {
             late_max_us: [20_000, 300_000, 3_000_000][random.below(3)],
             slow_read_per_mille: [0, 5, 50][random.below(3)],
             flush_per_mille: [0, 20, 500][random.below(3)],
+            segment_ms: [1_000, 5_000, 600_000][random.below(3)],
+            flushes_each_batch: random.per_mille(100),
             drift_ppm: [0, 100, 50_000][random.below(3)],
             events,
             faults: Vec::new(),
         };
-        let kinds: Vec<usize> = (0..13).filter(|_| !random.per_mille(333)).collect();
+        let kinds: Vec<usize> = (0..14).filter(|_| !random.per_mille(333)).collect();
         let may_lower = kinds.contains(&10);
         let mut at = 2_000_000;
         let pace = random.range(300_000, 6_000_000);
@@ -133,6 +141,7 @@ fn draw(kind: usize, plan: &Plan, random: &mut Random) -> Fault {
         }
         10 => Fault::MinIsr { to: 1 + random.below(2) as i32 },
         11 => Fault::Preferred,
+        12 => Fault::DiskError { node },
         _ => Fault::DeleteRecords { partition },
     }
 }

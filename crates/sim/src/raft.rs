@@ -112,8 +112,8 @@ impl World {
             }
             _ => {
                 let since = *self.raft.leaderless_since.get_or_insert(self.now);
-                let patience = ELECTION_US + self.random.range(0, ELECTION_US);
-                if self.now - since > patience {
+                let timeout = ELECTION_US + self.random.range(0, ELECTION_US);
+                if self.now - since > timeout {
                     self.elect();
                 }
             }
@@ -136,7 +136,7 @@ impl World {
         let node = &mut self.nodes[leader];
         node.believes = Some(self.raft.term);
         // It knows nothing of heartbeats that went to its predecessor.
-        node.heard.iter_mut().for_each(|heard| *heard = now_ms);
+        node.heartbeat_ms.iter_mut().for_each(|at| *at = now_ms);
         self.trace(|world| format!("node {leader} leads the quorum in term {}", world.raft.term));
     }
 

@@ -37,7 +37,7 @@ impl World {
         let Some(consensus) = &mut self.consensus else { return };
         consensus.advance(self.now);
         act(&mut **consensus);
-        self.hear();
+        self.observe();
     }
 
     /// Runs the quorum's next event if it is due by `at`; `false` if there is none.
@@ -45,7 +45,7 @@ impl World {
         let Some(consensus) = self.consensus.as_mut().filter(|it| it.next_at() <= at) else { return false };
         self.now = consensus.next_at();
         consensus.step();
-        self.hear();
+        self.observe();
         true
     }
 
@@ -99,7 +99,7 @@ impl World {
         self.taken.retain(|_, taken| taken.node != node);
     }
 
-    fn hear(&mut self) {
+    fn observe(&mut self) {
         let Some(consensus) = &mut self.consensus else { return };
         let news = match consensus.take_news() {
             Ok(news) => news,
@@ -157,7 +157,7 @@ impl World {
         it.believes = term;
         if let Some(term) = term.filter(|_| is_new) {
             // It knows nothing of heartbeats that went to its predecessor.
-            it.heard.iter_mut().for_each(|heard| *heard = now_ms);
+            it.heartbeat_ms.iter_mut().for_each(|at| *at = now_ms);
             self.stats.terms += 1;
             self.trace(|_| format!("node {node} leads the quorum in term {term}"));
         }

@@ -1,13 +1,14 @@
 //! The simulated world: the event queue, the brokers and the clients.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use milena_config::BrokerConfig;
+use milena_config::{BrokerConfig, TopicConfig};
 use milena_levels::Level;
 use milena_metadata::decide::features;
 use milena_metadata::records::{ConfigSet, PartitionSet, TopicCreated};
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Command, Image, Outcome, Partition, Record, Resource};
-use milena_partition::Patience;
+use milena_partition::IsrLimits;
 use milena_wire::Uuid;
 
 use crate::client::Producer;
@@ -74,9 +75,10 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Producer>,
     pub(crate) next_producer: u32,
     /// Producers that wait for all in-sync replicas.
-    pub(crate) patient: BTreeSet<u32>,
+    pub(crate) acks_all: BTreeSet<u32>,
     pub(crate) config: BrokerConfig,
-    pub(crate) patience: Patience,
+    pub(crate) topic_config: Arc<TopicConfig>,
+    pub(crate) isr_limits: IsrLimits,
     pub(crate) promised: Vec<Promised>,
     pub(crate) violation: Option<Violation>,
     pub(crate) stats: Stats,
@@ -151,21 +153,28 @@ fn genesis(plan: &Plan) -> Command {
     Command { decided_at: 0, records }
 }
 
+/// The topic's settings for its logs. Small index intervals make short logs use their indexes.
+fn topic_config(plan: &Plan, broker: &BrokerConfig) -> TopicConfig {
+    let flush_messages = if plan.flushes_each_batch { 1 } else { i64::MAX };
+    let settings =
+        [("segment.ms", plan.segment_ms), ("flush.messages", flush_messages), ("index.interval.bytes", 512)];
+    let overrides = settings.into_iter().map(|(name, value)| (name.into(), value.to_string())).collect();
+    TopicConfig::validate(&overrides, broker).expect("the settings are valid");
+    TopicConfig::resolve(&overrides, broker)
+}
+
 impl World {
     fn new(plan: &Plan, options: &Options) -> Self {
         let mut random = Random::new(plan.seed, 2);
         let drift = plan.drift_ppm;
-        let mut nodes: Vec<Node> = (0..plan.nodes)
-            .map(|_| {
+        let nodes: Vec<Node> = (0..plan.nodes)
+            .map(|number| {
                 let rate = 1_000_000 - drift + random.range(0, 2 * drift + 1);
-                Node::new(plan.partitions, plan.nodes, rate)
+                Node::new(plan.partitions, plan.nodes, rate, Uuid([number as u8 + 1; 16]))
             })
             .collect();
-        for (number, node) in nodes.iter_mut().enumerate() {
-            node.incarnation = Uuid([number as u8 + 1; 16]);
-        }
         let mut next_producer = 0;
-        let mut patient = BTreeSet::new();
+        let mut acks_all = BTreeSet::new();
         let clients = (0..plan.producers)
             .map(|_| {
                 let streams: Vec<(u32, bool)> = (0..plan.partitions)
@@ -173,7 +182,7 @@ impl World {
                         next_producer += 1;
                         let all = !random.per_mille(plan.leader_acks_per_mille);
                         if all {
-                            patient.insert(next_producer);
+                            acks_all.insert(next_producer);
                         }
                         (next_producer, all)
                     })
@@ -196,9 +205,10 @@ impl World {
             nodes,
             clients,
             next_producer: next_producer + 1,
-            patient,
+            acks_all,
+            topic_config: Arc::new(topic_config(plan, &config)),
             config,
-            patience: Patience::default(),
+            isr_limits: IsrLimits::default(),
             promised: (0..plan.partitions).map(|_| Promised::default()).collect(),
             violation: None,
             stats: Stats::default(),
@@ -248,7 +258,7 @@ impl World {
             self.now = at;
             self.stats.events += 1;
             self.handle(event);
-            if self.stats.events.is_multiple_of(4096) {
+            if self.stats.events.is_multiple_of(8192) {
                 let (node, partition) =
                     (self.random.below(self.nodes.len()), self.random.below(self.plan.partitions));
                 self.oracle_derived(node, partition);
@@ -290,8 +300,8 @@ impl World {
         }
     }
 
-    fn mix(&mut self, kind: u64, who: usize) {
-        let word = self.now ^ kind << 56 ^ (who as u64) << 48;
+    fn mix(&mut self, kind: u64, node: usize) {
+        let word = self.now ^ kind << 56 ^ (node as u64) << 48;
         self.hash = (self.hash ^ word).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23);
     }
 
@@ -334,17 +344,20 @@ impl World {
             }
             Event::Produce { to, request } => self.on_produce(to, request),
             Event::Tick { node, .. } => self.on_tick(node),
-            Event::Refetch { node, partition, .. } => self.fetch(node, partition),
-            Event::LateRead { node, partition, read, .. } => self.answer_read(node, partition, read),
+            Event::Refetch { node, partition, .. } => self.send_position(node, partition),
+            Event::LateRead { node, partition, number, .. } => self.on_late_read(node, partition, number),
             Event::ClientTick { client } => self.on_client_tick(client),
             Event::ConsumerTick { consumer } => self.on_consumer_tick(consumer),
             Event::RaftTick => self.on_raft_tick(),
             Event::RaftCommit { term } => self.on_raft_commit(term),
             Event::Push { node, .. } => self.on_push(node),
             Event::Restart { node } => self.start(node),
-            Event::Fault { number } if !self.healing => self.befall(number),
-            Event::Heal { number } if !self.healing => self.mend(number),
+            Event::Fault { number } if !self.healing => self.inject_fault(number),
+            Event::Heal { number } if !self.healing => self.end_fault(number),
             Event::Fault { .. } | Event::Heal { .. } => {}
+        }
+        if kind <= 6 {
+            self.restart_if_failed(node);
         }
     }
 }

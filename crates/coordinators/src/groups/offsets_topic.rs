@@ -13,8 +13,9 @@ use milena_group::{Groups, OffsetRecord, OffsetRecords, offsets_partition};
 use milena_metadata::names;
 use milena_quorum::GroupHandle;
 use milena_records::{BatchBuilder, BatchRecords, Compression, batches};
+use milena_replica::{Acks, FetchFrom, FetchRead};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::{Acks, FetchFrom, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
 use milena_server_common::view::View;
 use tokio::sync::Notify;
@@ -238,7 +239,7 @@ fn read(replica: &Replica) -> Option<OffsetRecords> {
             last_fetched_epoch: -1,
             from_follower: false,
         };
-        let fetched = replica.fetch(&from, false, true).ok()?;
+        let fetched = replica.read_local(FetchRead::new(from, false, true)).ok()?;
         if fetched.high_watermark.0 < end {
             return None;
         }

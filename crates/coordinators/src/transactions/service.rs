@@ -11,8 +11,9 @@ use milena_peer::transactions::message::{
     self, EnlistRequest, EnlistResponse, MarkerResult, WriteMarkersRequest, WriteMarkersResponse,
 };
 use milena_records::{LeaderEpoch, ProducerEpoch, ProducerId, TransactionResult};
+use milena_replica::Appended;
 use milena_replica_manager::partitions::Partitions;
-use milena_replica_manager::replica::{Acks, Appended, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_wire::ErrorCode;
 use tokio::runtime::Handle;
 
@@ -134,5 +135,5 @@ async fn settled(written: Result<(Arc<Replica>, Appended), ErrorCode>, deadline:
         Ok(written) => written,
         Err(code) => return code,
     };
-    replica.settled(&appended, Acks::All, deadline).await
+    replica.settled(&appended, deadline).await
 }

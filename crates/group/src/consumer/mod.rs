@@ -191,7 +191,9 @@ impl ConsumerGroup {
         }
         let member = self.member(claim.member_id).ok_or(Refusal::UnknownMemberId)?;
         let has_kept = |it| member.ownership.owned_since(&it).is_some_and(|since| since <= claim.generation);
-        if claim.generation < self.epoch_of(member) && (partitions.all(has_kept) || is_on(Bug::C3)) {
+        if claim.generation < self.epoch_of(member)
+            && (partitions.all(has_kept) || is_on(Bug::AcceptCommitOfEarlierEpoch))
+        {
             return Ok(());
         }
         self.check_epoch(member, claim.generation)

@@ -58,7 +58,7 @@ impl Ownership {
     ) -> Option<Self> {
         let may_hold = |partitions: &Owned| match reported {
             Some(reported) => partitions.keys().any(|it| reported.contains(it)),
-            None => !partitions.is_empty() && !is_on(Bug::C2),
+            None => !partitions.is_empty() && !is_on(Bug::RevokeWithoutAcknowledgement),
         };
         if self.is_at_target() || may_hold(&self.revoking) {
             return None;
@@ -70,8 +70,9 @@ impl Ownership {
             return Some(Self { assigned, revoking, target, ..Self::at(self.epoch) });
         }
         // A partition that it has just given up may be part of a newer target again.
-        for partition in
-            target.iter().filter(|it| is_free(it) || self.revoking.contains_key(it) || is_on(Bug::C1))
+        for partition in target
+            .iter()
+            .filter(|it| is_free(it) || self.revoking.contains_key(it) || is_on(Bug::AssignOwnedPartition))
         {
             assigned.entry(*partition).or_insert(assignment_epoch);
         }

@@ -208,7 +208,7 @@ impl Expiry {
             // A consumer group that is changing has another revision by the time that this is applied.
             let is_at_rest = consumers.attend(turn, live, id)
                 || live.find(turn, id).is_none_or(|it| is_at_rest(it))
-                || is_on(Bug::G6);
+                || is_on(Bug::ExpireOffsetsInUse);
             if is_at_rest && state.has_expired(id, now_ms, retention_ms) {
                 let revision = state.revision(id);
                 groups.push(stored::GroupAtRevision { group: id.to_owned(), revision });

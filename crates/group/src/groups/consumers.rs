@@ -34,13 +34,13 @@ impl Groups {
         changes: &mut Changes,
     ) -> Answer {
         let (id, header) = (&command.group, command.header.unwrap_or_default());
-        let is_current = self.revision(id) == header.revision || is_on(Bug::C6);
+        let is_current = self.revision(id) == header.revision || is_on(Bug::ApplyStaleGroupChange);
         // A commit creates a classic group at revision 0.
         let is_of_type =
             self.group_type(id).is_none_or(|it| (it == GroupType::Share) == header.is_share_group);
         if !is_current
             || !is_of_type
-            || !(has_single_owners(self.consumer_group(id), command) || is_on(Bug::C1))
+            || !(has_single_owners(self.consumer_group(id), command) || is_on(Bug::AssignOwnedPartition))
         {
             return Answer::Stale;
         }

@@ -102,7 +102,7 @@ impl Groups {
         let (mut offsets, mut groups) = (0, 0);
         for it in &command.groups {
             let Some(entry) = self.entries.get_mut(&it.group) else { continue };
-            if entry.membership.revision() != it.revision && !is_on(Bug::G6) {
+            if entry.membership.revision() != it.revision && !is_on(Bug::ExpireOffsetsInUse) {
                 continue;
             }
             for (topic_id, partition) in entry.expired(command.now_ms, command.retention_ms) {
@@ -157,7 +157,7 @@ impl Entry {
             Membership::Share(_) => return None,
         };
         match (&record.protocol_type, record.state()) {
-            _ if is_on(Bug::G6) => Some((i64::MIN, nothing_spared)),
+            _ if is_on(Bug::ExpireOffsetsInUse) => Some((i64::MIN, nothing_spared)),
             // A simple consumer: nobody can tell whether it still runs.
             (None, _) => Some((i64::MIN, nothing_spared)),
             (Some(_), ClassicState::Empty) => Some((record.phase_time_ms, nothing_spared)),

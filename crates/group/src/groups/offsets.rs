@@ -133,7 +133,7 @@ impl Groups {
             generation: item.generation,
         };
         // What was valid when it was proposed may not be any more.
-        if !is_on(Bug::G4) {
+        if !is_on(Bug::FenceCommitOnlyWhenProposed) {
             entry.membership.check_commit(&claim, item.offsets.iter().map(stored::OffsetToCommit::place))?;
         }
 

@@ -364,6 +364,6 @@ proptest! {
 #[test]
 fn a_fenced_member_that_commits_is_noticed() {
     let zombie = vec![Act::Rebalance, Act::Pend { producer: 1, partition: 0, as_generation: -1 }];
-    let outcome = spawn(move || with(Some(Bug::T12), || play(&zombie))).join();
+    let outcome = spawn(move || with(Some(Bug::AcceptOffsetsOfFencedMember), || play(&zombie))).join();
     assert!(outcome.is_err(), "T12 goes unnoticed");
 }

@@ -138,5 +138,5 @@ impl Rules<'_> {
 
 /// Injected bug: markers are dropped as soon as the cleaner sees them.
 fn cfg_t9(is_discardable: bool) -> bool {
-    is_discardable && milena_bugs::is_on(milena_bugs::Bug::T9)
+    is_discardable && milena_bugs::is_on(milena_bugs::Bug::CompactMarkerEarly)
 }

@@ -101,7 +101,7 @@ impl Log {
         let cleaned = std::mem::replace(&mut group.cleaned.segment, empty);
         self.segments.splice(at..at + count, [cleaned]);
         self.removals += 1;
-        self.flush.lock().expect("no panic while the lock is held").debts.names_changed();
+        self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         Ok(())
     }
 }

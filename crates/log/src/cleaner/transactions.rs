@@ -80,6 +80,6 @@ impl Transactions {
             // An earlier cleaning emptied this marker.
             None => false,
         };
-        !seen || is_on(Bug::T9)
+        !seen || is_on(Bug::CompactMarkerEarly)
     }
 }

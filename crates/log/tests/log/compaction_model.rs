@@ -370,6 +370,6 @@ fn a_marker_that_is_dropped_too_early_is_missed() {
     ];
     with(None, || run(&steps));
     std::panic::set_hook(Box::new(|_| {}));
-    let noticed = std::panic::catch_unwind(|| with(Some(Bug::T9), || run(&steps)));
+    let noticed = std::panic::catch_unwind(|| with(Some(Bug::CompactMarkerEarly), || run(&steps)));
     assert!(noticed.is_err());
 }

@@ -317,7 +317,7 @@ fn name_of_an_empty_segment_does_not_vouch_for_batches_that_the_power_took() {
         let end = Offset(2 * flushed as i64);
         let (mut log, report) = rig.open(&options(LastShutdown::Unclean, end.0)).unwrap();
         assert_eq!((log.log_start(), log.log_end()), (Offset(0), end));
-        let cut = report.torn_tail.expect("it is told");
+        let cut = report.torn_tail.expect("it is reported");
         assert_eq!((cut.log_end, cut.bytes, cut.damage), (end, 0, Damage::Gap { from: end, to: Offset(6) }));
         log.append(&[batch(end.0, 2, 30, 9)], 0).unwrap();
         log.close(&[]).unwrap();
@@ -505,7 +505,7 @@ fn epochs_that_are_not_synced_with_their_records_are_missed() {
         })
     };
     assert_eq!(left(None), Some(Offset(1)));
-    assert_ne!(left(Some(Bug::R6)), Some(Offset(1)));
+    assert_ne!(left(Some(Bug::SkipEpochFileSync)), Some(Offset(1)));
 }
 
 fn batch_in(epoch: i32, offset: i64) -> StoredBatch {

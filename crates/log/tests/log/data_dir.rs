@@ -195,7 +195,7 @@ fn processes_that_asked_for_an_epoch_are_remembered_until_one_has_it() {
     assert_eq!(ended(&dir), (LastShutdown::ProcessCrash, Some(6)));
     assert_eq!(registering(&dir), ["c"]);
     fs.lose_power(|_, synced, _| synced);
-    assert_eq!(ended(&dir), (LastShutdown::Unclean, Some(6)), "whoever has registered");
+    assert_eq!(ended(&dir), (LastShutdown::Unclean, Some(6)), "whichever process has registered");
     dir.mark_registering("d").unwrap();
     assert_eq!(ended(&dir), (LastShutdown::Unclean, Some(6)), "before the logs are recovered");
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use milena_log::fs::{Fault, FileSystem, Open};
 use milena_log::{AbortedTransaction, LastShutdown, Log, OpenOptions};
-use milena_records::{Offset, ProducerId};
+use milena_records::{Compression, Offset, ProducerId};
 
 use crate::support::*;
 
@@ -120,4 +120,50 @@ fn an_aborted_transaction_that_was_cut_off_does_not_come_back_with_the_power() {
             (Offset(2), vec![])
         );
     }
+}
+
+#[test]
+fn epochs_return_with_the_records_when_a_crash_lowers_the_log_start() {
+    let rig = Rig::new(small());
+    let mut log = rig.create().unwrap();
+    for (offset, epoch) in (0..).zip([1, 1, 3, 3, 3, 4]) {
+        if offset % 2 == 1 {
+            log.roll(0).unwrap();
+        }
+        log.append(&[batch_of(offset, 1, 30, offset, epoch, Compression::None)], 0).unwrap();
+    }
+    log.advance_log_start(Offset(4));
+    log.close(&[]).unwrap();
+    for (checkpoint, want) in [(4, &[(3, 4), (4, 5)][..]), (1, &[(1, 1), (3, 2), (4, 5)])] {
+        let options = OpenOptions { log_start: Offset(checkpoint), ..options(LastShutdown::ProcessCrash, 6) };
+        let (log, _) = rig.open(&options).unwrap();
+        let epochs: Vec<_> =
+            log.epochs().entries().iter().map(|it| (it.epoch.0, it.start_offset.0)).collect();
+        assert_eq!(epochs, want, "log start {checkpoint}");
+    }
+}
+
+#[test]
+fn recent_batches_are_found_in_small_segments() {
+    let log = three_segments(&Rig::new(small()));
+    let found = |since_ms| log.recent_batches(2, since_ms).unwrap().len();
+    assert_eq!((found(0), found(1)), (9, 3), "segments that are too old for retries end the search");
+}
+
+/// New batches overwrite the wrong entry, so no simulation shows it. Only a follower that asks before then gets a wrong
+/// answer.
+#[cfg(feature = "bugs")]
+#[test]
+fn an_epoch_that_a_truncation_leaves_behind_is_answered_wrong() {
+    let latest = || {
+        let mut log = three_segments(&Rig::new(small()));
+        // It led for a moment, and wrote nothing.
+        log.assign_epoch(milena_records::LeaderEpoch(5));
+        log.truncate_to(log.log_end()).unwrap();
+        log.epochs().latest().0
+    };
+    assert_eq!(
+        (latest(), milena_bugs::with(Some(milena_bugs::Bug::KeepEpochsAfterTruncation), latest)),
+        (0, 5)
+    );
 }

@@ -102,8 +102,10 @@ fn check(image: &Image, partition: &Partition, sender: BrokerId, wanted: &NewIsr
     }
     for (id, epoch) in &wanted.isr {
         // Old Kafka brokers send -1 for an epoch they do not know.
-        let same_life = |broker: &crate::Broker| epoch.0 == -1 || broker.epoch == *epoch || is_on(Bug::M5);
-        let may_join = |broker: &crate::Broker| broker.is_active() || is_on(Bug::M3);
+        let same_life = |broker: &crate::Broker| {
+            epoch.0 == -1 || broker.epoch == *epoch || is_on(Bug::SkipBrokerEpochCheck)
+        };
+        let may_join = |broker: &crate::Broker| broker.is_active() || is_on(Bug::AddFencedBrokerToIsr);
         let is_eligible = image.broker(*id).is_some_and(|broker| may_join(broker) && same_life(broker));
         // A leader may have seen the replica caught up just before its directory failed.
         if !is_eligible || partition.is_lost(*id) {

@@ -101,7 +101,7 @@ impl Writer {
             // flush. Everything before the chunk was already durable.
             self.shared.disk.again_with_room(&mut || {
                 file.write_at(chunk.start, &chunk.bytes)?;
-                if is_on(Bug::F16) { Ok(()) } else { file.sync() }
+                if is_on(Bug::SkipRaftLogSync) { Ok(()) } else { file.sync() }
             })?;
         }
         Ok(())

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_log::{Error, Extent, TopicId};
+use milena_replica::Checkpointed;
 use tracing::warn;
 
 use super::DataDir;
-use crate::opened_log::Checkpointed;
 use crate::replica::Replica;
 
 impl DataDir {

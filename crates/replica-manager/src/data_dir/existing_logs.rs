@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use milena_log::{Checkpoint, CheckpointEntry, DirEntryKind, Error, LastShutdown, LogDir, apache};
 use milena_records::Offset;
+use milena_replica::Checkpointed;
 use tracing::warn;
-
-use crate::opened_log::Checkpointed;
 
 /// Topic name and partition index, as in names of directories and in checkpoints.
 pub(super) type Name = (String, i32);

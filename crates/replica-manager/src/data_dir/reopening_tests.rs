@@ -1,7 +1,10 @@
 use std::fs;
 
 use milena_config::BrokerConfig;
-use milena_records::{BatchBuilder, Compression, LeaderEpoch};
+use milena_records::{BatchBuilder, Compression, LeaderEpoch, Offset};
+
+use milena_log::Log;
+use milena_replica::Checkpointed;
 
 use super::*;
 use crate::testing::no_partitions;
@@ -30,9 +33,9 @@ fn written() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path(), 64).unwrap();
     let mut opened = open(&data_dir, OLD, OnDamage::Refuse).unwrap();
-    append(&mut opened.log, 2);
-    opened.log.roll(1_000).unwrap();
-    append(&mut opened.log, 2);
+    append(&mut opened.recovered.log, 2);
+    opened.recovered.log.roll(1_000).unwrap();
+    append(&mut opened.recovered.log, 2);
     dir
 }
 
@@ -69,10 +72,10 @@ fn topic_created_again_does_not_inherit_the_offsets_of_the_old_one() {
                 data_dir = DataDir::open(dir.path(), 64).unwrap();
             }
             let mut opened = open(&data_dir, NEW, OnDamage::Refuse).unwrap();
-            append(&mut opened.log, 3);
+            append(&mut opened.recovered.log, 3);
             drop((opened, data_dir));
             let data_dir = DataDir::open(dir.path(), 64).unwrap();
-            let log = open(&data_dir, NEW, OnDamage::Refuse).unwrap().log;
+            let log = open(&data_dir, NEW, OnDamage::Refuse).unwrap().recovered.log;
             assert_eq!(
                 (log.log_start(), log.log_end()),
                 (Offset(0), Offset(3)),
@@ -97,7 +100,7 @@ fn log_with_a_hole_stays_refused_however_the_next_run_ends() {
             }
         }
         let data_dir = DataDir::open(dir.path(), 64).unwrap();
-        assert_eq!(open(&data_dir, OLD, OnDamage::Cut).unwrap().log.log_end(), Offset(1));
+        assert_eq!(open(&data_dir, OLD, OnDamage::Cut).unwrap().recovered.log.log_end(), Offset(1));
         data_dir.mark_clean(1).unwrap();
         assert_eq!(data_dir.root.read_checkpoint(Checkpoint::Unrecovered).unwrap(), []);
     }
@@ -113,7 +116,7 @@ fn checkpoints_keep_what_is_known_of_partitions_that_are_not_open_yet() {
     let log_starts = || data_dir.root.read_checkpoint(Checkpoint::LogStart).unwrap();
     data_dir.try_checkpoint(&no_partitions()).unwrap();
     assert_eq!(log_starts().iter().map(|it| it.offset).collect::<Vec<_>>(), [Offset(3)]);
-    assert_eq!(open(&data_dir, OLD, OnDamage::Refuse).unwrap().log.log_start(), Offset(3));
+    assert_eq!(open(&data_dir, OLD, OnDamage::Refuse).unwrap().recovered.log.log_start(), Offset(3));
     // The offsets stay until a checkpoint contains the partition as open, and while it is open.
     data_dir.try_checkpoint(&no_partitions()).unwrap();
     assert_eq!(log_starts().len(), 1);
@@ -156,7 +159,7 @@ fn partition_that_could_not_be_opened_is_opened_when_the_cause_is_gone() {
     data_dir.clear_leftovers();
     fs::remove_dir(&index).unwrap();
     fs::rename(&away, &index).unwrap();
-    assert_eq!(open(&data_dir, OLD, OnDamage::Refuse).unwrap().log.log_end(), Offset(4));
+    assert_eq!(open(&data_dir, OLD, OnDamage::Refuse).unwrap().recovered.log.log_end(), Offset(4));
 }
 
 #[test]
@@ -165,7 +168,7 @@ fn damaged_log_is_set_aside_as_soon_as_it_counts_for_nothing() {
     let data_dir = DataDir::open(dir.path(), 64).unwrap();
     assert!(matches!(open(&data_dir, OLD, OnDamage::Refuse), Err(Error::Damaged { .. })));
     assert!(matches!(open(&data_dir, OLD, OnDamage::Refuse), Err(Error::Offline { .. })), "not read again");
-    assert_eq!(open(&data_dir, OLD, OnDamage::SetAside).unwrap().log.log_end(), Offset(0));
+    assert_eq!(open(&data_dir, OLD, OnDamage::SetAside).unwrap().recovered.log.log_end(), Offset(0));
     assert_eq!((left(dir.path(), "-damaged"), data_dir.damaged_logs()), (1, 1));
 }
 
@@ -189,7 +192,7 @@ fn name_of_a_log_that_cannot_be_opened_is_free_when_its_topic_is_gone() {
             assert_eq!(data_dir.drop_unopened("words", OLD, 1), None);
             assert!(data_dir.drop_unopened("words", OLD, 0).is_some());
         }
-        assert_eq!(open(&data_dir, NEW, OnDamage::Refuse).unwrap().log.log_end(), Offset(0));
+        assert_eq!(open(&data_dir, NEW, OnDamage::Refuse).unwrap().recovered.log.log_end(), Offset(0));
         let want = if was_told { (1, 0) } else { (0, 1) };
         assert_eq!((left(dir.path(), "-delete"), left(dir.path(), "-stray")), want);
     }

@@ -2,7 +2,7 @@
 
 use super::*;
 use milena_config::BrokerConfig;
-use milena_records::{BatchBuilder, Compression, LeaderEpoch, StoredBatch};
+use milena_records::{BatchBuilder, Compression, LeaderEpoch, Offset, StoredBatch};
 
 const TOPIC: Uuid = Uuid([7; 16]);
 
@@ -22,7 +22,7 @@ fn checkpoints_written_at_the_same_time_do_not_fail_each_other() {
 fn open(dir: &Path, on_damage: OnDamage) -> Result<Offset, Error> {
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
     let opened = DataDir::open(dir, 64)?.open_partition("words", TOPIC, 0, &config, on_damage)?;
-    Ok(opened.log.log_end())
+    Ok(opened.recovered.log.log_end())
 }
 
 /// A directory with a partition of three batches, of which the second is damaged.
@@ -39,8 +39,8 @@ fn damaged(recovery_point: i64) -> tempfile::TempDir {
         let rules = milena_records::Rules { now: 1_000, ..Default::default() };
         let validated = milena_records::validate(&bytes, &rules).unwrap();
         let stored: StoredBatch = validated.into_stored(Offset(offset), LeaderEpoch(0));
-        opened.log.append(&[stored], 1_000).unwrap();
-        second = if offset == 0 { opened.log.size_bytes() } else { second };
+        opened.recovered.log.append(&[stored], 1_000).unwrap();
+        second = if offset == 0 { opened.recovered.log.size_bytes() } else { second };
     }
     drop((opened, data_dir));
     let file = dir.path().join("words-0/00000000000000000000.log");

@@ -9,21 +9,12 @@ use tracing::error;
 use super::Replica;
 
 impl Replica {
-    /// Handles a failed read that was planned when the log had counted `removals`. If segments have left the log since,
-    /// the data may have been overwritten during the read. Otherwise the damage is permanent.
-    pub(super) fn read_failed(&self, error: &Error, removals: u64) {
-        if self.with(|state| state.log.removals()) == Some(removals) {
-            self.note_damage(error);
-        }
-    }
-
     /// Makes the log fail if its active segment is no longer on disk. Returns whether it did. May wait for the disk.
     pub(crate) fn fail_if_gone(&self) -> bool {
-        if self.with(|state| state.log.presence()).flatten().and_then(|it| it.fault()).is_none() {
+        if self.with(|state| state.log().presence()).flatten().and_then(|it| it.fault()).is_none() {
             return false;
         }
-        let confirmed =
-            self.with(|state| state.log.presence()?.fault().inspect(|_| state.log.take_offline()));
+        let confirmed = self.with(|state| state.log().presence()?.fault().inspect(|_| state.take_offline()));
         let Some(cause) = confirmed.flatten() else { return false };
         error!(
             topic = %self.topic, partition = self.index, cause, event = "disk",

@@ -5,27 +5,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use milena_replica::Appended;
 use milena_wire::ErrorCode;
 use tokio::task::unconstrained;
 
-use super::{Acks, Appended, Replica};
+use super::Replica;
 
 /// An appended batch that is not acknowledged yet.
 pub struct PendingAck {
-    /// The replica that has appended the batch.
+    /// The replica that has it.
     pub replica: Arc<Replica>,
-    /// Where the batch is.
+    /// The batch.
     pub appended: Appended,
-    /// Which replicas must have it.
-    pub acks: Acks,
-}
-
-impl PendingAck {
-    /// Whether the batch waits for in-sync replicas.
-    #[inline]
-    pub fn needs_replicas(&self) -> bool {
-        self.acks == Acks::All && !self.appended.replicated
-    }
 }
 
 /// Waits for all of `batches`, at most until `deadline`. Once `deposed` completes, batches that are not replicated
@@ -42,7 +33,7 @@ pub async fn wait_for_acks(
     for it in batches {
         // Each batch is polled at least once, even after an earlier one has failed: what all replicas have is
         // acknowledged.
-        let settled = pin!(unconstrained(it.replica.settled(&it.appended, it.acks, deadline)));
+        let settled = pin!(unconstrained(it.replica.settled(&it.appended, deadline)));
         let code = tokio::select! {
             biased;
             code = settled => code,

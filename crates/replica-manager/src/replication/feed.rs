@@ -10,16 +10,18 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{BoxStream, StreamExt};
 use milena_metadata::BrokerId;
 use milena_peer::replica::Leader;
-use milena_peer::replica::message::{Batches, Key, PartitionBatches, Position, Positions, Refusal};
+use milena_peer::replica::message::{Batches, Key, PartitionBatches, Positions};
 use milena_quorum::NodeId;
+use milena_replica::{Follower, FollowerRead, Position, PositionResult, Response};
 use milena_server_common::latencies::RequestTimes;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tracing::debug;
 
+use super::messages::{decode_position, encode_response};
 use super::{IsrQueue, PartitionKey, ReplicationQuota, Side};
 use crate::partitions::Partitions;
-use crate::replica::{Follower, PositionResult, Replica};
+use crate::replica::Replica;
 use crate::waiters::{ReadyList, Subscription};
 
 /// Most bytes of one partition in one message, unless its first batch alone is larger.
@@ -130,23 +132,12 @@ struct Slot {
     key: Key,
     replica: Arc<Replica>,
     subscription: Arc<Subscription>,
-    /// The follower's position; none while a response is outstanding.
-    asked: Option<AcceptedPosition>,
+    /// The follower's position, with the offsets last reported to it; none while a response is outstanding.
+    asked: Option<Position>,
     /// Whether the slot is in `notices`.
     noticed: bool,
     /// Whether the slot waits for the quota.
     held: bool,
-}
-
-/// An accepted position.
-#[derive(Clone, Copy)]
-struct AcceptedPosition {
-    leader_epoch: i32,
-    fetch_offset: i64,
-    last_fetched_epoch: Option<i32>,
-    /// The high watermark last reported to the follower.
-    high_watermark: i64,
-    log_start: i64,
 }
 
 impl FollowerStream {
@@ -197,42 +188,36 @@ impl FollowerStream {
             self.remove(PartitionKey::from_message(key));
         }
         for position in message.positions {
-            self.take_one(position);
+            if let Some(key) = position.key {
+                self.take_one(key, decode_position(&position));
+            }
         }
     }
 
     /// Processes one position; the response follows when the stream can send.
-    fn take_one(&mut self, position: Position) {
-        let Some(message) = position.key else { return };
+    fn take_one(&mut self, message: Key, position: Position) {
         let key = PartitionKey::from_message(&message);
         let Some(at) = self.slot(key, message) else {
-            let refusal = refused(&position, Refusal::UnknownTopic);
-            return self.refused.push(refusal);
+            return self.refused.push(encode_response(message, Response::unknown_topic(&position)));
         };
         let slot = self.slots[at].as_mut().expect("slots of known keys are filled");
         let follower = Follower { broker: self.follower.0, broker_epoch: self.broker_epoch };
         match slot.replica.take_position(&follower, &position) {
-            PositionResult::Accepted { isr_may_change } => {
-                slot.asked = Some(AcceptedPosition {
-                    leader_epoch: position.leader_epoch,
-                    fetch_offset: position.fetch_offset,
-                    last_fetched_epoch: position.last_fetched_epoch,
-                    high_watermark: position.high_watermark,
-                    log_start: position.log_start,
-                });
+            Some(PositionResult::Accepted { isr_may_change }) => {
+                slot.asked = Some(position);
                 slot.subscription.wake();
                 if isr_may_change {
                     self.isr.consider(&slot.replica);
                 }
             }
-            PositionResult::Refused(answer) => {
+            Some(PositionResult::Refused(response)) => {
                 slot.asked = None;
-                self.refused.push(PartitionBatches { key: Some(message), ..*answer });
+                self.refused.push(encode_response(message, response));
             }
             // The partition was deleted; it may exist again when the follower asks again.
-            PositionResult::Closed => {
+            None => {
                 self.remove(key);
-                self.refused.push(refused(&position, Refusal::UnknownTopic));
+                self.refused.push(encode_response(message, Response::unknown_topic(&position)));
             }
         }
     }
@@ -317,17 +302,15 @@ impl FollowerStream {
             }
             most = quota.piece(most);
         }
-        let answer = slot.replica.feed(asked.leader_epoch, asked.fetch_offset, most);
-        let answer = asked.echoed(slot.key, answer);
+        let response = slot.replica.read_local(FollowerRead::new(asked, most));
         if let Some(quota) = quota {
-            quota.spend(answer.records.len(), Instant::now());
+            quota.spend(response.bytes(), Instant::now());
         }
-        if !answer.records.is_empty() || answer.refusal != Refusal::None as i32 {
+        if response.ends_position() {
             slot.asked = None;
-            return Some(answer);
+            return Some(encode_response(slot.key, response));
         }
-        let is_news = answer.high_watermark > asked.high_watermark || answer.log_start > asked.log_start;
-        if is_news && !slot.noticed {
+        if response.has_newer_offsets(&asked) && !slot.noticed {
             slot.noticed = true;
             self.notices.push(at);
             self.notices_due.get_or_insert_with(|| Instant::now() + HIGH_WATERMARK_DELAY);
@@ -354,20 +337,12 @@ impl FollowerStream {
             return None;
         }
         let asked = slot.asked.as_mut()?;
-        let answer = slot.replica.feed(asked.leader_epoch, asked.fetch_offset, PARTITION_BYTES);
-        (asked.high_watermark, asked.log_start) = (answer.high_watermark, answer.log_start);
-        let asked = *asked;
-        if !answer.records.is_empty() || answer.refusal != Refusal::None as i32 {
+        let response = slot.replica.read_local(FollowerRead::new(*asked, PARTITION_BYTES));
+        (asked.high_watermark, asked.log_start) = (response.high_watermark, response.log_start);
+        if response.ends_position() {
             slot.asked = None;
         }
-        Some(asked.echoed(slot.key, answer))
-    }
-}
-
-impl AcceptedPosition {
-    /// Adds the position that the response answers, so that the follower can check whether it is still current.
-    fn echoed(&self, key: Key, answer: PartitionBatches) -> PartitionBatches {
-        PartitionBatches { key: Some(key), last_fetched_epoch: self.last_fetched_epoch, ..answer }
+        Some(encode_response(slot.key, response))
     }
 }
 
@@ -376,18 +351,6 @@ impl Drop for FollowerStream {
         for slot in self.slots.iter().flatten() {
             slot.replica.waiters.unsubscribe(&slot.subscription);
         }
-    }
-}
-
-/// A response with a refusal and no records.
-fn refused(position: &Position, refusal: Refusal) -> PartitionBatches {
-    PartitionBatches {
-        key: position.key,
-        leader_epoch: position.leader_epoch,
-        fetch_offset: position.fetch_offset,
-        last_fetched_epoch: position.last_fetched_epoch,
-        refusal: refusal.into(),
-        ..PartitionBatches::default()
     }
 }
 

@@ -16,6 +16,7 @@ use milena_peer::Identity;
 use milena_peer::replica::fetch;
 use milena_peer::replica::message::{Batches, PartitionBatches, Position, Positions};
 use milena_quorum::{NodeId, Unreachable};
+use milena_replica::FollowStep;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -23,10 +24,11 @@ use tracing::{debug, error, info};
 
 use super::ReplicationQuota;
 use super::followed::{Followed, FollowedChanges};
+use super::messages::{decode_response, encode_position};
 use super::{PartitionKey, Side};
 use crate::data_dirs::DataDirs;
 use crate::partitions::Partitions;
-use crate::replica::{FollowStep, Replica};
+use crate::replica::Replica;
 
 /// First wait before a failed partition or connection is tried again; it doubles up to [`LONGEST_WAIT`].
 const SHORTEST_WAIT: Duration = Duration::from_millis(10);
@@ -235,6 +237,7 @@ impl FetchSession<'_> {
         if is_full {
             answer.records.clear();
         }
+        let answer = decode_response(answer);
         let mut next = fetched.replica.follow(&answer);
         if next == FollowStep::LowerRecoveryPoint {
             let context = &self.fetcher.context;
@@ -257,19 +260,20 @@ impl FetchSession<'_> {
                 // A replica that has reached the leader's log end is not delayed: the next records may bring it into
                 // the ISR.
                 if quota.is_some()
-                    && fetched.replica.log_end().0 < answer.log_end
+                    && fetched.replica.log_end() < answer.log_end
                     && let Some(due) = context.held_until(&fetched.replica)
                 {
                     self.waiting.push((due, key));
                     return None;
                 }
-                if fetched.replica.owes_flush_to_join(answer.log_end)
-                    && let Some(flush) = fetched.replica.due_flush(true)
+                if let Some(flush) =
+                    fetched.replica.flush_if(|state| state.owes_flush_to_join(answer.log_end))
                 {
                     self.joining.spawn(async move { (key, flushed(flush).await) });
                     return None;
                 }
-                let flush = fetched.replica.due_flush_by_count();
+                let flush =
+                    fetched.replica.owes_flush_by_count().then(|| fetched.replica.begin_flush()).flatten();
                 if flush.is_none() && fetched.replica.owes_flush_by_count() {
                     self.owe_flush(Some(key));
                     return None;
@@ -308,7 +312,7 @@ impl FetchSession<'_> {
         for (_, key) in due {
             let owes_flush = self.unflushed.remove(&key);
             let Some(fetched) = self.partitions.get(&key) else { continue };
-            let is_flushed = match owes_flush.then(|| fetched.replica.due_flush(true)) {
+            let is_flushed = match owes_flush.then(|| fetched.replica.begin_flush()) {
                 Some(Some(flush)) => flushed(flush).await,
                 Some(None) => !fetched.replica.needs_flush(),
                 None => true,
@@ -353,8 +357,7 @@ async fn flushed(flush: FlushHandle) -> bool {
 
 /// The current position of a partition, if this broker follows it.
 fn current_position(key: PartitionKey, replica: &Replica) -> Option<Position> {
-    let position = replica.position()?;
-    Some(Position { key: Some(key.to_message()), ..position })
+    Some(encode_position(key.to_message(), &replica.position()?))
 }
 
 fn longer(wait: Duration) -> Duration {

@@ -13,7 +13,7 @@ use milena_cluster::{ChangeError, Controller};
 use milena_config::BrokerConfig;
 use milena_metadata::decide::isr::{self, NewIsr};
 use milena_metadata::{BrokerEpoch, BrokerId, PartitionEpoch, Refusal};
-use milena_partition::{IsrAnswer, IsrChange, Patience};
+use milena_partition::{IsrAnswer, IsrChange, IsrLimits};
 use milena_roles::leadership;
 use milena_server_common::settings::Settings;
 use tokio::sync::Notify;
@@ -88,12 +88,12 @@ impl IsrQueue {
 }
 
 /// How long followers may send nothing. A session time-out configured by the operator applies here too.
-fn patience(config: &BrokerConfig) -> Patience {
-    let mut patience = Patience { lag_max_ms: config.replica_lag_time_max_ms(), ..Patience::default() };
+fn limits(config: &BrokerConfig) -> IsrLimits {
+    let mut limits = IsrLimits { lag_max_ms: config.replica_lag_time_max_ms(), ..IsrLimits::default() };
     if let Some(session) = configured_session(config) {
-        patience.stall_max_ms = session.as_millis() as i64;
+        limits.stall_max_ms = session.as_millis() as i64;
     }
-    patience
+    limits
 }
 
 /// Maintains the ISRs of led partitions.
@@ -138,10 +138,10 @@ impl IsrUpdater {
             };
             // This process was paused or waited for its disk, and has not read the followers' latest positions yet.
             was_late = tick && !was_late && next_look.elapsed() > LATE;
-            let patience = patience(&self.settings.broker());
+            let limits = limits(&self.settings.broker());
             let mut asked = Vec::new();
             for replica in self.queue.take(tick && !was_late) {
-                if let Some(change) = replica.next_isr_change(&patience) {
+                if let Some(change) = replica.next_isr_change(&limits) {
                     asked.push(RequestedChange { replica, change });
                 }
             }

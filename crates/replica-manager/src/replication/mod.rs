@@ -1,7 +1,7 @@
 //! Replication: this broker sends batches to the followers of partitions that it leads, and fetches partitions that
 //! other brokers lead.
 //!
-//! `milena-partition` decides, behind the lock of each [`crate::replica::Replica`]. This module has the
+//! `milena-replica` decides, behind the lock of each [`crate::replica::Replica`]. This module has the
 //! streams that carry positions and batches, their tasks, and the resulting changes of ISRs.
 
 mod feed;
@@ -10,6 +10,7 @@ mod fetchers;
 mod followed;
 mod isr;
 mod keys;
+mod messages;
 mod quota;
 
 pub use feed::Feeder;

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use milena_cluster::Committed;
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
 use milena_metadata::{Broker, BrokerId, Command, Record, State};
-use milena_partition::{BrokerLife, Leadership, Lives, Patience};
+use milena_partition::{BrokerLife, IsrLimits, Leadership, Lives};
 use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
 use milena_peer::{Identity, PeerSecurity, Routes, serve};
 use milena_quorum::NodeId;
 use milena_records::{BatchBuilder, Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use milena_replica::{Acks, FetchFrom, FetchRead, OnDamage};
 use milena_server_common::memory_budget::MemoryBudget;
 use milena_server_common::settings::Settings;
 use milena_server_common::testing;
@@ -22,17 +23,17 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use super::{Feeder, FetcherContext, Fetchers, IsrQueue, PartitionKey, ReplicationQuota, Side};
-use crate::data_dir::{DataDir, OnDamage};
+use crate::data_dir::DataDir;
 use crate::data_dirs::DataDirs;
 use crate::partitions::Partitions;
-use crate::replica::{Acks, FetchFrom, Replica};
+use crate::replica::Replica;
 
 mod deposed;
 mod throttled;
 
 const CLUSTER_ID: &str = "bWlsZW5hLXRlc3QtY2x1cw";
 const TOPIC: Uuid = Uuid([7; 16]);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A broker's replica and its fetchers.
 struct TestBroker {
@@ -145,7 +146,7 @@ impl TestCluster {
         // The log is closed without a flush when the last task drops it.
         node.replica.abandon();
         drop(node);
-        tokio::time::timeout(PATIENCE, async {
+        tokio::time::timeout(TIMEOUT, async {
             while DataDir::open(self.dirs[id as usize].path(), 64).is_err() {
                 tokio::task::yield_now().await;
             }
@@ -210,7 +211,7 @@ impl TestCluster {
                 tokio::task::yield_now().await;
             }
         };
-        if tokio::time::timeout(PATIENCE, settled).await.is_err() {
+        if tokio::time::timeout(TIMEOUT, settled).await.is_err() {
             let ends: Vec<_> =
                 self.nodes.iter().flatten().map(|it| (it.id, it.ends(), it.log().len())).collect();
             panic!("not settled: {ends:?}");
@@ -222,8 +223,8 @@ impl TestBroker {
     async fn produce(&self, batch: Bytes) -> ErrorCode {
         match self.replica.append(batch, Acks::All, true, None) {
             Ok(appended) if appended.replicated => ErrorCode::None,
-            Ok(appended) => self.replica.replicated(&appended, Instant::now() + PATIENCE).await,
-            Err(refusal) => self.replica.code_for(&refusal),
+            Ok(appended) => self.replica.replicated(&appended, Instant::now() + TIMEOUT).await,
+            Err(refusal) => refusal.code(),
         }
     }
 
@@ -297,7 +298,7 @@ async fn a_new_leaders_log_replaces_what_only_the_old_one_had() {
     zombie.write(batch(&["lost", "too"]));
     assert_eq!(old.leader_epoch, parked.leader_epoch);
     let replica = Arc::clone(&zombie.replica);
-    let waiting = tokio::spawn(async move { replica.replicated(&parked, Instant::now() + PATIENCE).await });
+    let waiting = tokio::spawn(async move { replica.replicated(&parked, Instant::now() + TIMEOUT).await });
     cluster.elect(1, &[1, 2]);
     assert_eq!(waiting.await.unwrap(), ErrorCode::NotLeaderOrFollower);
     assert_eq!(cluster.node(1).produce(batch(&["kept"])).await, ErrorCode::None);
@@ -350,7 +351,7 @@ async fn a_follower_that_was_killed_goes_on_where_it_was() {
     cluster.restart(2).await;
     cluster.settle().await;
     let change = loop {
-        if let Some(change) = cluster.node(0).replica.next_isr_change(&Patience::default()) {
+        if let Some(change) = cluster.node(0).replica.next_isr_change(&IsrLimits::default()) {
             break change;
         }
         tokio::task::yield_now().await;
@@ -374,7 +375,7 @@ async fn too_few_in_sync_replicas_refuse_a_batch_before_it_is_written() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, copied).await.unwrap();
+    tokio::time::timeout(TIMEOUT, copied).await.unwrap();
     assert_eq!(cluster.node(0).ends().0, Offset(0));
 }
 
@@ -459,13 +460,23 @@ async fn consumers_of_a_follower_read_up_to_its_high_watermark_only() {
         from_follower,
     };
     let follower = &cluster.node(1).replica;
-    let Err(refusal) = follower.fetch(&from(0, false), false, true) else { panic!("a follower answered") };
+    let Err(refusal) = follower.read_local(FetchRead::new(from(0, false), false, true)) else {
+        panic!("a follower answered")
+    };
     assert_eq!(refusal.code(), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(follower.fetch(&from(0, true), false, true).unwrap().records, cluster.node(0).log_to(1));
-    assert_eq!(follower.fetch(&from(1, true), false, true).unwrap().records, Bytes::new());
+    assert_eq!(
+        follower.read_local(FetchRead::new(from(0, true), false, true)).unwrap().records,
+        cluster.node(0).log_to(1)
+    );
+    assert_eq!(
+        follower.read_local(FetchRead::new(from(1, true), false, true)).unwrap().records,
+        Bytes::new()
+    );
     // Offsets that only the leader has: on this error code consumers return to the leader, and only the leader resets
     // them (KIP-392).
-    let Err(refusal) = follower.fetch(&from(3, true), false, true) else { panic!("behind its log end") };
+    let Err(refusal) = follower.read_local(FetchRead::new(from(3, true), false, true)) else {
+        panic!("behind its log end")
+    };
     assert_eq!(refusal.code(), ErrorCode::OffsetOutOfRange);
     assert_eq!(cluster.node(0).replica.preferred_read_replica(&[1], 1), None, "the follower is not in sync");
 }
@@ -477,10 +488,10 @@ async fn a_new_copy_is_on_disk_before_it_is_let_into_the_isr() {
     cluster.elect(0, &[0]);
     cluster.node(0).write(batch(&["months", "years"]));
     let joined = async {
-        while cluster.node(0).replica.next_isr_change(&Patience::default()).is_none() {
+        while cluster.node(0).replica.next_isr_change(&IsrLimits::default()).is_none() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, joined).await.expect("the copy is complete");
+    tokio::time::timeout(TIMEOUT, joined).await.expect("the copy is complete");
     assert_eq!(cluster.node(1).replica.checkpointed().unwrap().recovery_point, Offset(2));
 }

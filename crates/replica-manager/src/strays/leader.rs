@@ -10,7 +10,6 @@ use tokio::runtime::Handle;
 
 use super::rules;
 use crate::partitions::Partitions;
-use crate::replica::OffsetQuery;
 use crate::replication::PartitionKey;
 
 /// Serves other brokers. Their requests arrive on the control runtime, which must not wait for the lock of a partition.
@@ -39,9 +38,9 @@ fn coverage(partitions: &Partitions, stray: &StrayEnd) -> Option<Coverage> {
     let key = PartitionKey::from_message(&stray.key?);
     let replica = partitions.get(key.topic, key.index).filter(|it| !it.is_damaged())?;
     let (leader_epoch, log_start) = (replica.leading_epoch()?, replica.log_start());
-    let high_watermark = replica.find_offset(OffsetQuery::Latest, leader_epoch, false).ok()?.offset;
+    let high_watermark = replica.latest_offset(leader_epoch).ok()?;
     let found = replica.end_of_epoch(stray.last_epoch, leader_epoch).ok()?;
     let found = found.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
     let stray = EpochEnd { epoch: LeaderEpoch(stray.last_epoch), end_offset: Offset(stray.end_offset) };
-    partitions.may_lead().then(|| rules::coverage(stray, log_start..Offset(high_watermark), found))
+    partitions.may_lead().then(|| rules::coverage(stray, log_start..high_watermark, found))
 }

@@ -218,7 +218,9 @@ impl Window {
                 false => Refusal::Malformed("the acknowledged offsets were never delivered"),
             });
         }
-        let is_held = |state: &State| state.lock().is_some_and(|it| *it.member == *member || is_on(Bug::S4));
+        let is_held = |state: &State| {
+            state.lock().is_some_and(|it| *it.member == *member || is_on(Bug::AckRecordOfOtherMember))
+        };
         match self.within(offsets.clone()).find(|(_, state)| !is_held(state)) {
             Some((offsets, _)) => Err(Refusal::NotHeld(offsets.start)),
             None => Ok(()),
@@ -307,7 +309,7 @@ impl State {
     fn release(&mut self, limits: &Limits) {
         let Self::Acquired(ended, _) = *self else { return };
         *self = match ended.saturating_add(1) {
-            ended if ended < limits.deliveries || is_on(Bug::S7) => Self::Available(ended),
+            ended if ended < limits.deliveries || is_on(Bug::IgnoreDeliveryLimit) => Self::Available(ended),
             ended => Self::given_up(ended, Cause::Exhausted, limits),
         };
     }

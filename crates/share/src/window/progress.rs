@@ -36,7 +36,7 @@ impl Window {
             let first = before.saturating_add_unsigned(range.distance);
             let end = first.saturating_add_unsigned(range.length);
             window.extend_to(end);
-            let first = if is_on(Bug::S3) { before } else { first };
+            let first = if is_on(Bug::MergeGapIntoNextRange) { before } else { first };
             window.update(first..end, |state| *state = State::from_stored(range));
         }
         Self { version: 0, ..window }

@@ -83,7 +83,7 @@ impl Consumer {
     pub fn act(&mut self, now: u64, request: RequestId, random: &mut Random) -> Option<Event> {
         if let Some(answered) = self.inbox.take_if(|it| it.arrives_at <= now) {
             self.waits_for = None;
-            self.next_request_at = now + self.hear(answered, now + random.range(0, 1_500));
+            self.next_request_at = now + self.observe(answered, now + random.range(0, 1_500));
         }
         if self.waits_for.is_none()
             && let Some((_, next)) = self.revoking.take_if(|it| it.0 <= now)
@@ -100,7 +100,7 @@ impl Consumer {
     }
 
     /// Returns the pause before its next request.
-    fn hear(&mut self, Answered { reply, removals, .. }: Answered, revoked_at: u64) -> u64 {
+    fn observe(&mut self, Answered { reply, removals, .. }: Answered, revoked_at: u64) -> u64 {
         match reply {
             Reply::ConsumerHeartbeat(Ok(update)) => {
                 self.epoch = update.member_epoch;

@@ -1,4 +1,4 @@
-//! What befalls the group.
+//! Faults of the group.
 
 use milena_group::{Coordinator, Event, Failure, Groups, TopicId};
 
@@ -9,7 +9,7 @@ use super::{ConsumersWorld, settings};
 const MOST_CLIENTS: usize = 5;
 
 impl ConsumersWorld {
-    pub(super) fn befall(&mut self) {
+    pub(super) fn inject_fault(&mut self) {
         let (now, at) = (self.now.monotonic_ms, self.random.below(self.clients.len()));
         match self.random.below(1_000) {
             0..8 if self.clients.len() < MOST_CLIENTS && self.happens("a client starts") => {

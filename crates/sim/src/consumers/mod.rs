@@ -147,7 +147,7 @@ impl ConsumersWorld {
                 self.step(Event::CommitOffsets(request, commit));
             }
             if self.is_rough {
-                self.befall();
+                self.inject_fault();
             }
             while self.log_stalls_until <= now && !self.proposed.is_empty() && self.random.per_mille(500) {
                 self.commit_next();
@@ -180,7 +180,7 @@ impl ConsumersWorld {
         }
         let effects = self.decide(event);
         let is_same = matches!(&effects[..], [Effect::Reply(_, it)] if *it == reply);
-        assert!(is_same, "a member that is taken to be at rest has something to hear: {effects:?}");
+        assert!(is_same, "a member that is taken to be at rest has a pending change: {effects:?}");
         self.perform(effects);
     }
 

@@ -14,7 +14,7 @@ impl ConsumersWorld {
         self.coordinator.describe_consumers(groups, GROUP)
     }
 
-    /// Two clients read one partition only if one of them was removed and has not heard of it.
+    /// Two clients read one partition only if one of them was removed and does not know that yet.
     pub(super) fn check_readers(&self) {
         let mut readers = BTreeMap::new();
         for client in self.clients.iter().filter(|it| it.granted_after == Some(it.removals)) {
@@ -34,7 +34,7 @@ impl ConsumersWorld {
                 assert!(update.member_epoch > client.epoch, "a member epoch falls: {id}");
                 let is_logged =
                     self.described(&self.groups).is_none_or(|it| update.member_epoch <= it.assignment_epoch);
-                assert!(is_logged, "a member hears of an epoch that is not in the log: {id}");
+                assert!(is_logged, "a member is sent an epoch that is not in the log: {id}");
             }
             Err(Refusal::Busy | Refusal::CoordinatorNotAvailable | Refusal::NotCoordinator) => {}
             Err(Refusal::UnknownMemberId) if !client.is_member || client.hangs_until > 0 => {}

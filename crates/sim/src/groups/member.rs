@@ -108,8 +108,8 @@ impl Member {
         Some(commit(member_id, self.instance.clone(), self.generation, owned, next_offset))
     }
 
-    /// A commit in nobody's name.
-    pub(super) fn commit_of_nobody(&self, next_offset: &mut i64) -> CommitOffsets {
+    /// A commit without a member.
+    pub(super) fn commit_without_member(&self, next_offset: &mut i64) -> CommitOffsets {
         commit(String::new(), None, -1, &[0], next_offset)
     }
 
@@ -123,7 +123,7 @@ impl Member {
     }
 
     /// Takes an answer, if it is the one that is waited for.
-    pub(super) fn hear(&mut self, request: RequestId, reply: Reply) {
+    pub(super) fn observe(&mut self, request: RequestId, reply: Reply) {
         if self.pending != Some(request) || self.is_dead {
             return;
         }
@@ -205,7 +205,7 @@ fn commit(
     }
 }
 
-/// What the leader gives to a member: partitions in turn, in the order of names that last.
+/// The assignment of a member: round robin, in the order of stable names.
 pub(super) fn assigned(members: &[JoinedMember], member_id: &str) -> Vec<i32> {
     let name = |member: &JoinedMember| {
         (

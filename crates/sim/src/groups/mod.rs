@@ -3,15 +3,15 @@
 //! The decisions are the product's: both halves of `group`. Raft is modelled as a log that is always right: of what a
 //! deposed coordinator had proposed, its successor's log holds a beginning, and nothing else of it is ever committed.
 //! The deposed one does not know for a while, and goes on. Requests and answers are delayed and lost; members die, leave,
-//! lose patience and come back, and those that were removed go on as zombies until they hear of it.
+//! time out and come back, and those that were removed go on as zombies until they learn of it.
 //!
 //! What a seed does follows from it alone. Broken promises are panics, caught by [`run`].
 
 mod member;
-mod office;
 mod oracle;
 mod rest;
 mod second_mode;
+mod term;
 
 use std::collections::BTreeMap;
 
@@ -21,9 +21,9 @@ use crate::promise::broken_promise;
 use crate::random::Random;
 use crate::{Incidents, Mode};
 use member::Member;
-use office::{Office, Outcomes};
 use oracle::Oracle;
 use second_mode::SecondMode;
+use term::{Outcomes, Term};
 
 /// Steps of a run, enough for every mistake that is known.
 pub const STEPS: usize = 6_000;
@@ -42,7 +42,7 @@ const RETENTION_MS: i64 = 20_000;
 /// What a run came to.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// Generations that members heard of.
+    /// Generations that members were told of.
     pub generations: usize,
     /// Commits that were acknowledged.
     pub committed: usize,
@@ -58,7 +58,7 @@ pub struct Outcome {
     pub violation: Option<String>,
 }
 
-/// Runs `steps` under the seed, then heals everything and waits until it has come to rest. So much of what befalls the
+/// Runs `steps` under the seed, then heals everything and waits until it has come to rest. So many faults of the
 /// group happens as `incidents` say.
 pub fn run(seed: u64, steps: usize, mode: Mode, incidents: Incidents) -> Outcome {
     let mut world = World::new(seed, mode);
@@ -78,7 +78,7 @@ pub fn run(seed: u64, steps: usize, mode: Mode, incidents: Incidents) -> Outcome
 enum Message {
     /// To the coordinator of a term.
     Asked { term: u64, event: Event },
-    /// To whoever asked.
+    /// To the client that asked.
     Answered { request: RequestId, reply: Reply },
 }
 
@@ -91,7 +91,7 @@ struct World {
     /// Entries that are committed.
     index: u64,
     /// Coordinators, the present one last; those before it do not know yet.
-    offices: Vec<Office>,
+    terms: Vec<Term>,
     network: Vec<Message>,
     members: Vec<Member>,
     /// By whom each request was asked.
@@ -125,7 +125,7 @@ impl World {
             settings,
             groups: Groups::default(),
             index: 0,
-            offices: Vec::new(),
+            terms: Vec::new(),
             network: Vec::new(),
             members: Vec::new(),
             asked: BTreeMap::new(),
@@ -144,7 +144,7 @@ impl World {
         if self.second.is_some() {
             self.found_on_nodes();
         } else {
-            self.offices.push(Office::new(1, 0, self.now, self.groups.clone(), self.settings.clone()));
+            self.terms.push(Term::new(1, 0, self.now, self.groups.clone(), self.settings.clone()));
             self.found();
         }
         (0..MEMBERS).for_each(|_| self.start_member());
@@ -153,7 +153,7 @@ impl World {
     /// An offset that no member commits and that never expires: a group without any is forgotten when its members are
     /// gone, and its generations begin anew.
     fn foundation(&mut self) -> Event {
-        let mut commit = Member::new(usize::MAX, None).commit_of_nobody(&mut self.next_offset);
+        let mut commit = Member::new(usize::MAX, None).commit_without_member(&mut self.next_offset);
         for offset in &mut commit.offsets {
             offset.partition = PARTITIONS;
         }
@@ -165,7 +165,7 @@ impl World {
         let commit = self.foundation();
         let now = self.now;
         self.leader().step(now, commit);
-        let entry = self.leader().proposed.pop_front().expect("nobody else is there");
+        let entry = self.leader().proposed.pop_front().expect("it is the only proposal");
         let answer = self.apply(&entry.command);
         let groups = self.groups.clone();
         self.leader().committed(now, groups, &entry, answer);
@@ -184,7 +184,7 @@ impl World {
             640..850 => self.commit(),
             850..870 => {
                 let member = self.some_member();
-                if self.happens(|| format!("member {member} loses patience")) {
+                if self.happens(|| format!("member {member} times out")) {
                     self.members[member].lose_patience();
                 }
             }
@@ -196,7 +196,7 @@ impl World {
                     self.time_out();
                 }
             }
-            900..915 if self.second.is_some() => self.befall(),
+            900..915 if self.second.is_some() => self.inject_fault(),
             900..915 => {
                 if self.happens(|| "another node coordinates".to_owned()) {
                     self.fail_over();
@@ -204,7 +204,7 @@ impl World {
             }
             915..935 if self.second.is_some() => self.pass(1),
             915..935 => {
-                if self.happens(|| "a coordinator hears that it is none".to_owned()) {
+                if self.happens(|| "a coordinator learns that it was deposed".to_owned()) {
                     self.depose();
                 }
             }
@@ -228,32 +228,32 @@ impl World {
 
     fn time_out(&mut self) {
         let now = self.now;
-        if let Some(newest) = self.offices.last_mut() {
+        if let Some(newest) = self.terms.last_mut() {
             let outcomes = newest.time_out(now);
             self.take(outcomes, true);
         }
     }
 
-    fn leader(&mut self) -> &mut Office {
-        self.offices.last_mut().expect("somebody leads")
+    fn leader(&mut self) -> &mut Term {
+        self.terms.last_mut().expect("a node leads")
     }
 
-    /// Lets time pass for everybody.
+    /// Advances the time of all nodes.
     fn pass(&mut self, ms: u64) {
         if self.second.is_some() {
             return self.pass_on_nodes(ms);
         }
         self.now.monotonic_ms += ms;
         self.now.unix_ms += ms as i64;
-        for at in 0..self.offices.len() {
-            if self.offices[at].is_due(self.now) {
-                let outcomes = self.offices[at].step(self.now, Event::Tick);
-                self.take(outcomes, at + 1 == self.offices.len());
+        for at in 0..self.terms.len() {
+            if self.terms[at].is_due(self.now) {
+                let outcomes = self.terms[at].step(self.now, Event::Tick);
+                self.take(outcomes, at + 1 == self.terms.len());
             }
         }
     }
 
-    /// Commits what the leader proposed first, and tells it.
+    /// Commits the leader's oldest proposal and answers it.
     fn commit(&mut self) {
         let Some(entry) = self.leader().proposed.pop_front() else { return };
         let answer = self.apply(&entry.command);
@@ -261,13 +261,9 @@ impl World {
         let groups = self.groups.clone();
         let outcomes = self.leader().committed(now, groups, &entry, answer);
         self.take(outcomes, true);
-        for deposed in 0..self.offices.len() - 1 {
-            let outcomes = self.offices[deposed].passed_by(now, self.index);
-            self.take(outcomes, false);
-        }
     }
 
-    /// One entry more for everybody.
+    /// Applies one entry on all nodes.
     fn apply(&mut self, command: &milena_group::Command) -> milena_group::Answer {
         self.index += 1;
         let before = self.groups.clone();
@@ -285,18 +281,18 @@ impl World {
             self.apply(&entry.command);
         }
         let term = self.leader().term + 1;
-        let new = Office::new(term, 0, self.now, self.groups.clone(), self.settings.clone());
-        self.offices.push(new);
-        if self.offices.len() > 3 {
+        let new = Term::new(term, 0, self.now, self.groups.clone(), self.settings.clone());
+        self.terms.push(new);
+        if self.terms.len() > 3 {
             self.depose();
         }
     }
 
-    /// The oldest coordinator that is none any more hears of it.
+    /// The oldest deposed coordinator learns of its successor.
     fn depose(&mut self) {
-        if self.offices.len() > 1 {
+        if self.terms.len() > 1 {
             let now = self.now;
-            let outcomes = self.offices.remove(0).resign(now);
+            let outcomes = self.terms.remove(0).resign(now);
             self.take(outcomes, false);
         }
     }
@@ -333,17 +329,16 @@ impl World {
         match message {
             Message::Asked { term, event } => {
                 let now = self.now;
-                let Some(at) = self.offices.iter().position(|it| it.term == term && self.runs(it.node))
-                else {
+                let Some(at) = self.terms.iter().position(|it| it.term == term && self.runs(it.node)) else {
                     return;
                 };
-                let outcomes = self.offices[at].step(now, event);
-                self.take(outcomes, at + 1 == self.offices.len());
+                let outcomes = self.terms[at].step(now, event);
+                self.take(outcomes, at + 1 == self.terms.len());
                 self.submit();
             }
             Message::Answered { request, reply } => {
                 let member = self.asked[&request];
-                self.members[member].hear(request, reply);
+                self.members[member].observe(request, reply);
             }
         }
     }
@@ -357,12 +352,12 @@ impl World {
 
     /// Asks the coordinator that a client has found: a deposed one now and then.
     fn ask(&mut self, event: Event) {
-        if self.offices.is_empty() {
+        if self.terms.is_empty() {
             return;
         }
         let is_stale = self.is_rough && self.random.below(6) == 0;
-        let at = if is_stale { self.random.below(self.offices.len()) } else { self.offices.len() - 1 };
-        let term = self.offices[at].term;
+        let at = if is_stale { self.random.below(self.terms.len()) } else { self.terms.len() - 1 };
+        let term = self.terms[at].term;
         self.send(Message::Asked { term, event });
     }
 
@@ -421,22 +416,22 @@ impl World {
         self.ask(event);
     }
 
-    /// A commit of nobody, as tools make it: not while the group has members.
+    /// A commit without a member, as tools send it. It must fail while the group has members.
     fn commit_as_administrator(&mut self) {
-        let nobody = Member::new(usize::MAX, None);
+        let tool = Member::new(usize::MAX, None);
         let request = self.request(0);
-        let commit = nobody.commit_of_nobody(&mut self.next_offset);
+        let commit = tool.commit_without_member(&mut self.next_offset);
         self.oracle.attempted(request, &commit);
         self.ask(Event::CommitOffsets(request, commit));
     }
 
-    /// Somebody reads an offset back, from a coordinator that may be none any more.
+    /// A client reads an offset from a coordinator that may have been deposed.
     fn read(&mut self) {
-        let at = self.random.below(self.offices.len());
+        let at = self.random.below(self.terms.len());
         let partition = self.random.below(PARTITIONS as usize) as i32;
-        let is_confirmed = at + 1 == self.offices.len();
-        if let Some(found) = self.offices[at].read(partition, is_confirmed) {
-            self.oracle.read(partition, found, &self.groups);
+        // Only the leader can confirm its term with a quorum.
+        if at + 1 == self.terms.len() {
+            self.oracle.read(partition, self.terms[at].read(partition), &self.groups);
         }
     }
 }

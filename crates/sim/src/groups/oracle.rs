@@ -1,4 +1,4 @@
-//! What must hold whatever happens: rows G1 to G15 of the catalogue, as far as the group's state machine decides them.
+//! The invariants of generations and committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use milena_group::{
 use super::member::{TOPIC, partitions_of};
 use super::{GROUP, PARTITIONS};
 
-/// A commit that somebody has tried.
+/// A commit that a client has sent.
 struct Attempt {
     generation: i32,
     member_id: String,
@@ -20,9 +20,9 @@ struct Attempt {
 /// What members were told of a generation.
 #[derive(Default)]
 struct Told {
-    /// How many members it has, as its leader heard.
+    /// How many members it has, as its leader was told.
     members: Option<usize>,
-    /// Who has each partition: an instance where there is one, else a member.
+    /// The owner of each partition: an instance where there is one, else a member.
     owners: BTreeMap<i32, String>,
 }
 
@@ -31,7 +31,7 @@ struct Told {
 pub(super) struct Oracle {
     attempts: BTreeMap<RequestId, Attempt>,
     by_offset: BTreeMap<i64, RequestId>,
-    /// Generation and owner of whoever asked for an assignment.
+    /// Generation and sender of each SyncGroup.
     syncs: BTreeMap<RequestId, (i32, String)>,
     answered: BTreeSet<RequestId>,
     told: BTreeMap<i32, Told>,
@@ -49,7 +49,7 @@ impl Oracle {
         self.told.len()
     }
 
-    /// Somebody sends a commit.
+    /// A client sends a commit.
     pub(super) fn attempted(&mut self, request: RequestId, commit: &CommitOffsets) {
         let offsets: Vec<_> = commit.offsets.iter().map(|it| (it.partition, it.offset)).collect();
         self.by_offset.extend(offsets.iter().map(|(_, offset)| (*offset, request)));
@@ -57,7 +57,7 @@ impl Oracle {
         self.attempts.insert(request, Attempt { generation, member_id, offsets });
     }
 
-    /// Somebody asks for its assignment.
+    /// A member asks for its assignment.
     pub(super) fn syncs(&mut self, request: RequestId, sync: &Sync) {
         let owner = sync.instance_id.clone().unwrap_or_else(|| sync.member_id.clone());
         self.syncs.insert(request, (sync.generation, owner));
@@ -82,35 +82,39 @@ impl Oracle {
         }
     }
 
-    /// A coordinator told an offset: what is in force.
+    /// A coordinator must return the offset that is in force.
     pub(super) fn read(&mut self, partition: i32, found: Option<i64>, groups: &Groups) {
         let in_force = groups.offset(GROUP, TOPIC, partition).map(|it| it.offset);
-        assert_eq!(found, in_force, "G2: an old offset of partition {partition} is told");
+        assert_eq!(found, in_force, "an old offset of partition {partition} is returned");
         self.read += 1;
     }
 
-    /// Whether a commit that took effect was its member's to make.
+    /// Checks that the member had the right to make a commit that took effect.
     fn is_entitled(&self, partition: i32, value: i64, after: &Groups, now: Now, settings: &Settings) {
         let attempt = &self.attempts[&self.by_offset[&value]];
         assert!(attempt.offsets.contains(&(partition, value)), "{value} was meant for another partition");
         let seen = Coordinator::new(0, now, after, settings.clone()).describe(after, GROUP);
         let seen = seen.expect("a group with offsets is known");
         if attempt.generation < 0 {
-            assert_eq!(seen.state, GroupState::Empty, "G5: a commit of nobody while the group has members");
+            assert_eq!(
+                seen.state,
+                GroupState::Empty,
+                "a commit without a member took effect while the group has members"
+            );
             return;
         }
         let newest = self.told.last_key_value().map_or(-1, |(generation, _)| *generation);
         assert!(
             attempt.generation >= newest,
-            "G4: a commit of generation {} took effect after generation {newest} was told",
+            "a commit of generation {} took effect after generation {newest} was told",
             attempt.generation
         );
         assert!(
             seen.members.iter().any(|it| it.member_id == attempt.member_id),
-            "G4: a commit of {}, which is no member, took effect",
+            "a commit of {}, which is no member, took effect",
             attempt.member_id
         );
-        assert_ne!(seen.state, GroupState::CompletingRebalance, "G4: nobody owns anything yet");
+        assert_ne!(seen.state, GroupState::CompletingRebalance, "a commit took effect before the assignment");
     }
 
     /// A coordinator answers, one that `leads` or one that was deposed.
@@ -125,8 +129,8 @@ impl Oracle {
         }
     }
 
-    /// Generations count up, and each is formed once, whoever coordinates. One that was deposed may still tell of the
-    /// generation it knows, also if nobody had heard of that before: its members' commits are fenced when applied.
+    /// Generations count up, and each is formed once, across coordinators. A deposed one may still report the
+    /// generation it knows, also if no member had seen it before: its members' commits are fenced when applied.
     fn joined(&mut self, joined: &Joined, leads: bool) {
         let generation = joined.generation;
         if leads
@@ -168,18 +172,18 @@ impl Oracle {
             // Another of the same entry may have come right after it, also an older one that was held up on its way.
             let is_there = self.just_changed.contains(&partition)
                 || self.in_force.get(&partition).is_some_and(|it| it.range(offset..).next().is_some());
-            assert!(is_there, "G15: offset {offset} of partition {partition} is acknowledged, and nowhere");
+            assert!(is_there, "offset {offset} of partition {partition} is acknowledged, and nowhere");
         }
     }
 }
 
-/// Offsets stay unless nobody has needed them for long: the group has no members.
+/// Offsets expire only while the group has no members.
 fn may_expire(partition: i32, before: &Groups, now: Now, settings: &Settings) {
     let seen = Coordinator::new(0, now, before, settings.clone()).describe(before, GROUP);
     let state = seen.expect("a group with offsets is known").state;
     assert_eq!(
         state,
         GroupState::Empty,
-        "G6: the offset of partition {partition} is gone, and its group is in use"
+        "the offset of partition {partition} is gone, and its group is in use"
     );
 }

@@ -14,7 +14,7 @@ impl World {
         if self.second.is_some() {
             self.heal();
         }
-        while self.offices.len() > 1 {
+        while self.terms.len() > 1 {
             self.depose();
         }
         self.members.iter_mut().for_each(Member::lose_patience);
@@ -27,7 +27,7 @@ impl World {
                     self.go_on(at);
                 }
             }
-            while !self.network.is_empty() || self.offices.last().is_some_and(|it| !it.proposed.is_empty()) {
+            while !self.network.is_empty() || self.terms.last().is_some_and(|it| !it.proposed.is_empty()) {
                 self.deliver();
                 match &self.second {
                     Some(_) => self.pass(1),

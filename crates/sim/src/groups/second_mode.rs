@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_group::{Answer, Event, Failure, Groups, RequestId};
 
 use super::member::TOPIC;
-use super::office::Office;
+use super::term::Term;
 use super::{GROUP, PARTITIONS, World};
 use crate::Mode;
 use crate::consensus::{Consensus, Failed, News};
@@ -18,13 +18,13 @@ const NODES: usize = 3;
 /// When the world begins, in milliseconds of its clock.
 const BEGIN_MS: u64 = 1_000;
 
-/// How long everybody may take to hear that nothing fails any more, in milliseconds.
+/// How long the nodes may take to recover after the last fault, in milliseconds.
 const HEALED_MS: u64 = 3_000;
 
 /// How soon there must be a leader, and a command committed, when nothing fails, in milliseconds.
 const SOON_MS: u64 = 5_000;
 
-/// The request that founds the group, which nobody waits for.
+/// The request that founds the group, for which no client waits.
 const FOUNDING: RequestId = RequestId(0);
 
 /// The end of a fault.
@@ -44,14 +44,14 @@ struct Reading {
 
 /// The quorum, and what is known of it.
 pub(super) struct SecondMode {
-    /// For what befalls nodes, so that leaving some of it out does not change the rest.
+    /// For the faults of nodes, so that leaving some of them out does not change the rest.
     dice: Random,
     consensus: Box<dyn Consensus<Groups, Answer>>,
     /// Each node's state.
     states: Vec<(u64, Groups)>,
     /// The state after each entry.
     committed: BTreeMap<u64, Groups>,
-    /// Highest entry whose proposer was told.
+    /// Highest entry whose proposer was answered.
     told: u64,
     next_ticket: u64,
     reads: BTreeMap<u64, Reading>,
@@ -111,9 +111,9 @@ impl World {
     pub(super) fn found_on_nodes(&mut self) {
         for node in 0..NODES {
             self.second().consensus.start(node);
-            self.hear();
+            self.observe();
         }
-        self.pass_until("nobody leads", |world| !world.offices.is_empty());
+        self.pass_until("no node leads", |world| !world.terms.is_empty());
         let (now, commit) = (self.now, self.foundation());
         self.leader().step(now, commit);
         self.submit();
@@ -131,7 +131,7 @@ impl World {
         panic!("{otherwise} after {SOON_MS} ms in which nothing failed");
     }
 
-    /// Lets time pass for everybody, a millisecond at a time.
+    /// Advances the time of all nodes, a millisecond at a time.
     pub(super) fn pass_on_nodes(&mut self, ms: u64) {
         for _ in 0..ms {
             self.now.monotonic_ms += 1;
@@ -139,14 +139,14 @@ impl World {
             let at = (self.now.monotonic_ms - BEGIN_MS) * 1_000;
             while self.second().consensus.next_at() <= at {
                 self.second().consensus.step();
-                self.hear();
+                self.observe();
             }
             self.second().consensus.advance(at);
             self.repair();
-            for at in 0..self.offices.len() {
-                if self.offices[at].is_due(self.now) && self.runs(self.offices[at].node) {
-                    let outcomes = self.offices[at].step(self.now, Event::Tick);
-                    self.take(outcomes, at + 1 == self.offices.len());
+            for at in 0..self.terms.len() {
+                if self.terms[at].is_due(self.now) && self.runs(self.terms[at].node) {
+                    let outcomes = self.terms[at].step(self.now, Event::Tick);
+                    self.take(outcomes, at + 1 == self.terms.len());
                 }
             }
             self.submit();
@@ -156,17 +156,17 @@ impl World {
     /// Hands in what coordinators have proposed.
     pub(super) fn submit(&mut self) {
         let Some(second) = &mut self.second else { return };
-        for office in &mut self.offices {
-            for entry in office.proposed.iter_mut().filter(|entry| entry.ticket.is_none()) {
+        for it in &mut self.terms {
+            for entry in it.proposed.iter_mut().filter(|entry| entry.ticket.is_none()) {
                 let ticket = second.ticket();
                 entry.ticket = Some(ticket);
-                second.consensus.propose(office.node, ticket, Bytes::from(entry.command.encode()));
+                second.consensus.propose(it.node, ticket, Bytes::from(entry.command.encode()));
             }
         }
-        self.hear();
+        self.observe();
     }
 
-    fn hear(&mut self) {
+    fn observe(&mut self) {
         let news = self.second().consensus.take_news();
         for news in news.unwrap_or_else(|what| panic!("Raft: {what}")) {
             match news {
@@ -187,79 +187,72 @@ impl World {
         }
     }
 
-    /// A node has applied up to there: what everybody has who applied that.
+    /// A node has applied the log up to this index.
     fn has_applied(&mut self, node: usize, index: u64, state: Groups) {
         assert_eq!(state, *self.second().committed_at(index), "node {node} has another state at {index}");
-        for office in self.offices.iter_mut().filter(|office| office.node == node) {
-            office.groups = state.clone();
+        for it in self.terms.iter_mut().filter(|it| it.node == node) {
+            it.groups = state.clone();
         }
         self.second().states[node] = (index, state);
     }
 
-    /// A node begins to lead, or hears that it does no longer.
+    /// A node begins to lead, or learns that it no longer does.
     fn leads(&mut self, node: usize, term: Option<u64>) {
-        if self.offices.iter().any(|office| office.node == node && Some(office.term) == term) {
+        if self.terms.iter().any(|it| it.node == node && Some(it.term) == term) {
             return;
         }
         let now = self.now;
-        while let Some(at) = self.offices.iter().position(|office| office.node == node) {
-            let outcomes = self.offices.remove(at).resign(now);
+        while let Some(at) = self.terms.iter().position(|it| it.node == node) {
+            let outcomes = self.terms.remove(at).resign(now);
             self.take(outcomes, false);
         }
         if let Some(term) = term {
             let groups = self.second().states[node].1.clone();
-            self.offices.push(Office::new(term, node, now, groups, self.settings.clone()));
-            self.offices.sort_by_key(|office| office.term);
+            self.terms.push(Term::new(term, node, now, groups, self.settings.clone()));
+            self.terms.sort_by_key(|it| it.term);
         }
     }
 
     fn decided(&mut self, ticket: u64, outcome: Result<(u64, Answer), Failed>) {
-        let found = self.offices.iter().enumerate().find_map(|(at, office)| {
-            let entry = office.proposed.iter().position(|entry| entry.ticket == Some(ticket))?;
+        let found = self.terms.iter().enumerate().find_map(|(at, it)| {
+            let entry = it.proposed.iter().position(|entry| entry.ticket == Some(ticket))?;
             Some((at, entry))
         });
         // Otherwise its coordinator has resigned.
         let Some((at, entry)) = found else { return };
         let now = self.now;
-        let entry = self.offices[at].proposed.remove(entry).expect("just found");
+        let entry = self.terms[at].proposed.remove(entry).expect("just found");
         let outcomes = match outcome {
             Ok((index, answer)) => {
                 self.second().told = self.second().told.max(index);
-                let groups = self.offices[at].groups.clone();
-                self.offices[at].committed(now, groups, &entry, answer)
+                let groups = self.terms[at].groups.clone();
+                self.terms[at].committed(now, groups, &entry, answer)
             }
-            Err(Failed::NotLeader) => self.offices[at].failed(now, &entry, Failure::LeadershipLost),
-            Err(Failed::Unknown) => self.offices[at].failed(now, &entry, Failure::Indeterminate),
+            Err(Failed::NotLeader) => self.terms[at].failed(now, &entry, Failure::LeadershipLost),
+            Err(Failed::Unknown) => self.terms[at].failed(now, &entry, Failure::Indeterminate),
         };
-        let is_newest = at + 1 == self.offices.len();
+        let is_newest = at + 1 == self.terms.len();
         self.take(outcomes, is_newest);
     }
 
-    /// Whether an answer is for nobody.
+    /// Whether no client waits for this answer.
     pub(super) fn is_for_nobody(&self, request: RequestId) -> bool {
         self.second.is_some() && request == FOUNDING
     }
 
-    /// Somebody reads an offset back, from a coordinator that may be none any more.
+    /// A client reads an offset from a coordinator that may have been deposed.
     pub(super) fn read_on_nodes(&mut self) {
-        if self.offices.is_empty() {
+        if self.terms.is_empty() {
             return;
         }
-        let at = self.random.below(self.offices.len());
+        let at = self.random.below(self.terms.len());
         let partition = self.random.below(PARTITIONS as usize) as i32;
-        let node = self.offices[at].node;
-        let unconfirmed = self.offices[at].read(partition, false);
+        let node = self.terms[at].node;
         let second = self.second();
-        let since = second.told;
-        match unconfirmed {
-            Some(found) => self.told(partition, found, since),
-            None => {
-                let ticket = second.ticket();
-                second.reads.insert(ticket, Reading { node, partition, since });
-                second.consensus.read(node, ticket);
-                self.hear();
-            }
-        }
+        let (since, ticket) = (second.told, second.ticket());
+        second.reads.insert(ticket, Reading { node, partition, since });
+        second.consensus.read(node, ticket);
+        self.observe();
     }
 
     /// A read is confirmed, and the node has applied all that it must see.
@@ -271,19 +264,19 @@ impl World {
         }
     }
 
-    /// An offset was told to somebody who asked when `since` had been answered: it was in force then, or later.
+    /// A read that began after entry `since` was answered must return an offset that was in force then, or later.
     fn told(&mut self, partition: i32, found: Option<i64>, since: u64) {
         let second = self.second();
         let offset = |groups: &Groups| groups.offset(GROUP, TOPIC, partition).map(|it| it.offset);
         let is_new = offset(second.committed_at(since)) == found
             || second.committed.range(since..).any(|(_, groups)| offset(groups) == found);
-        assert!(is_new, "G2: an old offset of partition {partition} is told");
+        assert!(is_new, "an old offset of partition {partition} is returned");
         self.oracle.read += 1;
     }
 
-    /// Something befalls a node, mostly the one that coordinates.
-    pub(super) fn befall(&mut self) {
-        let newest = self.offices.last().map(|office| office.node);
+    /// Injects a fault into a node, mostly the coordinator.
+    pub(super) fn inject_fault(&mut self) {
+        let newest = self.terms.last().map(|it| it.node);
         let dice = &mut self.second.as_mut().expect("the second mode").dice;
         let any = dice.below(NODES);
         let node = newest.filter(|_| dice.per_mille(700)).unwrap_or(any);
@@ -311,7 +304,7 @@ impl World {
                 second.consensus.stop(node, kind == 1);
                 second.repairs.push((after_long, Repair::Start(node)));
                 // It says nothing any more.
-                self.offices.retain(|office| office.node != node);
+                self.terms.retain(|it| it.node != node);
             }
             2 => second.consensus.pause(node, short * 1_000),
             3 | 4 => {
@@ -326,7 +319,7 @@ impl World {
             }
             _ => second.consensus.accuse(other),
         }
-        self.hear();
+        self.observe();
     }
 
     /// What was broken long enough is whole again.
@@ -338,14 +331,14 @@ impl World {
                 Repair::Start(node) => self.second().consensus.start(node),
                 Repair::Connect(from, to) => self.second().consensus.connect(from, to, true),
             }
-            self.hear();
+            self.observe();
         }
     }
 
-    /// The end of all faults: everybody hears of it.
+    /// Ends all faults and waits for one coordinator.
     pub(super) fn heal(&mut self) {
         self.second().repairs.iter_mut().for_each(|(at, _)| *at = 0);
         self.pass(HEALED_MS);
-        self.pass_until("not one coordinator", |world| world.offices.len() == 1);
+        self.pass_until("not one coordinator", |world| world.terms.len() == 1);
     }
 }

@@ -223,14 +223,14 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         match event {
             Event::Tick { node, life } if self.nodes[node].life == life => {
                 self.queue.push(at + TICK_US, Event::Tick { node, life });
-                self.turn(node);
+                self.poll_node(node);
             }
             Event::Write { node, life } if self.nodes[node].life == life => {
                 self.nodes[node].is_writing = false;
                 if let Some(process) = &self.nodes[node].process {
                     process.write();
                 }
-                self.turn(node);
+                self.poll_node(node);
             }
             Event::Resume { node, life } if self.nodes[node].life == life => self.resume(node),
             Event::LosePower { node, life } if self.nodes[node].life == life => {
@@ -243,7 +243,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
             Event::Deliver(sent) => self.deliver(sent),
             Event::GiveUp(broken) => {
                 for node in self.wire.give_up(&broken) {
-                    self.turn(node);
+                    self.poll_node(node);
                 }
             }
         }
@@ -254,7 +254,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
     }
 
     /// Lets a node do what it can do at this moment.
-    fn turn(&mut self, node: usize) {
+    fn poll_node(&mut self, node: usize) {
         let now = self.now;
         let it = &mut self.nodes[node];
         if it.is_paused {
@@ -316,12 +316,12 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         self.mix(self.now ^ (from as u64) << 56 ^ (to as u64) << 48);
         self.note(|| format!("{sent:?}"));
         self.nodes[to].process.as_ref().expect("just looked").receive(sent);
-        self.turn(to);
+        self.poll_node(to);
     }
 
     /// Looks at what a node has done.
     fn judge(&mut self, node: usize) -> Result<(), String> {
-        let applied = std::mem::take(&mut *self.applied.lock().expect("nobody panics with it"));
+        let applied = std::mem::take(&mut *self.applied.lock().expect("no panic while the lock is held"));
         for (node, index, command) in applied {
             self.mix(index << 8 ^ node as u64);
             self.oracle.applied(node, index, &command)?;
@@ -342,7 +342,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         if stood.1 != stands.1 && stands.1.is_self {
             self.note(|| format!("node {node} leads in term {}", stands.1.term));
         }
-        let finished = std::mem::take(&mut *self.finished.lock().expect("nobody panics with it"));
+        let finished = std::mem::take(&mut *self.finished.lock().expect("no panic while the lock is held"));
         for finished in finished {
             match finished {
                 Finished::Read { ticket, before, index } => {
@@ -366,13 +366,13 @@ impl<A: Send + Sync + 'static> Cluster<A> {
 }
 
 /// A state machine whose commands the oracle sees.
-struct Told<A> {
+struct Observed<A> {
     node: usize,
     machine: Box<dyn StateMachine<Answer = A>>,
     applied: Arc<Mutex<Vec<(usize, u64, Bytes)>>>,
 }
 
-impl<A: Send + Sync + 'static> StateMachine for Told<A> {
+impl<A: Send + Sync + 'static> StateMachine for Observed<A> {
     type Answer = A;
 
     fn restore(&mut self, pairs: &mut dyn Iterator<Item = (Bytes, Bytes)>) -> Result<(), Unreadable> {
@@ -381,7 +381,7 @@ impl<A: Send + Sync + 'static> StateMachine for Told<A> {
 
     fn apply(&mut self, index: u64, command: &Bytes, changes: &mut Changes) -> Result<A, Unreadable> {
         let applied = (self.node, index, command.clone());
-        self.applied.lock().expect("nobody panics with it").push(applied);
+        self.applied.lock().expect("no panic while the lock is held").push(applied);
         self.machine.apply(index, command, changes)
     }
 

@@ -106,7 +106,7 @@ impl StateMachine for Machine {
     fn applied(&mut self, _index: u64) {
         let image = self.state.image();
         let view = (image.index(), image.next_producer_id());
-        self.views.lock().expect("nobody panics with it").insert(self.node, view);
+        self.views.lock().expect("no panic while the lock is held").insert(self.node, view);
     }
 }
 
@@ -204,17 +204,17 @@ impl World {
             Some(at) if at < self.cluster.next_at() => {
                 let (at, event) = self.queue.pop().expect("just seen");
                 self.cluster.advance(at);
-                self.befall(event);
+                self.inject_fault(event);
             }
             _ => self.cluster.step(),
         }
         for news in self.cluster.take_news()? {
-            self.hear(news)?;
+            self.observe(news)?;
         }
         Ok(())
     }
 
-    fn hear(&mut self, news: News<Outcome>) -> Result<(), String> {
+    fn observe(&mut self, news: News<Outcome>) -> Result<(), String> {
         let News::Proposed { ticket, outcome } = news else { return Ok(()) };
         let first = self.asked.remove(&ticket).expect("it was asked");
         let Ok(applied) = outcome else { return Ok(()) };
@@ -224,7 +224,7 @@ impl World {
         Ok(())
     }
 
-    fn befall(&mut self, event: Event) {
+    fn inject_fault(&mut self, event: Event) {
         match event {
             Event::Ask => self.ask(),
             Event::Members => self.change_members(),
@@ -250,7 +250,7 @@ impl World {
         if reads {
             return self.cluster.read(node, self.next_ticket);
         }
-        let view = self.views.lock().expect("nobody panics with it").get(&node).copied();
+        let view = self.views.lock().expect("no panic while the lock is held").get(&node).copied();
         let (decided_at, first) = view.unwrap_or_default();
         let records = vec![Record::ProducerIdsAllocated(ProducerIdsAllocated { next: first + BLOCK })];
         self.asked.insert(self.next_ticket, first);
@@ -264,23 +264,23 @@ impl World {
         self.push(pace, Event::Members);
         let nodes = self.cluster.len();
         let Some(leader) = (0..nodes).find(|node| self.cluster.leader(*node).is_self) else { return };
-        let everybody: BTreeSet<usize> = (0..nodes).collect();
+        let all_nodes: BTreeSet<usize> = (0..nodes).collect();
         if self.is_healing || !self.members_change {
-            if self.cluster.voters(leader) != everybody {
-                self.cluster.change_voters(leader, &everybody, true);
+            if self.cluster.voters(leader) != all_nodes {
+                self.cluster.change_voters(leader, &all_nodes, true);
             }
             return;
         }
         if self.dice.per_mille(200) {
-            let heir = self.dice.below(nodes);
-            if self.happens(|| format!("node {leader} is asked to hand over to {heir}")) {
-                self.cluster.transfer(leader, heir);
+            let successor = self.dice.below(nodes);
+            if self.happens(|| format!("node {leader} is asked to hand over to {successor}")) {
+                self.cluster.transfer(leader, successor);
             }
             return;
         }
         let share = self.dice.range(300, 1_000);
         let mut voters: BTreeSet<usize> =
-            everybody.into_iter().filter(|_| self.dice.per_mille(share)).collect();
+            all_nodes.into_iter().filter(|_| self.dice.per_mille(share)).collect();
         voters.insert(leader);
         let others_stay = self.dice.per_mille(500);
         let what = || format!("node {leader} is asked for the voters {voters:?}, others stay: {others_stay}");

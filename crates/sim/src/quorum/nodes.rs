@@ -103,7 +103,7 @@ struct Machine<R: Replica> {
 
 impl<R: Replica> Machine<R> {
     fn tell(&self, news: News<R::View, R::Answer>) {
-        self.notes.lock().expect("nobody panics with it").push(news);
+        self.notes.lock().expect("no panic while the lock is held").push(news);
     }
 
     fn tell_if_restored(&mut self, index: u64) {
@@ -162,7 +162,7 @@ where
 
     fn take_news(&mut self) -> Result<Vec<News<R::View, R::Answer>>, String> {
         let moved = self.cluster.take_news()?;
-        let mut news = std::mem::take(&mut *self.notes.lock().expect("nobody panics with it"));
+        let mut news = std::mem::take(&mut *self.notes.lock().expect("no panic while the lock is held"));
         for moved in moved {
             news.push(match moved {
                 cluster::News::Moved { node } => {

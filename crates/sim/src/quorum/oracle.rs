@@ -35,7 +35,9 @@ impl Oracle {
     pub(super) fn applied(&mut self, node: usize, index: u64, command: &Bytes) -> Result<(), String> {
         let known = self.log.entry(index).or_insert_with(|| command.clone());
         if known != command {
-            return Err(format!("node {node} applies another command at {index} than somebody before it"));
+            return Err(format!(
+                "node {node} applies another command at {index} than another node before it"
+            ));
         }
         match self.promised.get(&index) {
             Some(promised) if promised != command => {

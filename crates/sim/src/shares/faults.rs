@@ -1,4 +1,4 @@
-//! What befalls the share group.
+//! Faults of the share group.
 
 use milena_group::{ChangeShareOffsets, Coordinator, Event, Failure, RequestId, Settings};
 
@@ -9,7 +9,7 @@ const MOST_CLIENTS: usize = 5;
 const MOST_PARTITIONS: usize = 4;
 
 impl SharesWorld {
-    pub(super) fn befall(&mut self) {
+    pub(super) fn inject_fault(&mut self) {
         let client = (!self.clients.is_empty()).then(|| self.random.below(self.clients.len()));
         let partition = self.random.below(self.logs.len());
         match (self.random.below(1_000), client) {

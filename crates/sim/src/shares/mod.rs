@@ -139,7 +139,7 @@ impl SharesWorld {
             self.step(Event::Tick);
             if self.is_rough {
                 self.produce();
-                self.befall();
+                self.inject_fault();
             }
             (0..self.clients.len()).for_each(|at| self.run_client(at));
             (0..self.tenures.len()).for_each(|at| self.run_tenure(at));

@@ -19,7 +19,7 @@ type Owed = (u64, RecordId);
 pub(super) struct Ledger {
     /// Holder and deadline, by window and offset.
     pub locks: BTreeMap<(usize, i64), (String, u64)>,
-    /// The member has heard that its acceptance is stored.
+    /// The member was told that its acceptance is stored.
     pub confirmed: BTreeSet<Owed>,
     pub dead_letters: BTreeSet<Owed>,
     /// The holder has accepted it, or has rejected it where there is no dead letter queue.
@@ -117,7 +117,7 @@ impl SharesWorld {
         match answer.as_ref().map_err(|it| it.refusal) {
             Ok(update) => {
                 let stored = self.groups.describe_share_group(GROUP).map_or(0, |it| it.assignment_epoch);
-                assert!(update.member_epoch <= stored, "a member hears of an epoch that is not in the log");
+                assert!(update.member_epoch <= stored, "a member is sent an epoch that is not in the log");
                 let has_start = |(topic, index): &_| self.groups.share_start(GROUP, *topic, *index).is_some();
                 assert!(
                     update.assignment.iter().flatten().all(has_start),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_txn::{ProducerIdAndEpoch, Refusal};
 
-use super::message::{Call, Failure, Heard, Place, Produce, Request, Unit};
+use super::message::{Call, CallResult, Failure, Place, Produce, Request, Unit};
 use crate::random::Random;
 
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub(super) struct Client {
 }
 
 /// What a client learns that the oracles want to know.
-pub(super) enum Learnt {
+pub(super) enum Observation {
     Nothing,
     /// A batch was acknowledged.
     Stored(Produce),
@@ -154,10 +154,10 @@ impl Client {
     }
 
     /// An answer arrives; returns what it means, or `None` if the client does not wait for it.
-    pub(super) fn hear(&mut self, number: u64, heard: Heard) -> Option<Learnt> {
+    pub(super) fn observe(&mut self, number: u64, result: CallResult) -> Option<Observation> {
         let request = self.waiting.take_if(|it| it.number == number && !self.is_dead)?;
         let abort = vec![Step::End { commit: false }];
-        match (heard, &request.call) {
+        match (result, &request.call) {
             (Err(Failure::Again | Failure::Refused(Refusal::NeedsProducerId)), _) => {
                 self.waiting = Some(request);
             }
@@ -171,15 +171,15 @@ impl Client {
                 if self.is_new {
                     self.producer = producer;
                 }
-                return Some(Learnt::Ended { commit: *commit });
+                return Some(Observation::Ended { commit: *commit });
             }
-            (Ok(_), Call::Produce(produce)) => return Some(Learnt::Stored(*produce)),
+            (Ok(_), Call::Produce(produce)) => return Some(Observation::Stored(*produce)),
             (Ok(_), _) => {}
             // An old client that cannot go on starts again.
             (Err(_), _) if !self.is_new => self.is_dead = true,
             (Err(Failure::Refused(Refusal::InvalidTxnState)), Call::End { commit: false, .. }) => {
                 self.is_dead = true;
-                return Some(Learnt::AbortRefused);
+                return Some(Observation::AbortRefused);
             }
             (Err(Failure::Refused(Refusal::TransactionAbortable) | Failure::Broken), _) => self.plan = abort,
             (Err(_), Call::Produce(_) | Call::Offsets { .. }) => {
@@ -188,6 +188,6 @@ impl Client {
             }
             (Err(_), _) => self.is_dead = true,
         }
-        Some(Learnt::Nothing)
+        Some(Observation::Nothing)
     }
 }

@@ -72,8 +72,8 @@ impl Coordinator {
 
 impl World {
     pub(super) fn coordinate(&mut self, request: Request) {
-        let heard = self.decide(&request);
-        self.reply(&request, heard.map_err(Failure::Refused));
+        let result = self.decide(&request);
+        self.reply(&request, result.map_err(Failure::Refused));
     }
 
     fn decide(&mut self, request: &Request) -> Result<Option<ProducerIdAndEpoch>, Refusal> {

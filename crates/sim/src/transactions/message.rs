@@ -77,7 +77,7 @@ pub(super) struct Marker {
 }
 
 /// The response to a client: a refusal, or its new producer id and epoch if they change.
-pub(super) type Heard = Result<Option<ProducerIdAndEpoch>, Failure>;
+pub(super) type CallResult = Result<Option<ProducerIdAndEpoch>, Failure>;
 
 /// Why a client's call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub(super) enum Message {
     Reply {
         client: usize,
         number: u64,
-        heard: Heard,
+        result: CallResult,
     },
     Enlist(Enlist),
     Enlisted(Enlist, Result<(), Refusal>),

@@ -1,7 +1,7 @@
 //! Transactions, from clients over the coordinator to replicated partitions and back to readers.
 //!
-//! The decisions are the product's: `txn` for the coordinator, `partition` for what leaders and followers know of
-//! producers. The network delays, repeats and loses; copies of messages arrive very late. Coordinators and leaders
+//! The decisions are the product's: `txn` for the coordinator, `replica` for leaders and followers. The network
+//! delays, repeats and loses; copies of messages arrive very late. Coordinators and leaders
 //! change, clients retry, time out and leave zombies behind, topics are deleted. Half of the seeds begin shortly before
 //! the epochs are used up.
 //!
@@ -22,7 +22,7 @@ use milena_txn::{Command, EndTransaction, InitProducerId, ProducerIdAndEpoch, To
 
 use crate::promise::broken_promise;
 use crate::random::Random;
-use client::{Client, Learnt};
+use client::{Client, Observation};
 use coordinator::Coordinator;
 use message::{Call, Failure, Marker, Message, Place, Produce, Request, Unit};
 use oracle::Oracle;
@@ -217,7 +217,7 @@ impl World {
     fn receive(&mut self, message: Message) {
         match message {
             Message::Request(request) => self.serve(request),
-            Message::Reply { client, number, heard } => self.hear(client, number, heard),
+            Message::Reply { client, number, result } => self.observe(client, number, result),
             Message::Enlist(enlist) => self.enlist(enlist),
             Message::Enlisted(enlist, outcome) => {
                 let partition = &self.partitions[&enlist.produce.place];
@@ -250,15 +250,15 @@ impl World {
         }
     }
 
-    fn hear(&mut self, client: usize, number: u64, heard: message::Heard) {
+    fn observe(&mut self, client: usize, number: u64, result: message::CallResult) {
         let it = &mut self.clients[client];
         let (unit, is_new) = (it.unit, it.is_new);
-        match it.hear(number, heard) {
+        match it.observe(number, result) {
             None => return,
-            Some(Learnt::Nothing) => {}
-            Some(Learnt::Stored(produce)) => self.stored.push(produce),
-            Some(Learnt::Ended { commit }) => self.oracle.told(unit, commit),
-            Some(Learnt::AbortRefused) => panic!("the client of {unit:?} may not abort it"),
+            Some(Observation::Nothing) => {}
+            Some(Observation::Stored(produce)) => self.stored.push(produce),
+            Some(Observation::Ended { commit }) => self.oracle.told(unit, commit),
+            Some(Observation::AbortRefused) => panic!("the client of {unit:?} may not abort it"),
         }
         if !is_new && self.clients[client].waiting.is_none() {
             // Old clients' messages must not outlive their call, because their protocol has no protection against that.
@@ -275,8 +275,8 @@ impl World {
         }
     }
 
-    fn reply(&mut self, request: &Request, heard: message::Heard) {
-        self.send(Message::Reply { client: request.client, number: request.number, heard });
+    fn reply(&mut self, request: &Request, result: message::CallResult) {
+        self.send(Message::Reply { client: request.client, number: request.number, result });
     }
 
     fn produce(&mut self, request: Request, produce: Produce, guard: Option<milena_partition::Guard>) {

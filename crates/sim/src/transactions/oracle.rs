@@ -55,7 +55,7 @@ impl Oracle {
         let first = *story.outcome.get_or_insert(commit);
         assert_eq!(first, commit, "{unit:?} is torn");
         if commit {
-            assert!(story.asked.contains(&true), "{unit:?} commits and nobody asked for it");
+            assert!(story.asked.contains(&true), "{unit:?} commits although no client asked for that");
             self.committed += 1;
         } else {
             assert!(story.was_cut || story.asked.contains(&false), "{unit:?} aborts without a reason");
@@ -95,7 +95,7 @@ impl Oracle {
         if let (true, Some(unit)) = (was_open, self.units.get(&key)) {
             let story = self.stories.entry(*unit).or_default();
             let has_reason = story.asked.contains(&decision) || (!decision && story.was_cut);
-            assert!(has_reason, "{unit:?} is decided as {decision} and nobody asked for it");
+            assert!(has_reason, "{unit:?} is decided as {decision} although no client asked for that");
         }
     }
 

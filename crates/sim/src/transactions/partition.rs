@@ -1,37 +1,50 @@
-//! A replicated partition as far as transactions go: logs, what each replica knows of producers, a high watermark.
+//! A partition on three of the product's replicas, as far as transactions go.
 //!
-//! Replication is assumed correct here; the partition simulation tests it. A leader change loses the records that the
-//! new leader had not fetched, and all state is derived from the log.
+//! All replicas stay in sync and their messages arrive at once; the simulation of partitions tests the rest. A leader
+//! change loses the records that the new leader had not fetched.
 
-use milena_bugs::{Bug, is_on};
-use milena_partition::{
-    Guard, MarkerAddress, MarkerFence, MarkerVerdict, Producers, SequenceRefusal, SequenceVerdict,
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use milena_config::{BrokerConfig, TopicConfig};
+use milena_log::fs::MemoryFs;
+use milena_log::{Storage, TopicId};
+use milena_partition::{Guard, Leadership, MarkerAddress, MarkerFence};
+use milena_records::{
+    BatchBuilder, BatchHeader, BatchRecords, Compression, ControlRecord, LeaderEpoch, Offset, ProducerEpoch,
+    ProducerId, StoredBatch, TransactionResult,
 };
-use milena_records::{BatchHeader, Offset, ProducerEpoch, ProducerId, TransactionResult};
+use milena_replica::{
+    Acks, Appended, FetchFrom, FetchRead, FollowStep, Follower, FollowerRead, MarkerRefusal, Now,
+    PositionResult, Read, RecoveredLog, Replica, WaitingAcks,
+};
 use milena_txn::{ProducerIdAndEpoch, Refusal, TransactionVersion};
+use milena_wire::ErrorCode;
 
 use super::message::{Failure, Marker, Produce, Request, Unit};
 use crate::random::Random;
 
-const REPLICAS: usize = 3;
+const REPLICAS: [i32; 3] = [0, 1, 2];
 
+/// Time plays no part in a partition here.
+const NOW: Now = Now { unix_ms: 0, monotonic_ms: 0 };
+
+/// Bytes of about three batches.
+const RESPONSE_BYTES: usize = 250;
+
+/// A batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Entry {
+struct Entry {
     producer: ProducerIdAndEpoch,
-    leader_epoch: i32,
+    leader_epoch: LeaderEpoch,
     kind: Kind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Kind {
     Data { sequence: i32, unit: Unit },
-    Marker { commit: bool, coordinator_epoch: i32 },
-}
-
-#[derive(Debug, Default)]
-struct Replica {
-    log: Vec<Entry>,
-    producers: Producers,
+    Marker { commit: bool },
 }
 
 /// A request that waits for the high watermark.
@@ -46,9 +59,9 @@ pub(super) struct Partition {
     replicas: Vec<Replica>,
     leader: usize,
     pub(super) leader_epoch: i32,
-    high_watermark: usize,
-    /// With the log end that must be replicated.
-    waiting: Vec<(usize, Waiter)>,
+    /// The leader's log, as read back from its files; each batch has one offset.
+    entries: Vec<Entry>,
+    waiting: WaitingAcks<Waiter>,
     pub(super) is_deleted: bool,
     /// How far a reader of committed data has come.
     read_to: usize,
@@ -65,227 +78,196 @@ pub(super) enum Taken {
 
 impl Default for Partition {
     fn default() -> Self {
-        Self {
-            replicas: (0..REPLICAS).map(|_| Replica::default()).collect(),
+        let broker = BrokerConfig::new(Default::default()).expect("defaults are acceptable");
+        let config = Arc::new(TopicConfig::resolve(&Default::default(), &broker));
+        let replica = |broker| {
+            let storage = Storage::new(Arc::new(MemoryFs::new()), 16);
+            let log =
+                RecoveredLog::create(&storage, Path::new("/topic-0"), TopicId([1; 16]), &config, NOW.unix_ms);
+            Replica::new(broker, Arc::clone(&config), log.expect("the file system is empty"))
+        };
+        let mut partition = Self {
+            replicas: REPLICAS.map(replica).into(),
             leader: 0,
             leader_epoch: 0,
-            high_watermark: 0,
-            waiting: Vec::new(),
+            entries: Vec::new(),
+            waiting: WaitingAcks::default(),
             is_deleted: false,
             read_to: 0,
-        }
-    }
-}
-
-impl Entry {
-    fn header(&self, offset: usize) -> BatchHeader {
-        const TRANSACTIONAL: i16 = 0x10;
-        const CONTROL: i16 = 0x20;
-        let (attributes, base_sequence) = match self.kind {
-            Kind::Data { sequence, .. } => (TRANSACTIONAL, sequence),
-            Kind::Marker { .. } => (TRANSACTIONAL | CONTROL, -1),
         };
-        BatchHeader {
-            base_offset: Offset(offset as i64),
-            batch_length: 100,
-            partition_leader_epoch: milena_records::LeaderEpoch(self.leader_epoch),
-            magic: 2,
-            crc: 0,
-            attributes,
-            last_offset_delta: 0,
-            base_timestamp: 0,
-            max_timestamp: 0,
-            producer_id: ProducerId(self.producer.producer_id),
-            producer_epoch: ProducerEpoch(self.producer.epoch),
-            base_sequence,
-            record_count: 1,
-        }
+        partition.apply_roles();
+        partition
     }
-}
-
-impl Replica {
-    fn append(&mut self, entry: Entry) {
-        let header = entry.header(self.log.len());
-        match entry.kind {
-            Kind::Data { .. } => self.producers.record(&header),
-            Kind::Marker { commit, coordinator_epoch } => {
-                self.producers.record_marker(&header, result(commit), coordinator_epoch);
-            }
-        }
-        self.log.push(entry);
-    }
-
-    fn replayed(log: &[Entry]) -> Self {
-        let mut replica = Self::default();
-        log.iter().for_each(|entry| replica.append(*entry));
-        replica
-    }
-}
-
-fn result(commit: bool) -> TransactionResult {
-    if commit { TransactionResult::Commit } else { TransactionResult::Abort }
 }
 
 impl Partition {
-    fn lead(&mut self) -> &mut Replica {
-        &mut self.replicas[self.leader]
-    }
-
     /// A batch arrives, or comes back from the coordinator with its guard.
     pub(super) fn produce(&mut self, request: &Request, produce: Produce, guard: Option<Guard>) -> Taken {
-        let kind = Kind::Data { sequence: produce.sequence, unit: produce.unit };
-        let entry = Entry { producer: produce.producer, leader_epoch: self.leader_epoch, kind };
-        let leader = self.lead();
-        let header = entry.header(leader.log.len());
-        let end = match leader.producers.check(&header) {
-            Err(SequenceRefusal::FencedEpoch { .. }) => {
-                return Taken::Failed(Failure::Refused(Refusal::ProducerFenced));
+        let ProducerIdAndEpoch { producer_id, epoch } = produce.producer;
+        let mut batch = BatchBuilder::new(Compression::None)
+            .producer(ProducerId(producer_id), ProducerEpoch(epoch), produce.sequence)
+            .transactional();
+        batch.push(NOW.unix_ms, None, Some(&produce.unit.0.to_be_bytes()), &[]);
+        let (batch, leader) = (batch.build(), &mut self.replicas[self.leader]);
+        if guard.is_none()
+            && let Some(guard) = leader.verify(&batch.header(), produce.adds, NOW)
+        {
+            return Taken::Ask(guard);
+        }
+        let batch = leader.admit(batch.to_bytes(), Acks::All, NOW).and_then(|it| it.validate(true));
+        let appended = batch.and_then(|batch| leader.append(batch, guard.or(Some(Guard::UNASKED)), NOW));
+        match appended.map_err(|refusal| refusal.code()) {
+            Ok(appended) => {
+                self.wait(&appended, Waiter::Client(request.clone()));
+                Taken::Waits
             }
-            Err(_) => return Taken::Failed(Failure::Broken),
-            Ok(SequenceVerdict::Duplicate(known)) => known.last_offset.0 as usize + 1,
-            Ok(SequenceVerdict::Accept) => {
-                if guard.is_none()
-                    && !is_on(Bug::T2)
-                    && let Some(guard) = leader.producers.verify(&header, produce.adds, 0)
-                {
-                    return Taken::Ask(guard);
-                }
-                if leader.producers.check_transaction(&header, guard).is_err() {
-                    return Taken::Failed(Failure::Broken);
-                }
-                leader.append(entry);
-                leader.log.len()
-            }
-        };
-        self.waiting.push((end, Waiter::Client(request.clone())));
-        Taken::Waits
+            Err(ErrorCode::InvalidProducerEpoch) => Taken::Failed(Failure::Refused(Refusal::ProducerFenced)),
+            Err(_) => Taken::Failed(Failure::Broken),
+        }
     }
 
     /// Handles a marker. Returns it if the coordinator can be answered at once because nothing is left to do.
     pub(super) fn mark(&mut self, marker: Marker) -> Option<Marker> {
-        let coordinator_epoch = marker.term as i32;
-        let leader_epoch = self.leader_epoch;
-        if marker.leader_epoch != leader_epoch && !is_on(Bug::T13) {
-            return None;
-        }
-        let address = MarkerAddress {
-            sequence: marker.sequence,
-            leader_epoch: milena_records::LeaderEpoch(leader_epoch),
-        };
-        let leader = self.lead();
+        let address =
+            MarkerAddress { sequence: marker.sequence, leader_epoch: LeaderEpoch(marker.leader_epoch) };
         let asked = milena_partition::Marker {
             producer_id: ProducerId(marker.producer.producer_id),
             producer_epoch: ProducerEpoch(marker.producer.epoch),
-            coordinator_epoch,
-            result: result(marker.commit),
+            coordinator_epoch: marker.term as i32,
+            result: if marker.commit { TransactionResult::Commit } else { TransactionResult::Abort },
             transaction_version: match marker.version {
                 TransactionVersion::V0 => 0,
                 TransactionVersion::V2 => 2,
             },
         };
-        let verdict = match leader.producers.is_late(&asked, &address) {
-            true => Ok(MarkerVerdict::AlreadyWritten),
-            false => leader.producers.check_marker(&asked),
-        };
-        match verdict {
-            Err(MarkerFence::CoordinatorEpoch { .. }) => return None,
-            Err(MarkerFence::ProducerEpoch { .. }) => return Some(marker),
-            Ok(MarkerVerdict::AlreadyWritten) => {}
-            Ok(MarkerVerdict::Append) => {
-                let kind = Kind::Marker { commit: marker.commit, coordinator_epoch };
-                leader.append(Entry { producer: marker.producer, leader_epoch, kind });
-                leader.producers.marker_written(&asked);
+        match self.replicas[self.leader].append_marker(&asked, Some(&address), NOW) {
+            Ok(appended) if !appended.needs_replicas() => {
+                self.read_back();
+                return Some(marker);
             }
+            Ok(appended) => self.wait(&appended, Waiter::Coordinator(marker)),
+            Err(MarkerRefusal::Fenced(MarkerFence::ProducerEpoch { .. })) => return Some(marker),
+            Err(_) => {}
         }
-        leader.producers.ended(asked.producer_id, &address);
-        let end = leader.log.len();
-        self.waiting.push((end, Waiter::Coordinator(marker)));
         None
     }
 
-    /// Followers fetch entries. Returns the waiters that the high watermark releases.
+    /// Followers fetch a few batches, or `all`. Returns the waiters that the high watermark releases.
     pub(super) fn replicate(&mut self, random: &mut Random, all: bool) -> Vec<Waiter> {
-        for at in 0..REPLICAS {
-            let missing = self.replicas[self.leader].log.len() - self.replicas[at].log.len();
-            let count = if all { missing } else { random.below(missing + 1) };
-            let from = self.replicas[at].log.len();
-            for offset in from..from + count {
-                let entry = self.replicas[self.leader].log[offset];
-                self.replicas[at].append(entry);
-            }
+        for follower in 0..REPLICAS.len() {
+            let rounds = if all { usize::MAX } else { random.below(4) };
+            (0..rounds).take_while(|_| self.fetch(follower)).for_each(drop);
         }
-        let least = self.replicas.iter().map(|it| it.log.len()).min().expect("has replicas");
-        self.high_watermark = self.high_watermark.max(least);
-        let high_watermark = self.high_watermark;
-        self.replicas.iter_mut().for_each(|it| it.producers.committed_to(Offset(high_watermark as i64)));
-        self.waiting.extract_if(.., |(end, _)| *end <= high_watermark).map(|(_, waiter)| waiter).collect()
+        let mut released = Vec::new();
+        self.waiting.settle(&self.replicas[self.leader], |waiter, code| {
+            assert_eq!(code, ErrorCode::None, "{waiter:?}");
+            released.push(waiter);
+        });
+        released
+    }
+
+    /// Passes one position to the leader and its response back. Returns whether the follower has a new position.
+    fn fetch(&mut self, at: usize) -> bool {
+        let Some(position) = self.replicas[at].position() else { return false };
+        let (follower, leader) =
+            (Follower { broker: at as i32, broker_epoch: 0 }, &mut self.replicas[self.leader]);
+        let response = match leader.take_position(&follower, &position, NOW) {
+            PositionResult::Accepted { .. } => FollowerRead::new(position, RESPONSE_BYTES).complete(leader),
+            PositionResult::Refused(response) => response,
+        };
+        self.replicas[at].follow(&response, NOW) != FollowStep::Wait
     }
 
     /// Elects a leader. Returns the waiters of the old leader.
     pub(super) fn elect(&mut self, random: &mut Random) -> Vec<Waiter> {
-        self.leader = random.below(REPLICAS);
+        let committed = self.replicas[self.leader].high_watermark().0 as usize;
+        self.leader = random.below(REPLICAS.len());
         self.leader_epoch += 1;
-        let log = self.replicas[self.leader].log.clone();
-        assert!(log.len() >= self.high_watermark, "the new leader lacks what was committed");
-        for replica in &mut self.replicas {
-            let common = replica.log.iter().zip(&log).take_while(|(a, b)| a == b).count();
-            if common < replica.log.len() {
-                *replica = Replica::replayed(&log[..common]);
-            }
+        self.apply_roles();
+        let before = std::mem::take(&mut self.entries);
+        self.read_back();
+        assert!(self.entries.starts_with(&before[..committed]), "the new leader lacks what was committed");
+        for producer in self.replicas[self.leader].producers() {
+            let is_open = producer.current_transaction_first_offset >= Offset::ZERO;
+            assert_eq!(
+                is_open,
+                self.open(producer.producer_id.0).is_some(),
+                "producers are not those of the log"
+            );
         }
-        let leader = &mut self.replicas[self.leader];
-        leader.producers.forget_verifications();
-        // A former follower's producer state must equal a replay of the log.
-        let replayed = Replica::replayed(&log);
-        assert_eq!(
-            leader.producers.entries(),
-            replayed.producers.entries(),
-            "producers are not those of the log"
-        );
-        std::mem::take(&mut self.waiting).into_iter().map(|(_, waiter)| waiter).collect()
+        self.waiting.drain().collect()
     }
 
-    /// First offset that is in an undecided transaction or not replicated.
-    fn last_stable_offset(&self) -> usize {
-        let high_watermark = Offset(self.high_watermark as i64);
-        let unstable = self.replicas[self.leader].producers.first_unstable_offset(high_watermark);
-        unstable.map_or(self.high_watermark, |it| (it.0 as usize).min(self.high_watermark))
+    fn apply_roles(&mut self) {
+        let leadership = Leadership {
+            leader: self.leader as i32,
+            leader_epoch: LeaderEpoch(self.leader_epoch),
+            partition_epoch: self.leader_epoch,
+            replicas: REPLICAS.into(),
+            isr: REPLICAS.into(),
+            elr: Vec::new(),
+            lost: Vec::new(),
+            min_insync_replicas: 2,
+            recovering: false,
+        };
+        for replica in &mut self.replicas {
+            replica.lead(leadership.clone(), NOW);
+        }
+    }
+
+    fn wait(&mut self, appended: &Appended, waiter: Waiter) {
+        self.read_back();
+        self.waiting.push(appended, waiter);
+    }
+
+    /// Adds the batches that the leader has written since the last call to `entries`.
+    fn read_back(&mut self) {
+        let log = self.replicas[self.leader].log();
+        while (self.entries.len() as i64) < log.log_end().0 {
+            let slice = log.read(Offset(self.entries.len() as i64), usize::MAX, log.log_end(), true);
+            self.entries.extend(decode(&slice.expect("the log is readable").bytes).map(|(_, entry)| entry));
+        }
     }
 
     /// Advances a `read_committed` consumer. Returns the transactions whose records it passes, and whether it sees
     /// them.
     pub(super) fn read(&mut self) -> Vec<(Unit, bool)> {
-        let end = self.last_stable_offset();
+        let from = FetchFrom {
+            offset: self.read_to as i64,
+            max_bytes: 1 << 20,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            from_follower: false,
+        };
+        let fetched = FetchRead::new(from, true, true).complete(&mut self.replicas[self.leader]);
+        let fetched = fetched.expect("the leader has what was read before");
         let mut read = Vec::new();
-        let from = self.read_to.min(end);
-        let log = &self.replicas[self.leader].log;
-        for (offset, entry) in log.iter().enumerate().take(end).skip(from) {
+        for (header, entry) in decode(&fetched.records) {
+            let offset = header.base_offset;
+            self.read_to = header.next_offset().0 as usize;
             let Kind::Data { unit, .. } = entry.kind else { continue };
-            let ends = |it: &&Entry| {
-                it.producer.producer_id == entry.producer.producer_id
-                    && matches!(it.kind, Kind::Marker { .. })
-            };
-            let marker = log[offset..self.high_watermark].iter().find(ends);
-            let Some(Entry { kind: Kind::Marker { commit, .. }, .. }) = marker else {
-                panic!("{unit:?} at {offset} is below the last stable offset {end} and has no marker");
-            };
-            read.push((unit, *commit));
+            let is_aborted = fetched.aborted.iter().any(|it| {
+                it.producer_id == header.producer_id && (it.first_offset..=it.last_offset).contains(&offset)
+            });
+            let later = self.entries[offset.0 as usize..fetched.high_watermark.0 as usize].iter();
+            let mut own = later.filter(|it| it.producer.producer_id == entry.producer.producer_id);
+            let marker = own.find(|it| matches!(it.kind, Kind::Marker { .. })).map(|it| it.kind);
+            assert_eq!(marker, Some(Kind::Marker { commit: !is_aborted }), "{unit:?} is read at {offset}");
+            read.push((unit, !is_aborted));
         }
-        self.read_to = self.read_to.max(end);
         read
     }
 
     /// Whether the record is below the high watermark.
     pub(super) fn has(&self, produce: Produce) -> bool {
         let kind = Kind::Data { sequence: produce.sequence, unit: produce.unit };
-        let log = &self.replicas[self.leader].log[..self.high_watermark];
-        log.iter().any(|it| it.producer == produce.producer && it.kind == kind)
+        let committed = &self.entries[..self.replicas[self.leader].high_watermark().0 as usize];
+        committed.iter().any(|it| it.producer == produce.producer && it.kind == kind)
     }
 
     /// A transaction of the producer that has no marker at the leader.
     pub(super) fn open(&self, producer_id: i64) -> Option<Unit> {
-        let of_it = |it: &&Entry| it.producer.producer_id == producer_id;
-        match self.replicas[self.leader].log.iter().rfind(of_it)?.kind {
+        match self.entries.iter().rfind(|it| it.producer.producer_id == producer_id)?.kind {
             Kind::Data { unit, .. } => Some(unit),
             Kind::Marker { .. } => None,
         }
@@ -293,7 +275,30 @@ impl Partition {
 
     /// Whether everything is replicated, decided and read.
     pub(super) fn is_at_rest(&self) -> bool {
-        let end = self.replicas[self.leader].log.len();
-        self.last_stable_offset() == end && self.read_to == end
+        self.read_to == self.entries.len()
     }
+}
+
+fn decode(batches: &Bytes) -> impl Iterator<Item = (BatchHeader, Entry)> {
+    milena_records::batches(batches).map(|batch| {
+        let (header, bytes) = batch.expect("a log returns whole batches");
+        let kind = match StoredBatch::received(&bytes).control() {
+            Some(ControlRecord::EndTransaction { result, .. }) => {
+                Kind::Marker { commit: result == TransactionResult::Commit }
+            }
+            _ => Kind::Data {
+                sequence: header.base_sequence,
+                unit: unit(&bytes).expect("the value is a unit"),
+            },
+        };
+        let producer =
+            ProducerIdAndEpoch { producer_id: header.producer_id.0, epoch: header.producer_epoch.0 };
+        (header, Entry { producer, leader_epoch: header.partition_leader_epoch, kind })
+    })
+}
+
+fn unit(batch: &Bytes) -> Option<Unit> {
+    let records = BatchRecords::open(batch, usize::MAX).ok()?;
+    let value = records.iter().next()?.ok()?.value?;
+    Some(Unit(u64::from_be_bytes(value[..].try_into().ok()?)))
 }

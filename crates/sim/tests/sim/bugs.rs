@@ -6,8 +6,8 @@ use milena_bugs::{Bug, with};
 use milena_metadata::election::PartitionChange;
 use milena_metadata::{BrokerId, Partition};
 use milena_partition::{
-    BatchVerdict, BrokerLife, EpochCache, EpochEnd, FollowerFetch, Judgement, Leadership, Lives, LogBounds,
-    Patience, Position, Producers, ReplicaState, Reply,
+    BatchVerdict, BrokerLife, EpochCache, EpochEnd, FollowerFetch, IsrLimits, Judgement, Leadership, Lives,
+    LogBounds, Position, Producers, ReplicaState, Reply,
 };
 use milena_records::{BatchHeader, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TransactionResult};
 use milena_sim::Mode;
@@ -19,35 +19,43 @@ const LIMIT: u64 = 150;
 #[test]
 fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
     let noticed = [
-        Bug::R1,
-        Bug::R2,
-        Bug::R5,
-        Bug::R6,
-        Bug::R8,
-        Bug::R13,
-        Bug::R14,
-        Bug::R15,
-        Bug::M1,
-        Bug::M2,
-        Bug::M3,
-        Bug::M4,
-        Bug::M6,
-        Bug::M20,
-        Bug::P1,
-        Bug::P3,
-        Bug::P6,
-        Bug::G1,
+        Bug::TruncateToHighWatermark,
+        Bug::SkipDivergenceCheck,
+        Bug::KeepEmptyEpoch,
+        Bug::SkipEpochFileSync,
+        Bug::ForgetLastFetchedEpoch,
+        Bug::KeepHighWatermarkOnStartOver,
+        Bug::JoinIsrByHighWatermark,
+        Bug::ReportLatestOffsetEarly,
+        Bug::IgnoreJoiningReplica,
+        Bug::ShrinkIsrBeforeCommit,
+        Bug::AddFencedBrokerToIsr,
+        Bug::ApplyStaleIsrChange,
+        Bug::CommitBelowMinIsr,
+        Bug::TrustLogAfterPowerLoss,
+        Bug::RememberOneBatch,
+        Bug::AckDuplicateBeforeReplication,
+        Bug::SkipProducersOnFollower,
+        Bug::AckInLaterLeaderEpoch,
     ];
-    // A replica that joins too early seldom leads before it has caught up.
-    let limit = |bug| if bug == Bug::R14 { 2 * LIMIT } else { LIMIT };
     let unnoticed: Vec<Bug> =
-        noticed.into_iter().filter(|bug| hunt(*bug, Mode::Model, limit(*bug), 100_000).is_none()).collect();
+        noticed.into_iter().filter(|bug| hunt(*bug, Mode::Model, LIMIT, 100_000).is_none()).collect();
     assert_eq!(unnoticed, []);
 }
 
 #[test]
 fn the_simulation_of_transactions_notices_mistakes_that_lost_transactions_elsewhere() {
-    let noticed = [Bug::T1, Bug::T2, Bug::T4, Bug::T5, Bug::T6, Bug::T7, Bug::T8, Bug::T10, Bug::T13];
+    let noticed = [
+        Bug::EndTxnWithoutEpochBump,
+        Bug::SkipTxnVerification,
+        Bug::MatchMarkersByIdOnly,
+        Bug::TakeRepeatedEndTxnForNew,
+        Bug::RefuseEmptyAbort,
+        Bug::KeepAddedPartitionsInMemory,
+        Bug::TimeOutLaterTxn,
+        Bug::KeepDecisionInMemory,
+        Bug::AcceptLateMarker,
+    ];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_transactions(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);
@@ -55,7 +63,17 @@ fn the_simulation_of_transactions_notices_mistakes_that_lost_transactions_elsewh
 
 #[test]
 fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [Bug::C1, Bug::C2, Bug::C3, Bug::C4, Bug::C5, Bug::C6, Bug::C7, Bug::C8, Bug::C9];
+    let noticed = [
+        Bug::AssignOwnedPartition,
+        Bug::RevokeWithoutAcknowledgement,
+        Bug::AcceptCommitOfEarlierEpoch,
+        Bug::AnswerHeartbeatBeforeCommit,
+        Bug::RefuseStaticRejoin,
+        Bug::ApplyStaleGroupChange,
+        Bug::AssignFromOlderMetadata,
+        Bug::FenceMemberAfterLostResponse,
+        Bug::DropClassicAssignments,
+    ];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_consumers(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);
@@ -63,7 +81,17 @@ fn the_simulation_of_consumer_groups_notices_each_rule_that_is_taken_back() {
 
 #[test]
 fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
-    let noticed = [Bug::S1, Bug::S2, Bug::S3, Bug::S4, Bug::S5, Bug::S6, Bug::S7, Bug::S8, Bug::S9];
+    let noticed = [
+        Bug::ConfirmShareAckBeforeStored,
+        Bug::AcceptWriteOfDeposedLeader,
+        Bug::MergeGapIntoNextRange,
+        Bug::AckRecordOfOtherMember,
+        Bug::ApplyLateShareWrite,
+        Bug::StartAddedPartitionAtLatest,
+        Bug::IgnoreDeliveryLimit,
+        Bug::KeepProgressOverLostRecords,
+        Bug::RotateBySessionEpoch,
+    ];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt_in_shares(*bug, LIMIT).is_none()).collect();
     assert_eq!(unnoticed, []);
@@ -71,16 +99,14 @@ fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
 
 #[test]
 fn the_simulation_of_groups_notices_a_commit_that_is_fenced_too_early() {
-    let found = hunt_in_groups(Bug::G4, Mode::Model, LIMIT).expect("it is noticed");
-    assert!(found.1.starts_with("G4"), "{found:?}");
+    let found = hunt_in_groups(Bug::FenceCommitOnlyWhenProposed, Mode::Model, LIMIT).expect("it is noticed");
+    assert!(found.1.contains("took effect"), "{found:?}");
 }
 
 #[test]
-fn the_simulation_of_groups_notices_offsets_that_are_acknowledged_told_or_expired_without_right() {
-    for (bug, row) in [(Bug::G1, "G15"), (Bug::G2, "G2"), (Bug::G6, "G6")] {
-        let found = hunt_in_groups(bug, Mode::Model, LIMIT).expect("it is noticed");
-        assert!(found.1.contains(row), "{found:?}");
-    }
+fn the_simulation_of_groups_notices_offsets_that_are_acknowledged_or_expired_without_right() {
+    let found = hunt_in_groups(Bug::ExpireOffsetsInUse, Mode::Model, LIMIT).expect("it is noticed");
+    assert!(found.1.contains("is in use"), "{found:?}");
 }
 
 /// A follower with offsets 0 to 9 in epochs 1, 2 and 5, which follows broker 1 in epoch 6.
@@ -119,21 +145,28 @@ fn judged(bug: Option<Bug>, reply: &Reply) -> Judgement {
 fn a_rule_decides_otherwise_when_it_is_taken_back() {
     let diverging = Reply::Diverging(EpochEnd { epoch: LeaderEpoch(2), end_offset: Offset(9) });
     assert_eq!(judged(None, &diverging), Judgement::Truncate { to: Offset(8) });
-    assert_eq!(judged(Some(Bug::R3), &diverging), Judgement::Truncate { to: Offset(9) });
+    assert_eq!(
+        judged(Some(Bug::TruncateToEndOfOtherEpoch), &diverging),
+        Judgement::Truncate { to: Offset(9) }
+    );
 
     let race = Reply::OutOfRange { log_start: Offset(0), log_end: Offset(30) };
     assert_eq!(judged(None, &race), Judgement::Retry);
-    assert_eq!(judged(Some(Bug::R11), &race), Judgement::StartOver { at: Offset(0) });
+    assert_eq!(judged(Some(Bug::StartOverWhenOutOfRange), &race), Judgement::StartOver { at: Offset(0) });
 
     let (mut replica, epochs) = follower();
     let asked: Position = replica.position(&epochs).expect("there is a leader");
     let later = || replica.accepts_batch(&asked, Offset(10), LeaderEpoch(7));
-    assert_eq!((later(), with(Some(Bug::R9), later)), (BatchVerdict::Leave, BatchVerdict::Append));
+    assert_eq!(
+        (later(), with(Some(Bug::AppendBatchOfLaterEpoch), later)),
+        (BatchVerdict::Leave, BatchVerdict::Append)
+    );
 
     replica.lead(led(8), 0);
     let reply = Reply::Batches { high_watermark: Offset(5), log_start: Offset(0) };
     assert_eq!(replica.judge_reply(&asked, &reply, &epochs), Judgement::Drop);
-    let taken = with(Some(Bug::R4), || replica.judge_reply(&asked, &reply, &epochs));
+    let taken =
+        with(Some(Bug::AcceptResponseOfEarlierEpoch), || replica.judge_reply(&asked, &reply, &epochs));
     assert_eq!(taken, Judgement::Append);
 }
 
@@ -156,21 +189,21 @@ fn a_leader_decides_otherwise_when_a_rule_is_taken_back() {
         leader
     };
     let fetched = || leader().follower_fetched(&fetch, 0, &EpochCache::default()).is_ok();
-    assert_eq!((fetched(), with(Some(Bug::R17), fetched)), (false, true));
+    assert_eq!((fetched(), with(Some(Bug::SkipFollowerEpochCheck), fetched)), (false, true));
 
     // It fetched as process 4, the metadata knows process 3: one of the two is gone.
     let joins = || {
         let mut leader = leader();
         let fetch = FollowerFetch { leader_epoch: LeaderEpoch(6), ..fetch };
         leader.follower_fetched(&fetch, 0, &EpochCache::default()).expect("the epoch fits");
-        leader.next_isr_change(0, &Patience::default()).is_some()
+        leader.next_isr_change(0, &IsrLimits::default()).is_some()
     };
-    assert_eq!((joins(), with(Some(Bug::M5), joins)), (false, true));
+    assert_eq!((joins(), with(Some(Bug::SkipBrokerEpochCheck), joins)), (false, true));
 
     let mut producers = Producers::default();
     producers.refused(&batch(0), 0);
     let overtakes = || producers.check(&batch(1)).is_ok();
-    assert_eq!((overtakes(), with(Some(Bug::P10), overtakes)), (false, true));
+    assert_eq!((overtakes(), with(Some(Bug::OvertakeRefusedBatch), overtakes)), (false, true));
 }
 
 /// A batch of one record of producer 1.
@@ -198,16 +231,16 @@ fn a_partition_opens_transactions_otherwise_when_a_rule_is_taken_back() {
     let transactional = BatchHeader { attributes: 1 << 4, ..batch(0) };
     let marker = BatchHeader { attributes: 0b11 << 4, base_sequence: -1, base_offset: Offset(1), ..batch(0) };
     let unasked = || Producers::default().check_transaction(&transactional, None).is_ok();
-    assert_eq!((unasked(), with(Some(Bug::T2), unasked)), (false, true));
+    assert_eq!((unasked(), with(Some(Bug::SkipTxnVerification), unasked)), (false, true));
 
-    // The coordinator said yes, then ended the transaction; its marker was here first.
+    // The coordinator verified the batch and then ended the transaction. Its marker arrives first.
     let late = || {
         let mut producers = Producers::default();
         let guard = producers.verify(&transactional, false, 0).expect("nothing is open");
         producers.record_marker(&marker, TransactionResult::Abort, 1);
         producers.check_transaction(&transactional, Some(guard)).is_ok()
     };
-    assert_eq!((late(), with(Some(Bug::T3), late)), (false, true));
+    assert_eq!((late(), with(Some(Bug::ReuseTxnVerification), late)), (false, true));
 
     let forgotten = || {
         let (mut producers, mut restored) = (Producers::default(), Producers::default());
@@ -215,7 +248,7 @@ fn a_partition_opens_transactions_otherwise_when_a_rule_is_taken_back() {
         restored.restore(&producers.entries());
         restored.first_unstable_offset(Offset(1)).is_none()
     };
-    assert_eq!((forgotten(), with(Some(Bug::T11), forgotten)), (false, true));
+    assert_eq!((forgotten(), with(Some(Bug::DropOpenTxnsFromSnapshot), forgotten)), (false, true));
 }
 
 /// The same at the controller.
@@ -234,12 +267,15 @@ fn a_controller_decides_otherwise_when_a_rule_is_taken_back() {
         let change = PartitionChange { min_insync_replicas: 2, ..PartitionChange::new(&before, &is_active) };
         change.build().expect("the minimum is another").elr
     };
-    assert_eq!((lowered(), with(Some(Bug::M8), lowered)), (ids(&[]), ids(&[2, 3])));
+    assert_eq!((lowered(), with(Some(Bug::KeepElrAfterMinIsrChange), lowered)), (ids(&[]), ids(&[2, 3])));
 
     // If broker 3 were assigned again before the leader saw either change, its old position would count.
     let dropped = || {
         let change = PartitionChange { replicas: ids(&[1, 2]), ..PartitionChange::new(&before, &is_active) };
         change.build().expect("the replicas are others").leader_epoch
     };
-    assert_eq!((dropped(), with(Some(Bug::M9), dropped)), (LeaderEpoch(1), LeaderEpoch(0)));
+    assert_eq!(
+        (dropped(), with(Some(Bug::KeepEpochWhenReplicaIsRemoved), dropped)),
+        (LeaderEpoch(1), LeaderEpoch(0))
+    );
 }

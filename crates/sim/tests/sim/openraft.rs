@@ -77,10 +77,19 @@ fn mistakes_of_the_quorum_are_noticed() {
 
     // An entry that is lost after it was counted shows in more than one way.
     let lost = ["given away twice", "applies another command", "no agreement"];
-    for (bug, how) in
-        [(Bug::F7, &["a read at"][..]), (Bug::F9, &lost), (Bug::F16, &["cannot read what it wrote"])]
-    {
+    for (bug, how) in [
+        (Bug::ReadByLease, &["a read at"][..]),
+        (Bug::AckEntryBeforeSync, &lost),
+        (Bug::SkipRaftLogSync, &["cannot read what it wrote"]),
+    ] {
         let (_, what) = hunt_in_quorum(bug, 300).unwrap_or_else(|| panic!("{bug:?} is not noticed"));
         assert!(how.iter().any(|how| what.contains(how)), "{bug:?}: {what}");
     }
+}
+
+#[cfg(feature = "bugs")]
+#[test]
+fn a_read_without_a_quorum_is_noticed() {
+    let found = milena_sim::hunt::hunt_in_groups(milena_bugs::Bug::ReadWithoutQuorum, Mode::Openraft, 80);
+    assert!(found.as_ref().is_some_and(|(_, what)| what.contains("an old offset")), "{found:?}");
 }

@@ -2,12 +2,14 @@
 
 use milena_sim::{Options, Plan, run};
 
-/// Seeds of a build, each of 100,000 events at least.
-const SEEDS: u64 = 500;
+/// Seeds of a build, each of 100,000 events at least: more under `tests/run --full`.
+fn seeds() -> u64 {
+    if std::env::var_os("MILENA_TEST_FULL").is_some() { 500 } else { 100 }
+}
 
 #[test]
 fn nothing_promised_is_broken_whatever_fails() {
-    for seed in 1..=SEEDS {
+    for seed in 1..=seeds() {
         let plan = Plan::of(seed, 100_000);
         let report = run(&plan, &Options::default());
         assert_eq!(

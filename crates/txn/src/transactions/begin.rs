@@ -117,7 +117,7 @@ impl Transactions {
         }
         add(&mut transaction);
         transaction.update_time_ms = now_ms;
-        if is_on(Bug::T7) {
+        if is_on(Bug::KeepAddedPartitionsInMemory) {
             self.set(transactional_id, transaction);
         } else {
             self.put(transactional_id, transaction, changes);

@@ -55,7 +55,7 @@ impl Transactions {
         let is_due = |it: &Transaction| {
             let named = it.sequence == command.sequence
                 && it.deadline_ms().is_some_and(|deadline| deadline < command.now_ms);
-            it.state == State::Ongoing && (named || is_on(Bug::T8))
+            it.state == State::Ongoing && (named || is_on(Bug::TimeOutLaterTxn))
         };
         let Some(known) = self.entries.get(&command.transactional_id).filter(|it| is_due(it)) else {
             return Answer::TimedOut(false).into();
@@ -95,7 +95,7 @@ impl Transactions {
             transaction.sequence = index;
             transaction.start_time_ms = Some(now_ms);
         }
-        if ending.version == TransactionVersion::V2 && !is_on(Bug::T1) {
+        if ending.version == TransactionVersion::V2 && !is_on(Bug::EndTxnWithoutEpochBump) {
             if transaction.producer.is_exhausted() {
                 transaction.next_producer_id = ending.fresh_producer_id;
             }
@@ -109,7 +109,7 @@ impl Transactions {
         if transaction.partitions.is_empty() {
             transaction.complete();
         }
-        if is_on(Bug::T10) && transaction.state.is_prepared() {
+        if is_on(Bug::KeepDecisionInMemory) && transaction.state.is_prepared() {
             self.set(transactional_id, transaction);
         } else {
             self.put(transactional_id, transaction, changes);
@@ -132,7 +132,8 @@ impl Transaction {
                 (false, _) => Err(Refusal::InvalidTxnState),
             };
         }
-        let takes_repeat_for_new = is_on(Bug::T5) && command.producer.bumped() == self.producer;
+        let takes_repeat_for_new =
+            is_on(Bug::TakeRepeatedEndTxnForNew) && command.producer.bumped() == self.producer;
         if !takes_repeat_for_new {
             self.check(command.producer)?;
         }
@@ -140,7 +141,7 @@ impl Transaction {
             State::Ongoing => {}
             // The client cannot know whether anything was added: its partitions are added by its records.
             State::Empty | State::CompleteCommit | State::CompleteAbort
-                if command.bumps && !command.commit && !is_on(Bug::T6) => {}
+                if command.bumps && !command.commit && !is_on(Bug::RefuseEmptyAbort) => {}
             State::Empty
             | State::CompleteCommit
             | State::CompleteAbort

@@ -66,7 +66,7 @@ impl Transactions {
     ) -> MarkersOutcome {
         let is_meant = |it: &Transaction| {
             let named = it.sequence == command.sequence && it.producer == command.producer;
-            it.state.is_prepared() && (named || is_on(Bug::T4))
+            it.state.is_prepared() && (named || is_on(Bug::MatchMarkersByIdOnly))
         };
         let Some(known) = self.entries.get(&command.transactional_id).filter(|it| is_meant(it)) else {
             return MarkersOutcome::Stale;

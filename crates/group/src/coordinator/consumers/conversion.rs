@@ -94,7 +94,9 @@ impl Turn<'_> {
             self.keep_as_target(group, &assignments);
         }
         // A cooperative member may still read a partition that it has reported and that is assigned to no member.
-        for (id, partitions) in assignments.into_iter().chain(reports).filter(|_| !is_on(Bug::C9)) {
+        for (id, partitions) in
+            assignments.into_iter().chain(reports).filter(|_| !is_on(Bug::DropClassicAssignments))
+        {
             let mut ownership = group.state.member(id).map(|it| it.ownership.clone()).unwrap_or_default();
             for partition in partitions.into_iter().filter(|it| group.state.owner(it).is_none()) {
                 ownership.assigned.insert(partition, classic.generation);

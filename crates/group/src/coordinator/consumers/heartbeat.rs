@@ -129,7 +129,7 @@ fn replaced(group: &ConsumerGroup, join: &ConsumerHeartbeat) -> Result<Option<St
     let Some(instance) = &join.instance_id else { return Ok(None) };
     let Some(holder) = group.static_member(instance) else { return Ok(None) };
     match group.member(holder) {
-        _ if holder == join.member_id && !is_on(Bug::C5) => Ok(None),
+        _ if holder == join.member_id && !is_on(Bug::RefuseStaticRejoin) => Ok(None),
         Some(it) if !it.ownership.is_paused && !it.is_classic() => Err(Refusal::UnreleasedInstanceId.because(format!(
             "group.instance.id {instance:.250} is in use by member {holder:.250} at {}; close that consumer, or wait until \
              its session has ended",
@@ -158,7 +158,10 @@ fn unfenced<'a>(
     }
     let owns = |it| member.ownership.owned_since(it).is_some();
     let epoch = group.epoch_of(member);
-    if sent < epoch && heartbeat.owned.as_ref().is_some_and(|it| it.iter().all(owns)) && !is_on(Bug::C8) {
+    if sent < epoch
+        && heartbeat.owned.as_ref().is_some_and(|it| it.iter().all(owns))
+        && !is_on(Bug::FenceMemberAfterLostResponse)
+    {
         return Ok(member);
     }
     let message =

@@ -347,7 +347,12 @@ impl Turn<'_> {
         if group.is_in_doubt && group.is_stored() {
             group.decisions();
         }
-        match group.next.as_mut().or(group.in_flight.as_mut()).filter(|_| !is_on(Bug::C4)) {
+        match group
+            .next
+            .as_mut()
+            .or(group.in_flight.as_mut())
+            .filter(|_| !is_on(Bug::AnswerHeartbeatBeforeCommit))
+        {
             Some(decisions) => decisions.replies.push((request, reply)),
             None => self.reply(request, reply),
         }

@@ -49,7 +49,7 @@ impl Turn<'_> {
     pub(super) fn is_catalog_behind(&self, group: &LiveConsumerGroup) -> bool {
         self.desk.catalog.index() < group.state.header.metadata_index
             && self.now.monotonic_ms < group.loaded_at + CATALOG_PATIENCE_MS
-            && !is_on(Bug::C7)
+            && !is_on(Bug::AssignFromOlderMetadata)
     }
 
     pub(super) fn resolve(&self, group: &mut LiveConsumerGroup) -> ResolvedSubscriptions {

@@ -15,11 +15,11 @@ async fn what_all_replicas_have_is_acknowledged_behind_what_is_waited_for_in_vai
         let replica = Arc::clone(&cluster.node(0).replica);
         let appended = replica.append(batch(&["a"]), Acks::All, true, None).unwrap();
         assert!(!appended.replicated);
-        PendingAck { replica, appended, acks: Acks::All }
+        PendingAck { replica, appended }
     };
     let batches = [append(&cut_off), append(&whole), append(&cut_off), append(&whole)];
     whole.settle().await;
-    let codes = wait_for_acks(&batches, Instant::now() + PATIENCE, std::future::ready(())).await;
+    let codes = wait_for_acks(&batches, Instant::now() + TIMEOUT, std::future::ready(())).await;
     let want = [ErrorCode::NotLeaderOrFollower, ErrorCode::None].repeat(2);
     assert_eq!(codes, want);
 }

@@ -27,7 +27,7 @@ async fn copied_in(side: &str, replica: &str, isr: &[i32], batches: usize, rate:
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(3 * PATIENCE, copied)
+    tokio::time::timeout(3 * TIMEOUT, copied)
         .await
         .unwrap_or_else(|_| panic!("{side} {replica} {isr:?} does not arrive"));
     began.elapsed()

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_records::Offset;
+use milena_replica::DeleteRefusal;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::{DeleteRefusal, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_wire::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,

@@ -11,11 +11,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use milena_metadata::BrokerId;
 use milena_partition::EpochRefusal;
 use milena_quotas::QuotaKind;
+use milena_replica::{FetchFrom, FetchRead, FetchRefusal, Fetched};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::{FetchFrom, FetchRefusal, Fetched, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_security::{Operation, ResourceType};
 use milena_server_common::settings::Settings;
 use milena_wire::fetch::{
@@ -86,8 +88,9 @@ pub(crate) fn start(context: Context<(Arc<Partitions>, Arc<Settings>)>, request:
     }
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
     let plan = FetchPlan::new(&context, request, quota);
-    let collected = plan.collect();
-    if max_wait.is_zero() || plan.is_satisfied_by(&collected) {
+    // A read that has to wait begins again in `wait`.
+    let collected = plan.collect().now_or_never();
+    if let Some(collected) = collected.filter(|it| max_wait.is_zero() || plan.is_satisfied_by(it)) {
         return plan.count(respond, &collected.response).now(collected.response);
     }
     Started::AfterEarlier(Box::pin(async move {
@@ -134,16 +137,16 @@ fn nearby(partitions: &Partitions, settings: &Settings, request: &FetchRequest) 
 
 /// Waits until the response has enough records or the time is over.
 async fn wait(plan: &FetchPlan, deadline: Instant) -> FetchResponse {
-    let parked = Parked::with(plan.replica().cloned());
+    let parked = Parked::with(plan.replicas().cloned());
     loop {
-        let collected = plan.collect();
+        let collected = plan.collect().await;
         if plan.is_satisfied_by(&collected) {
             return collected.response;
         }
         let time_over = tokio::time::sleep_until(deadline.into());
         tokio::select! {
             () = parked.woken() => {}
-            () = time_over => return plan.collect().response,
+            () = time_over => return plan.collect().await.response,
         }
     }
 }
@@ -197,7 +200,7 @@ impl FetchPlan {
         }
     }
 
-    fn replica(&self) -> impl Iterator<Item = &Arc<Replica>> {
+    fn replicas(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.topics.iter().flat_map(|topic| &topic.partitions).filter_map(|it| it.replica.as_ref().ok())
     }
 
@@ -229,7 +232,7 @@ impl FetchPlan {
     }
 
     /// Reads every partition once, in the order of the request.
-    fn collect(&self) -> Collected {
+    async fn collect(&self) -> Collected {
         let (mut bytes, mut urgent) = (0, false);
         // The limit may have become lower since the request arrived, because other clients do not read their responses.
         let max_bytes = self.max_bytes.min(self.partitions.fetch_max_bytes());
@@ -237,7 +240,7 @@ impl FetchPlan {
         for topic in &self.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for plan in &topic.partitions {
-                let mut data = self.read(topic, plan, max_bytes.saturating_sub(bytes), bytes == 0);
+                let mut data = self.read(topic, plan, max_bytes.saturating_sub(bytes), bytes == 0).await;
                 if data.error_code == ErrorCode::KafkaStorageError.code() && !self.knows_storage_errors {
                     data.error_code = ErrorCode::NotLeaderOrFollower.code();
                 }
@@ -290,7 +293,7 @@ impl FetchPlan {
         leaders.into_iter().filter_map(endpoint).collect()
     }
 
-    fn read(
+    async fn read(
         &self,
         topic: &TopicPlan,
         plan: &PartitionPlan,
@@ -299,7 +302,7 @@ impl FetchPlan {
     ) -> PartitionData {
         let replica = match &plan.replica {
             Ok(replica) => replica,
-            // Who may not read a topic learns nothing of it.
+            // A client that may not read a topic does not learn its leader.
             Err(code @ ErrorCode::TopicAuthorizationFailed) => return failed(plan.index, *code),
             Err(code) => return self.with_leader(topic, failed(plan.index, *code)),
         };
@@ -312,14 +315,14 @@ impl FetchPlan {
         {
             // No records: the client shall read them from the other replica.
             let from = FetchFrom { max_bytes: 0, ..from };
-            return match self.fetch(replica, &from, false) {
+            return match self.fetch(replica, &from, false).await {
                 Ok(fetched) => {
                     PartitionData { preferred_read_replica: nearest, ..self.succeeded(plan.index, fetched) }
                 }
                 Err(refusal) => self.refused(topic, plan.index, &refusal),
             };
         }
-        match self.fetch(replica, &from, at_least_one) {
+        match self.fetch(replica, &from, at_least_one).await {
             Ok(fetched) => self.succeeded(plan.index, fetched),
             Err(refusal) => self.refused(topic, plan.index, &refusal),
         }
@@ -328,13 +331,13 @@ impl FetchPlan {
     /// Reads a partition. A broker that may have been replaced as leader must not report an offset as out of range or
     /// truncated: the new leader may have it, and the client would reset its position and skip records. Returning old
     /// records is harmless.
-    fn fetch(
+    async fn fetch(
         &self,
         replica: &Replica,
         from: &FetchFrom,
         at_least_one: bool,
     ) -> Result<Fetched, FetchRefusal> {
-        let found = replica.fetch(from, self.read_committed, at_least_one);
+        let found = replica.read(FetchRead::new(*from, self.read_committed, at_least_one)).await;
         let sends_back = match &found {
             Ok(fetched) => fetched.diverging.is_some(),
             Err(refusal) => matches!(refusal, FetchRefusal::OutOfRange),

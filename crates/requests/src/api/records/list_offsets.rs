@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use milena_replica::{OffsetQuery, OffsetRead};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::OffsetQuery;
 use milena_wire::ErrorCode;
 use milena_wire::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -18,23 +18,27 @@ use milena_wire::list_offsets::{
 use crate::api::context::{Caller, Context};
 
 /// Handles each partition separately.
-pub(crate) fn answer(context: Context<Arc<Partitions>>, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn answer(
+    context: Context<Arc<Partitions>>,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let partitions = &context.parts;
     let read_committed = request.isolation_level == 1;
     let duplicates = duplicates(&request);
-    let topics = request.topics.into_iter().map(|topic| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
         let reference = TopicRef::Name(topic.name.clone());
-        let responses = topic.partitions.iter().map(|asked| {
-            let index = asked.partition_index;
-            if duplicates.contains(&(topic.name.to_string(), index)) {
-                return failed(index, ErrorCode::InvalidRequest);
-            }
-            one(partitions, &context, &reference, asked, read_committed)
-                .unwrap_or_else(|code| failed(index, code))
-        });
-        ListOffsetsTopicResponse { partitions: responses.collect(), name: topic.name }
-    });
-    ListOffsetsResponse { topics: topics.collect(), ..Default::default() }
+        let mut responses = Vec::with_capacity(topic.partitions.len());
+        for asked in &topic.partitions {
+            let found = match duplicates.contains(&(topic.name.to_string(), asked.partition_index)) {
+                true => Err(ErrorCode::InvalidRequest),
+                false => one(partitions, &context, &reference, asked, read_committed).await,
+            };
+            responses.push(found.unwrap_or_else(|code| failed(asked.partition_index, code)));
+        }
+        topics.push(ListOffsetsTopicResponse { partitions: responses, name: topic.name });
+    }
+    ListOffsetsResponse { topics, ..Default::default() }
 }
 
 /// Partitions that occur more than once: each occurrence is refused.
@@ -47,7 +51,7 @@ fn duplicates(request: &ListOffsetsRequest) -> HashSet<(String, i32)> {
     named.filter(|partition| !seen.insert(partition.clone())).collect()
 }
 
-fn one(
+async fn one(
     partitions: &Partitions,
     caller: &Caller,
     topic: &TopicRef,
@@ -57,11 +61,13 @@ fn one(
     let replica = partitions.find(topic, asked.partition_index)?;
     let query = query(asked.timestamp, caller.version).ok_or(ErrorCode::UnsupportedVersion)?;
     // If another broker has taken over, old records are harmless, but an old end offset would make a consumer go back.
-    if query != OffsetQuery::Earliest && !partitions.may_lead() {
+    if !matches!(query, OffsetQuery::Earliest | OffsetQuery::EarliestLocal) && !partitions.may_lead() {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let found =
-        replica.find_offset(query, asked.current_leader_epoch, read_committed).map_err(|refusal| {
+    let found = replica
+        .read(OffsetRead::new(query, asked.current_leader_epoch, read_committed))
+        .await
+        .map_err(|refusal| {
             match refusal.code() {
                 // Clients know this code from version 5 on.
                 ErrorCode::OffsetNotAvailable if caller.version < 5 => ErrorCode::LeaderNotAvailable,
@@ -84,7 +90,7 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
         -1 => Some(OffsetQuery::Latest),
         -2 => Some(OffsetQuery::Earliest),
         -3 if version >= 7 => Some(OffsetQuery::MaxTimestamp),
-        -4 if version >= 8 => Some(OffsetQuery::Earliest),
+        -4 if version >= 8 => Some(OffsetQuery::EarliestLocal),
         -5 if version >= 9 => Some(OffsetQuery::LatestTiered),
         -6 if version >= 11 => Some(OffsetQuery::LatestTiered),
         _ => None,

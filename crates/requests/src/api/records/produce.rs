@@ -11,13 +11,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use milena_coordinators::transactions::{Support, TxnVerifier};
 use milena_disk::SpaceLevel;
 use milena_metadata::BrokerId;
 use milena_partition::Guard;
 use milena_quotas::QuotaKind;
+use milena_records::BatchHeader;
+use milena_replica::{Acks, Appended, ProduceRefusal};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::{Acks, Appended, PendingAck, ProduceRefusal, Replica, wait_for_acks};
+use milena_replica_manager::replica::{PendingAck, Replica, wait_for_acks};
 use milena_security::{Operation, ResourceType};
 use milena_server_common::settings::Settings;
 use milena_wire::produce::{
@@ -48,6 +51,18 @@ struct PendingAcks {
     /// Position of each batch in the response.
     places: Vec<Place>,
     batches: Vec<PendingAck>,
+}
+
+/// Appends the batches of one request.
+struct Appender<'a> {
+    partitions: &'a Partitions,
+    caller: &'a Caller,
+    /// `None` if the request's value is invalid.
+    acks: Option<Acks>,
+    guards: &'a Guards,
+    parked: PendingAcks,
+    /// Whether a disk that was written to is nearly full.
+    is_scarce: bool,
 }
 
 /// Position of a partition in a response: index of its topic, and its index within the topic.
@@ -134,24 +149,17 @@ fn append(
     let acks = Acks::from_wire(request.acks);
     let quota = context.quota(QuotaKind::ProducerByteRate);
     let over_quota = quota.map_or(Duration::ZERO, |quota| quota.spend(size(&request) as f64));
-    let (mut parked, mut is_scarce) = (PendingAcks::default(), false);
-    let mut responses = Vec::with_capacity(request.topic_data.len());
-    for topic in request.topic_data {
-        let at = responses.len();
-        let guard_of = |partition| guards.of(at, partition);
-        responses.push(append_topic(
-            partitions,
-            context,
-            acks,
-            topic,
-            guard_of,
-            &mut is_scarce,
-            |partition, batch| {
-                parked.places.push((at, partition));
-                parked.batches.push(batch);
-            },
-        ));
-    }
+    let mut appender = Appender {
+        partitions,
+        caller: context,
+        acks,
+        guards,
+        parked: PendingAcks::default(),
+        is_scarce: false,
+    };
+    let topics = request.topic_data.into_iter().enumerate();
+    let responses = topics.map(|(at, topic)| appender.append_topic(at, topic)).collect();
+    let Appender { parked, is_scarce, .. } = appender;
     let respond =
         respond.throttled(if is_scarce { THROTTLE_TIME } else { Duration::ZERO }).throttled(over_quota);
     let mut response = ProduceResponse { responses, ..Default::default() };
@@ -177,7 +185,7 @@ fn append(
                 for ((place, batch), code) in places.into_iter().zip(&batches).zip(codes) {
                     let slot = &mut response.responses[place.0].partition_responses[place.1];
                     match code {
-                        ErrorCode::None if batch.needs_replicas() => drop(replicated.insert(place)),
+                        ErrorCode::None if batch.appended.needs_replicas() => drop(replicated.insert(place)),
                         ErrorCode::None => {}
                         code => *slot = failed(slot.index, code, None),
                     }
@@ -248,82 +256,80 @@ fn is_retried(code: ErrorCode) -> bool {
     )
 }
 
-fn append_topic(
-    partitions: &Partitions,
-    caller: &Caller,
-    acks: Option<Acks>,
-    topic: TopicProduceData,
-    guard_of: impl Fn(usize) -> Result<Guard, ErrorCode>,
-    is_scarce: &mut bool,
-    mut park: impl FnMut(usize, PendingAck),
-) -> TopicProduceResponse {
-    let reference =
-        if caller.version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) };
-    if !may_write(caller, &topic) {
-        let refused = |it: &PartitionProduceData| failed(it.index, ErrorCode::TopicAuthorizationFailed, None);
-        return TopicProduceResponse {
-            partition_responses: topic.partition_data.iter().map(refused).collect(),
-            name: topic.name,
-            topic_id: topic.topic_id,
-        };
+impl Appender<'_> {
+    fn append_topic(&mut self, at: usize, topic: TopicProduceData) -> TopicProduceResponse {
+        let may_write = may_write(self.caller, &topic);
+        let TopicProduceData { name, topic_id, partition_data } = topic;
+        let reference =
+            if self.caller.version >= 13 { TopicRef::Id(topic_id) } else { TopicRef::Name(name.clone()) };
+        let responses = partition_data.into_iter().enumerate().map(|(place, data)| match self.acks {
+            _ if !may_write => failed(data.index, ErrorCode::TopicAuthorizationFailed, None),
+            None => failed(data.index, ErrorCode::InvalidRequiredAcks, None),
+            Some(acks) => self.append_partition(&reference, (at, place), data, acks),
+        });
+        TopicProduceResponse { partition_responses: responses.collect(), name, topic_id }
     }
-    let zstd_allowed = caller.version >= 7;
-    let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
-    for (place, data) in topic.partition_data.into_iter().enumerate() {
-        let index = data.index;
+
+    fn append_partition(
+        &mut self,
+        topic: &TopicRef,
+        place: Place,
+        data: PartitionProduceData,
+        acks: Acks,
+    ) -> PartitionProduceResponse {
+        let (partitions, index) = (self.partitions, data.index);
         let batch = data.records.map(Records::into_bytes).unwrap_or_default();
-        let response = match acks {
-            None => failed(index, ErrorCode::InvalidRequiredAcks, None),
-            Some(acks) => match (find(partitions, caller, &reference, index), guard_of(place)) {
-                (Err(code), _) => {
-                    partitions.missed(&reference, index, &batch);
-                    with_leader(partitions, &reference, failed(index, code, None))
-                }
-                (Ok(replica), _) if replica.disk_space() == SpaceLevel::Full => {
-                    replica.record_refused_bytes(&batch);
-                    failed(index, ErrorCode::KafkaStorageError, Some(DISK_FULL.to_owned()))
-                }
-                (Ok(replica), _) if !partitions.may_lead() => {
-                    replica.record_refused_bytes(&batch);
-                    let response = failed(index, ErrorCode::NotLeaderOrFollower, None);
-                    // While the metadata shows this broker as the leader, no other one is known.
-                    match replica.is_leader() {
-                        true => response,
-                        false => with_leader(partitions, &reference, response),
-                    }
-                }
-                (Ok(replica), Err(code)) => {
-                    if is_retried(code) {
-                        replica.record_refused_bytes(&batch);
-                    }
-                    failed(index, code, None)
-                }
-                (Ok(replica), Ok(guard)) => {
-                    *is_scarce |= replica.disk_space() == SpaceLevel::Scarce;
-                    let bytes = batch.len() as u64;
-                    // A transaction is only as durable as its least durable batch.
-                    let acks = if milena_records::looks_transactional(&batch) { Acks::All } else { acks };
-                    let acks = replica.acks_in_force(acks);
-                    let outcome = replica.append(batch, acks, zstd_allowed, Some(guard));
-                    let appended = outcome.as_ref().ok().map(|it| (it.records(), bytes));
-                    partitions.traffic.produced(appended);
-                    replica.traffic.produced(appended);
-                    match outcome {
-                        Ok(appended) => {
-                            let response = succeeded(index, &appended);
-                            if appended.must_flush || (acks == Acks::All && !appended.replicated) {
-                                park(place, PendingAck { replica, appended, acks });
-                            }
-                            response
-                        }
-                        Err(refusal) => refused(index, &replica, refusal),
-                    }
-                }
-            },
+        let replica = match find(partitions, self.caller, topic, index) {
+            Ok(replica) => replica,
+            Err(code) => {
+                partitions.will_be_retried(topic, index, &batch);
+                return with_leader(partitions, topic, failed(index, code, None));
+            }
         };
-        partition_responses.push(response);
+        let space = replica.disk_space();
+        let response = match self.guards.of(place.0, place.1) {
+            _ if space == SpaceLevel::Full => {
+                failed(index, ErrorCode::KafkaStorageError, Some(DISK_FULL.to_owned()))
+            }
+            _ if !partitions.may_lead() => {
+                let response = failed(index, ErrorCode::NotLeaderOrFollower, None);
+                // While the metadata shows this broker as the leader, no other one is known.
+                if replica.is_leader() { response } else { with_leader(partitions, topic, response) }
+            }
+            Err(code) if is_retried(code) => failed(index, code, None),
+            Err(code) => return failed(index, code, None),
+            Ok(guard) => {
+                self.is_scarce |= space == SpaceLevel::Scarce;
+                return self.append_batch(replica, place, batch, acks, guard);
+            }
+        };
+        replica.will_be_retried(BatchHeader::parse(&batch).ok().as_ref());
+        response
     }
-    TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses }
+
+    fn append_batch(
+        &mut self,
+        replica: Arc<Replica>,
+        place: Place,
+        batch: Bytes,
+        acks: Acks,
+        guard: Guard,
+    ) -> PartitionProduceResponse {
+        let (index, bytes, zstd_allowed) = (replica.index, batch.len() as u64, self.caller.version >= 7);
+        let outcome = replica.append(batch, acks, zstd_allowed, Some(guard));
+        let counted = outcome.as_ref().ok().map(|it| (it.records(), bytes));
+        self.partitions.traffic.produced(counted);
+        replica.traffic.produced(counted);
+        let appended = match outcome {
+            Ok(appended) => appended,
+            Err(refusal) => return refused(index, &replica, refusal),
+        };
+        if appended.must_flush || appended.needs_replicas() {
+            self.parked.places.push(place);
+            self.parked.batches.push(PendingAck { replica, appended });
+        }
+        succeeded(index, &appended)
+    }
 }
 
 /// Whether the client may write to the topic. That an id is unknown is not a secret.
@@ -379,7 +385,7 @@ fn failed(index: i32, code: ErrorCode, message: Option<String>) -> PartitionProd
 }
 
 fn refused(index: i32, replica: &Replica, refusal: ProduceRefusal) -> PartitionProduceResponse {
-    let mut response = failed(index, replica.code_for(&refusal), refusal.message());
+    let mut response = failed(index, refusal.code(), refusal.message());
     if refusal.is_about_content() {
         response.log_start_offset = replica.log_start().0;
     }

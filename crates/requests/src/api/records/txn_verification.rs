@@ -137,7 +137,7 @@ impl Verification {
         let granted = self.asked.into_iter().zip(answers).map(|(asked, answer)| {
             if answer == Err(ErrorCode::NotEnoughReplicas) {
                 // The client sends this batch again; a later one must not be appended before it.
-                asked.replica.record_refused(&asked.header);
+                asked.replica.will_be_retried(Some(&asked.header));
             }
             (asked.place, answer.map(|()| asked.guard))
         });

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use milena_partition::Marker;
 use milena_records::{ProducerEpoch, ProducerId, TransactionResult};
+use milena_replica::Appended;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
-use milena_replica_manager::replica::{Acks, Appended, Replica};
+use milena_replica_manager::replica::Replica;
 use milena_wire::ErrorCode;
 use milena_wire::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -43,7 +44,7 @@ pub(crate) async fn answer(
     let markers = markers.map(|(at, marker)| append(partitions, at, marker, &mut parked)).collect();
     let mut response = WriteTxnMarkersResponse { markers };
     for it in parked {
-        let code = it.replica.settled(&it.appended, Acks::All, deadline).await;
+        let code = it.replica.settled(&it.appended, deadline).await;
         response.markers[it.marker].topics[it.topic].partitions[it.partition].error_code = code.code();
     }
     response

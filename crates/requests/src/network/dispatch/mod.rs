@@ -250,7 +250,7 @@ impl Dispatcher {
         match request {
             AnyRequest::Produce(it) => records::produce::start(context.with(s), it),
             AnyRequest::Fetch(it) => records::fetch::start(context.with(s), it),
-            AnyRequest::ListOffsets(it) => self.now(context, it, records::list_offsets::answer),
+            AnyRequest::ListOffsets(it) => self.concurrently(context, it, records::list_offsets::answer),
             AnyRequest::OffsetForLeaderEpoch(it) => {
                 self.now(context, it, records::offset_for_leader_epoch::answer)
             }

@@ -53,6 +53,9 @@ fn one(seed: u64, arguments: &Arguments) -> ExitCode {
     let options = Options { trace: arguments.trace, mode: arguments.mode };
     let report = run(&plan, &options);
     report.trace.iter().for_each(|line| println!("{line}"));
+    if let Some(violation) = &report.violation {
+        println!("seed={seed}: {}", violation.what);
+    }
     let again = run(&plan, &Options { trace: false, ..options });
     println!("{:?}", report.stats);
     println!("simulated {:.1} s, trace {:016x}", report.simulated_us as f64 / 1e6, report.trace_hash);

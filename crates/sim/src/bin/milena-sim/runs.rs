@@ -55,7 +55,8 @@ pub(crate) fn of_partitions(arguments: &Arguments) -> ExitCode {
         |seed, report| {
             stats.add(&report.stats);
             simulated_us += report.simulated_us;
-            if report.violation.is_some() {
+            if let Some(violation) = report.violation {
+                println!("seed={seed}: {}", violation.what);
                 failed.push(seed);
             }
         },

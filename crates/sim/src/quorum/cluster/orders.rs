@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_quorum::simulation::{Place, Process};
 use milena_quorum::{LeaderInfo, NodeId};
 
-use super::{Cluster, Event, Finished, REFUSED_US, TICK_US, Told};
+use super::{Cluster, Event, Finished, Observed, REFUSED_US, TICK_US};
 use crate::queue::Time;
 
 impl<A: Send + Sync + 'static> Cluster<A> {
@@ -15,7 +15,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         if self.nodes[node].process.is_some() {
             return;
         }
-        let machine = Told { node, machine: (self.machines)(node), applied: self.applied.clone() };
+        let machine = Observed { node, machine: (self.machines)(node), applied: self.applied.clone() };
         let it = &mut self.nodes[node];
         let place = Place {
             node,
@@ -37,7 +37,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         let after = self.random.range(1, TICK_US);
         self.queue.push(self.now + after, Event::Tick { node, life });
         self.note(|| format!("node {node} starts, life {life}"));
-        self.turn(node);
+        self.poll_node(node);
     }
 
     /// A process is killed, or the machine under it loses its power.
@@ -115,7 +115,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
                 // The node may have learnt of a new leader meanwhile.
                 let _ = group.leader_died(leader, NodeId(successor as u64)).await;
             });
-            self.turn(node);
+            self.poll_node(node);
         }
     }
 
@@ -138,9 +138,9 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         process.spawn(async move {
             let outcome = group.propose(command.clone()).await;
             let proposed = Finished::Proposed { ticket, before, command, outcome };
-            finished.lock().expect("nobody panics with it").push(proposed);
+            finished.lock().expect("no panic while the lock is held").push(proposed);
         });
-        self.turn(node);
+        self.poll_node(node);
     }
 
     /// Asks a node to make these the voters. As in a real cluster, new members join as learners first. Former voters
@@ -163,7 +163,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
                 false => group.change_voters(voters).await,
             };
         });
-        self.turn(node);
+        self.poll_node(node);
     }
 
     /// The voters, as far as a node knows.
@@ -198,7 +198,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         process.spawn(async move {
             let _ = group.transfer_leadership(NodeId(to as u64)).await;
         });
-        self.turn(node);
+        self.poll_node(node);
     }
 
     /// Asks a node for the index of a read; [`News::Read`] tells it, unless the node dies before.
@@ -208,8 +208,12 @@ impl<A: Send + Sync + 'static> Cluster<A> {
             (process.group().clone(), self.finished.clone(), self.oracle.answered());
         process.spawn(async move {
             let index = group.read_index().await.ok();
-            finished.lock().expect("nobody panics with it").push(Finished::Read { ticket, before, index });
+            finished.lock().expect("no panic while the lock is held").push(Finished::Read {
+                ticket,
+                before,
+                index,
+            });
         });
-        self.turn(node);
+        self.poll_node(node);
     }
 }

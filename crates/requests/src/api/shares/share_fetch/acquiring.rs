@@ -156,7 +156,7 @@ impl Acquiring {
                 slot.state = SlotState::Failed(ErrorCode::NotLeaderOrFollower);
             }
         }
-        if !self.has_enough(member) && !self.cannot_wait() {
+        if !self.has_enough(member).await && !self.cannot_wait() {
             return false;
         }
         for Slot { state, taken, .. } in &mut self.slots {
@@ -175,7 +175,7 @@ impl Acquiring {
     }
 
     /// Whether the logs have `min_bytes` for the group, or as many records as the response may take.
-    fn has_enough(&mut self, member: &MemberRequest) -> bool {
+    async fn has_enough(&mut self, member: &MemberRequest) -> bool {
         if self.min_bytes <= 1 {
             return true;
         }
@@ -183,7 +183,7 @@ impl Acquiring {
         for Slot { state, supply, taken, .. } in &mut self.slots {
             let SlotState::Open(partition) = state else { continue };
             if let Err(code) =
-                partition.measure(supply, &taken.acquisition, (bytes, records), &member.settings)
+                partition.measure(supply, &taken.acquisition, (bytes, records), &member.settings).await
             {
                 *state = SlotState::Failed(code);
             }

@@ -1,12 +1,10 @@
-//! A coordinator for one term, with what it has proposed and nobody has agreed on yet.
+//! A coordinator for one term, with its proposals that are not committed yet.
 
 use std::collections::VecDeque;
 
-use milena_bugs::{Bug, is_on};
 use milena_group::{
     Answer, Command, Coordinator, Effect, Event, Failure, Groups, Now, ProposalId, Reply, RequestId, Settings,
 };
-use milena_state::Changes;
 
 use super::GROUP;
 use super::member::TOPIC;
@@ -18,14 +16,14 @@ pub(super) type Outcomes = Vec<(RequestId, Reply)>;
 pub(super) struct Proposed {
     id: ProposalId,
     pub(super) command: Command,
-    /// The coordinator was told that nobody knows.
+    /// The coordinator was told that its outcome is unknown.
     is_given_up: bool,
     /// What it is known by on its way through the quorum, in the second mode.
     pub(super) ticket: Option<u64>,
 }
 
 /// A broker that coordinates, or believes to.
-pub(super) struct Office {
+pub(super) struct Term {
     pub(super) term: u64,
     /// Where it is, in the second mode.
     pub(super) node: usize,
@@ -35,7 +33,7 @@ pub(super) struct Office {
     pub(super) proposed: VecDeque<Proposed>,
 }
 
-impl Office {
+impl Term {
     pub(super) fn new(term: u64, node: usize, now: Now, groups: Groups, settings: Settings) -> Self {
         let coordinator = Coordinator::new(term, now, &groups, settings);
         Self { term, node, coordinator, groups, proposed: VecDeque::new() }
@@ -63,10 +61,9 @@ impl Office {
         outcomes
     }
 
-    /// The committed offset of a partition, to whoever asks: once a majority has confirmed that nobody else leads.
-    pub(super) fn read(&self, partition: i32, is_confirmed: bool) -> Option<Option<i64>> {
-        (is_confirmed || is_on(Bug::G2))
-            .then(|| self.groups.offset(GROUP, TOPIC, partition).map(|it| it.offset))
+    /// The committed offset of a partition in its state.
+    pub(super) fn read(&self, partition: i32) -> Option<i64> {
+        self.groups.offset(GROUP, TOPIC, partition).map(|it| it.offset)
     }
 
     /// An entry of this term is committed, and `groups` has it.
@@ -84,22 +81,7 @@ impl Office {
         }
     }
 
-    /// A successor's entry is committed where this one had proposed its own: nothing that concerns it, but with G1 it
-    /// takes its offsets for committed.
-    pub(super) fn passed_by(&mut self, now: Now, index: u64) -> Outcomes {
-        if !is_on(Bug::G1) {
-            return Vec::new();
-        }
-        let Some(entry) = self.proposed.pop_front() else { return Vec::new() };
-        let mut groups = self.groups.clone();
-        let answer = groups.apply(index, &entry.command, &mut Changes::ignored());
-        match answer {
-            Answer::Commits(_) => self.committed(now, groups, &entry, answer),
-            _ => Vec::new(),
-        }
-    }
-
-    /// An entry is not committed, or nobody knows.
+    /// An entry is not committed, or its outcome is unknown.
     pub(super) fn failed(&mut self, now: Now, entry: &Proposed, failure: Failure) -> Outcomes {
         match entry.is_given_up {
             true => Vec::new(),
@@ -116,7 +98,7 @@ impl Office {
         given_up.into_iter().flat_map(|id| self.step(now, failed(id))).collect()
     }
 
-    /// It hears that another leads: what it had proposed came to nothing as far as it knows.
+    /// It learns that another node leads, and takes its open proposals for failed.
     pub(super) fn resign(mut self, now: Now) -> Outcomes {
         let mut outcomes = Vec::new();
         for entry in std::mem::take(&mut self.proposed).into_iter().filter(|it| !it.is_given_up) {

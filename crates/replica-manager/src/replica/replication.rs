@@ -1,0 +1,54 @@
+//! What the replication streams and the ISR task call on a replica, as leader and as follower.
+
+use std::sync::atomic::Ordering;
+
+use milena_partition::{IsrAnswer, IsrChange, IsrLimits};
+use milena_replica::{FollowStep, Follower, Position, PositionResult, Response};
+
+use super::{Replica, now};
+
+impl Replica {
+    /// Processes a follower's position; `None` if the replica is closed.
+    pub(crate) fn take_position(&self, follower: &Follower, position: &Position) -> Option<PositionResult> {
+        self.change(|state| state.take_position(follower, position, now()))
+    }
+
+    /// The ISR change to request now, if any.
+    pub(crate) fn next_isr_change(&self, limits: &IsrLimits) -> Option<IsrChange> {
+        self.isr_considered.store(false, Ordering::Release);
+        self.change(|state| state.next_isr_change(limits, now()))?
+    }
+
+    /// Applies the controller's answer to a change returned by [`Replica::next_isr_change`].
+    pub(crate) fn isr_answered(&self, change: &IsrChange, answer: IsrAnswer) {
+        self.change(|state| state.isr_answered(change, answer, now()));
+    }
+
+    /// Whether the ISR must be checked as time passes.
+    pub(crate) fn needs_isr_checks(&self) -> bool {
+        self.with(|state| state.needs_isr_checks()).unwrap_or(false)
+    }
+
+    /// The position to send to the leader, if this replica follows.
+    pub(crate) fn position(&self) -> Option<Position> {
+        self.with(|state| state.position())?
+    }
+
+    /// Processes a response of the leader.
+    pub(crate) fn follow(&self, response: &Response) -> FollowStep {
+        let step = self.change(|state| {
+            let step = state.follow(response, now());
+            let lag = response.high_watermark.0.saturating_sub(state.log_end().0);
+            self.follower_lag.store(lag, Ordering::Relaxed);
+            step
+        });
+        self.touched.store(true, Ordering::Relaxed);
+        step.unwrap_or(FollowStep::Wait)
+    }
+
+    /// Records that this replica lacks of the leader's high watermark; 0 on the leader.
+    pub fn follower_lag(&self) -> i64 {
+        let lag = self.follower_lag.load(Ordering::Relaxed);
+        if lag > 0 && !self.is_leader() { lag } else { 0 }
+    }
+}

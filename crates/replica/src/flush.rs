@@ -1,0 +1,117 @@
+//! Decides when a replica is flushed: after `flush.messages` records, after `flush.ms`, after a segment was rolled, and
+//! before a new replica joins the ISR. The owner runs each flush without holding the replica.
+
+use milena_log::{FlushHandle, Synced};
+use milena_records::Offset;
+use tracing::warn;
+
+use crate::{Now, Replica};
+
+/// From this many bytes on, records copied outside the ISR count as a new copy of the log, not as a short lag.
+const LARGE_COPY: u64 = 8 << 20;
+
+/// What was written since the last flush.
+#[derive(Debug, Default)]
+pub(crate) struct Unflushed {
+    /// Records, for `flush.messages`.
+    records: i64,
+    /// When the first of them was written, for `flush.ms`; in monotonic milliseconds.
+    since_ms: Option<i64>,
+    /// Bytes copied while this replica was not in sync.
+    pub(crate) copied: u64,
+    /// Whether a segment was rolled.
+    pub(crate) has_rolled: bool,
+}
+
+impl Unflushed {
+    /// Counts written records.
+    pub(crate) fn add(&mut self, records: i32, now: Now) {
+        self.records += i64::from(records);
+        self.since_ms.get_or_insert(now.monotonic_ms);
+    }
+
+    /// Whether the copied bytes are a large part of a log of `size` bytes.
+    fn is_large_copy(&self, size: u64) -> bool {
+        self.copied >= LARGE_COPY.min(size.div_ceil(2)).max(1)
+    }
+
+    /// Whether the first of the records will have waited for longer than `flush_ms` at `at_ms`.
+    fn is_overdue(&self, flush_ms: i64, at_ms: i64) -> bool {
+        self.since_ms.is_some_and(|since| at_ms.saturating_sub(since) >= flush_ms)
+    }
+}
+
+impl Replica {
+    /// The flush of everything. `None` if nothing is unflushed, or after an error, which is logged.
+    pub fn begin_flush(&mut self) -> Option<FlushHandle> {
+        if !self.log.needs_flush() {
+            return None;
+        }
+        let handle = self.log.flush_handle().map_err(|error| warn!(%error, "flush failed")).ok()?;
+        self.unflushed = Unflushed::default();
+        Some(handle)
+    }
+
+    /// Whether everything below `end` is on disk.
+    pub fn is_flushed_to(&self, end: Offset) -> bool {
+        self.log.recovery_point() >= end
+    }
+
+    /// Whether a segment was rolled since the last flush.
+    pub fn owes_flush_by_roll(&self) -> bool {
+        self.unflushed.has_rolled
+    }
+
+    /// Whether `flush.messages` requires a flush. A follower does it before it sends its position: for `acks=all` the
+    /// leader counts everything before that position as stored.
+    pub fn owes_flush_by_count(&self) -> bool {
+        self.unflushed.records >= self.config.flush_messages()
+    }
+
+    /// Whether `flush.ms` requires a flush before `at_ms`, the next check on the monotonic clock.
+    pub fn owes_flush_by_time(&self, at_ms: i64) -> bool {
+        self.unflushed.is_overdue(self.config.flush_ms(), at_ms)
+    }
+
+    /// Whether this replica has caught up with `leader_end` and must be flushed before it reports that. It then joins
+    /// the ISR: it may become leader, and a reassignment deletes the original. The other replicas have had most of the
+    /// records on disk for a long time. After a short lag no flush is needed, since the missed records are as new on
+    /// the other replicas.
+    pub fn owes_flush_to_join(&self, leader_end: Offset) -> bool {
+        self.log_end() >= leader_end
+            && !self.state.is_in_sync()
+            && self.unflushed.is_large_copy(self.log.size_bytes())
+    }
+
+    /// Records that the partition's directory is durable, so that the first append need not sync it.
+    pub fn creation_is_durable(&mut self, synced: &Synced) {
+        self.log.creation_is_durable(synced);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_copy_is_measured_by_the_log() {
+        let mut unflushed = Unflushed::default();
+        assert!(!unflushed.is_large_copy(0), "nothing was copied");
+        unflushed.copied += 1000;
+        assert!(unflushed.is_large_copy(1000) && unflushed.is_large_copy(2000));
+        assert!(!unflushed.is_large_copy(2001));
+        unflushed.copied += 8 << 20;
+        assert!(unflushed.is_large_copy(1 << 40));
+    }
+
+    #[test]
+    fn the_first_record_since_a_flush_sets_the_time() {
+        let mut unflushed = Unflushed::default();
+        assert!(!unflushed.is_overdue(0, i64::MAX));
+        unflushed.add(2, Now { unix_ms: 0, monotonic_ms: 100 });
+        unflushed.add(3, Now { unix_ms: 0, monotonic_ms: 200 });
+        assert_eq!(unflushed.records, 5);
+        assert!(!unflushed.is_overdue(60_000, 60_099));
+        assert!(unflushed.is_overdue(60_000, 60_100));
+    }
+}

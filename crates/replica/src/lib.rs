@@ -1,0 +1,42 @@
+//! One replica of a partition: appends, replication, truncation, reads and changes of role. The broker and the simulator
+//! both run this code.
+//!
+//! `milena-partition` decides and `milena-log` stores; [`Replica`] connects them. It has no lock, clock or runtime: its
+//! owner passes the time with each call, and files are reached through the log's `FileSystem`. Slow work is handed to
+//! the owner, which does it without holding the replica: validating a batch ([`Admitted`]), reading ([`Read`]) and
+//! flushing.
+
+mod acks;
+mod append;
+mod cleaning;
+mod flush;
+mod follower;
+mod leader;
+mod markers;
+mod messages;
+mod open;
+mod read;
+mod refusal;
+mod replica;
+mod retention;
+mod roles;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+pub use acks::{Acks, WaitingAcks};
+pub use append::{Appended, RETRY_WINDOW_MS};
+pub use cleaning::CleaningLimits;
+pub use follower::FollowStep;
+pub use leader::{Follower, PositionResult};
+pub use markers::MarkerRefusal;
+pub use messages::{Outcome, Position, Refusal, Response};
+pub use open::{Checkpointed, OnDamage, RecoveredLog, kept, log_config};
+pub use read::{
+    FetchFrom, FetchRead, FetchRefusal, Fetched, FollowerRead, FoundOffset, OffsetQuery, OffsetRead, Read,
+    Step, TimeRead,
+};
+pub use refusal::ProduceRefusal;
+pub use replica::{Now, Replica};
+pub use retention::DeleteRefusal;
+pub use validate::{Admitted, ValidBatch};

@@ -1,0 +1,193 @@
+//! Opens or creates the log of a replica, and decides what is safe after a crash or with a damaged log.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_bugs::{Bug, is_on};
+use milena_config::TopicConfig;
+use milena_log::{
+    DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage, TopicId,
+};
+use milena_metadata::decide::brokers::Kept;
+use milena_metadata::{BrokerEpoch, BrokerId, Partition};
+use milena_partition::Producers;
+use milena_records::Offset;
+use tracing::warn;
+
+/// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
+/// producer may repeat five; the bounds stand for three and a hundred producers.
+const SEARCHED_BATCHES: [usize; 2] = [16, 500];
+/// How long a client retries a batch (`delivery.timeout.ms`, two minutes by default), with a margin.
+const CLIENT_RETRY_MS: i64 = 300_000;
+
+/// A log with the state that was rebuilt from it.
+#[derive(Debug)]
+pub struct RecoveredLog {
+    /// The log.
+    pub log: Log,
+    /// Its idempotent producers.
+    pub producers: Producers,
+    /// The high watermark of the checkpoint.
+    pub high_watermark: Offset,
+}
+
+/// Offsets of a partition that survive a restart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Checkpointed {
+    /// Everything below is on disk.
+    pub recovery_point: Offset,
+    /// First offset that can be read from the files.
+    pub log_start: Offset,
+    /// First offset not yet committed.
+    pub high_watermark: Offset,
+    /// Everything below has been cleaned.
+    pub cleaned_to: Offset,
+}
+
+/// What to do with a damaged log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnDamage {
+    /// Leave the log unchanged and the partition offline.
+    Refuse,
+    /// Like `Refuse`, except that the log ends before batches that were not flushed and were lost in a power failure:
+    /// no other replica has more.
+    CutUnflushed,
+    /// End the log at the damage.
+    Cut,
+    /// Set the log aside and begin empty: the leader has all records, and this replica is not in the ISR until it has
+    /// caught up. If only unflushed batches are missing, the log ends there instead, and less is copied.
+    SetAside,
+}
+
+impl OnDamage {
+    /// What `milena.log.damage` means for the replica on broker `me`. A log that may be the last copy is never set
+    /// aside: another broker must lead, and this one must be in neither the ISR nor the ELR. A replica in the ISR or ELR
+    /// does not cut off batches lost in a power failure either, unless it is the only replica: another replica may still
+    /// have them.
+    pub fn of(setting: &str, me: BrokerId, partition: &Partition) -> Self {
+        let is_spare = partition.leader.is_some_and(|leader| leader != me)
+            && !partition.isr.contains(&me)
+            && !partition.elr.contains(&me);
+        match setting {
+            "cut" => Self::Cut,
+            "refetch" if is_spare => Self::SetAside,
+            "refetch" if partition.replicas == [me] => Self::CutUnflushed,
+            _ => Self::Refuse,
+        }
+    }
+}
+
+impl RecoveredLog {
+    /// Creates an empty log in the new directory `dir`.
+    pub fn create(
+        storage: &Arc<Storage>,
+        dir: &Path,
+        topic_id: TopicId,
+        config: &TopicConfig,
+        unix_ms: i64,
+    ) -> Result<Self, Error> {
+        let log = Log::create(storage, dir, topic_id, Arc::new(log_config(config)), unix_ms)?;
+        Ok(Self { log, producers: Producers::default(), high_watermark: Offset::ZERO })
+    }
+
+    /// Opens the log in `dir`. `shutdown` and `offsets` are what the last run left of it.
+    pub fn open(
+        storage: &Arc<Storage>,
+        dir: &Path,
+        (shutdown, offsets): (LastShutdown, Checkpointed),
+        config: &TopicConfig,
+        on_damage: OnDamage,
+        unix_ms: i64,
+    ) -> Result<Self, Error> {
+        let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = offsets;
+        let damage = match on_damage {
+            OnDamage::Refuse => DamagePolicy::Refuse,
+            OnDamage::CutUnflushed | OnDamage::SetAside => DamagePolicy::CutUnflushed,
+            OnDamage::Cut => DamagePolicy::CutThere,
+        };
+        let options = OpenOptions {
+            cleaned_to,
+            recovery_point,
+            log_start,
+            damage,
+            ..OpenOptions::new(shutdown, unix_ms)
+        };
+        let mut producers = Producers::default();
+        let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
+        let (log, report) = Log::open(storage, dir, Arc::new(log_config(config)), &options, &mut replay)?;
+        restore_recent_batches(&log, &mut producers, unix_ms);
+        if let Some(torn) = report.torn_tail {
+            warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");
+        }
+        Ok(Self { log, producers, high_watermark })
+    }
+}
+
+/// Since which registration of its broker a data directory has lost nothing that was acknowledged.
+pub fn kept(last_run: &LastRun) -> Kept {
+    let LastRun { shutdown, broker_epoch, registering } = last_run;
+    if *shutdown == LastShutdown::Unclean && !is_on(Bug::TrustLogAfterPowerLoss) {
+        return Kept::default();
+    }
+    Kept {
+        epoch: broker_epoch.map(BrokerEpoch),
+        incarnations: registering.iter().filter_map(|id| id.parse().ok()).collect(),
+    }
+}
+
+/// The log settings of a topic.
+pub fn log_config(topic: &TopicConfig) -> LogConfig {
+    LogConfig {
+        segment_bytes: topic.segment_bytes() as u32,
+        segment_ms: topic.segment_max_age_ms(),
+        segment_jitter_ms: topic.segment_jitter_ms(),
+        segment_index_bytes: topic.segment_index_bytes() as u32,
+        index_interval_bytes: topic.index_interval_bytes() as u32,
+        retention_ms: topic.retention_ms(),
+        retention_bytes: topic.retention_bytes(),
+        file_delete_delay_ms: topic.file_delete_delay_ms(),
+        preallocate: topic.preallocate(),
+        delete: topic.deletes(),
+    }
+}
+
+/// Restores the newest batches of idempotent producers that are missing in the producer snapshot, so that each producer
+/// may still repeat its last five. A read error does not refuse the log: it matters only if a producer repeats a batch
+/// right now.
+pub(crate) fn restore_recent_batches(log: &Log, producers: &mut Producers, unix_ms: i64) {
+    if producers.is_empty() {
+        return;
+    }
+    let enough = (5 * producers.len()).clamp(SEARCHED_BATCHES[0], SEARCHED_BATCHES[1]);
+    match log.recent_batches(enough, unix_ms - CLIENT_RETRY_MS) {
+        Ok(newest) => producers.recall(&newest),
+        Err(error) => warn!(%error, "newest batches of idempotent producers not restored"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_log_is_set_aside_only_where_it_cannot_be_the_last() {
+        let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
+        let me = BrokerId(1);
+        for (leader, isr, elr, want) in [
+            (Some(2), &[2, 3][..], &[][..], OnDamage::SetAside),
+            (Some(2), &[1, 2], &[], OnDamage::Refuse),
+            (Some(2), &[2], &[1], OnDamage::Refuse),
+            (Some(1), &[1, 2], &[], OnDamage::Refuse),
+            (None, &[], &[2], OnDamage::Refuse),
+        ] {
+            let mut partition = Partition::new(ids(&[1, 2, 3]), ids(isr), 2);
+            (partition.elr, partition.leader) = (ids(elr), leader.map(BrokerId));
+            assert_eq!(OnDamage::of("refetch", me, &partition), want, "{partition:?}");
+            assert_eq!(OnDamage::of("refuse", me, &partition), OnDamage::Refuse);
+            assert_eq!(OnDamage::of("cut", me, &partition), OnDamage::Cut);
+        }
+        let only_copy = Partition::new(vec![me], vec![me], 1);
+        assert_eq!(OnDamage::of("refetch", me, &only_copy), OnDamage::CutUnflushed);
+        assert_eq!(OnDamage::of("refuse", me, &only_copy), OnDamage::Refuse);
+    }
+}

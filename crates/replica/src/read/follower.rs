@@ -1,0 +1,83 @@
+//! Reads batches for a follower, up to the log end.
+
+use bytes::Bytes;
+use milena_log::{Error, ReadPlan};
+use milena_records::Offset;
+use tracing::error;
+
+use super::{Read, Step};
+use crate::{Outcome, Position, Refusal, Replica, Response};
+
+/// A read that answers a position which [`Replica::take_position`] has accepted.
+#[derive(Debug)]
+pub struct FollowerRead {
+    position: Position,
+    max_bytes: usize,
+    /// Where to read; beyond the position if compaction has left a gap.
+    at: Offset,
+    /// The count of the log when the batches were planned.
+    removals: u64,
+    error: Option<Error>,
+}
+
+impl FollowerRead {
+    /// Reads at most `max_bytes`, unless the first batch alone is larger.
+    pub fn new(position: Position, max_bytes: usize) -> Self {
+        Self { position, max_bytes, at: position.fetch_offset, removals: 0, error: None }
+    }
+
+    /// `None` if there are no batches.
+    fn plan_batches(&mut self, replica: &mut Replica) -> Result<Option<ReadPlan>, Refusal> {
+        if let Some(error) = self.error.take() {
+            replica.read_failed(&error, self.removals);
+            return Err(storage_error(replica, &error));
+        }
+        if !replica.is_leader() || replica.leader_epoch() != self.position.leader_epoch {
+            return Err(Refusal::NotLeader);
+        }
+        if self.at >= replica.log_end() {
+            return Ok(None);
+        }
+        if self.at < replica.local_start() {
+            return Err(Refusal::OffsetOutOfRange);
+        }
+        self.removals = replica.log.removals();
+        let plan = replica.log.plan_read(self.at, self.max_bytes, replica.log_end(), true);
+        plan.map(Some).map_err(|error| storage_error(replica, &error))
+    }
+}
+
+impl Read for FollowerRead {
+    type Output = Response;
+    /// The batches, and the response with the offsets that held when they were planned.
+    type Plan = (ReadPlan, Response);
+
+    fn plan(&mut self, replica: &mut Replica) -> Step<Response, Self::Plan> {
+        let planned = self.plan_batches(replica);
+        let response = |outcome| replica.response(&self.position, outcome);
+        match planned {
+            Ok(Some(plan)) => Step::Read((plan, response(Outcome::Batches(Bytes::new())))),
+            Ok(None) => Step::Done(response(Outcome::Batches(Bytes::new()))),
+            Err(refusal) => Step::Done(response(Outcome::Refused(refusal))),
+        }
+    }
+
+    fn run(&mut self, (plan, response): Self::Plan) -> Option<Response> {
+        let beyond = plan.beyond();
+        let slice = plan.run().map_err(|error| self.error = Some(error)).ok()?;
+        if let Some(next) = beyond.filter(|next| slice.is_gap_up_to(*next)) {
+            self.at = next;
+            return None;
+        }
+        Some(Response { outcome: Outcome::Batches(slice.bytes), ..response })
+    }
+
+    fn closed(&mut self) -> Response {
+        Response::unknown_topic(&self.position)
+    }
+}
+
+fn storage_error(replica: &Replica, error: &dyn std::error::Error) -> Refusal {
+    error!(dir = %replica.log.dir().display(), %error, "read for a follower failed");
+    Refusal::StorageError
+}

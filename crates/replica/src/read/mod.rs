@@ -1,0 +1,152 @@
+//! Reads of a replica. All have one form, [`Read`]: the replica returns a plan, and the owner runs the plan without
+//! holding the replica. The owner may wait in between.
+
+mod fetch;
+mod follower;
+mod offsets;
+mod record_time;
+
+use milena_log::{Error, ReadError};
+use milena_partition::EpochRefusal;
+use milena_wire::ErrorCode;
+use tracing::error;
+
+pub use fetch::{FetchFrom, FetchRead, Fetched};
+pub use follower::FollowerRead;
+pub use offsets::{FoundOffset, OffsetQuery, OffsetRead};
+pub use record_time::TimeRead;
+
+use crate::Replica;
+
+/// A read in progress. The owner calls [`Read::plan`] and [`Read::run`] in turn until one of them has the result. It may
+/// drop the read at any point.
+///
+/// The replica may change between two calls. Each read checks that what it has read still belongs to the log.
+pub trait Read {
+    /// The result.
+    type Output;
+    /// A part of a file to read.
+    type Plan;
+
+    /// Looks at the replica; reads at most an index.
+    fn plan(&mut self, replica: &mut Replica) -> Step<Self::Output, Self::Plan>;
+
+    /// Reads the files. `None` means that [`Read::plan`] comes next.
+    fn run(&mut self, plan: Self::Plan) -> Option<Self::Output>;
+
+    /// The result if the replica has been closed.
+    fn closed(&mut self) -> Self::Output;
+
+    /// Does the whole read at once, for an owner that never waits.
+    fn complete(mut self, replica: &mut Replica) -> Self::Output
+    where
+        Self: Sized,
+    {
+        loop {
+            match self.plan(replica) {
+                Step::Done(output) => return output,
+                Step::Read(plan) | Step::Scan(plan) => {
+                    if let Some(output) = self.run(plan) {
+                        return output;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The next step of a read.
+#[derive(Debug)]
+pub enum Step<T, P> {
+    /// The result.
+    Done(T),
+    /// A read of bounded size from a local file.
+    Read(P),
+    /// A search that decompresses records and may go through a whole segment. It needs a thread that may block.
+    Scan(P),
+}
+
+/// Why a client's read was refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FetchRefusal {
+    /// Another broker leads, or there is no leader.
+    NotLeader {
+        /// The leader, or -1.
+        leader: i32,
+        /// Its epoch.
+        leader_epoch: i32,
+    },
+    /// The client's leader epoch is older or newer than the current one.
+    Epoch(EpochRefusal),
+    /// Below the log start offset or beyond the log end offset.
+    OutOfRange,
+    /// A new leader does not know the committed offset yet (KIP-207).
+    OffsetNotAvailable,
+    /// The log cannot be read.
+    Storage,
+    /// The partition was deleted, or the broker is shutting down.
+    Closed,
+}
+
+impl FetchRefusal {
+    /// The corresponding error code of Kafka's protocol.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotLeader { .. } | Self::Closed => ErrorCode::NotLeaderOrFollower,
+            Self::Epoch(EpochRefusal::Fenced { .. }) => ErrorCode::FencedLeaderEpoch,
+            Self::Epoch(EpochRefusal::Unknown { .. }) => ErrorCode::UnknownLeaderEpoch,
+            Self::OutOfRange => ErrorCode::OffsetOutOfRange,
+            Self::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+            Self::Storage => ErrorCode::KafkaStorageError,
+        }
+    }
+
+    /// The current leader and its epoch, if there is one (KIP-951).
+    pub fn current_leader(&self) -> Option<(i32, i32)> {
+        match self {
+            Self::NotLeader { leader, leader_epoch } if *leader >= 0 => Some((*leader, *leader_epoch)),
+            _ => None,
+        }
+    }
+}
+
+impl From<ReadError> for FetchRefusal {
+    fn from(error: ReadError) -> Self {
+        match error {
+            // The range was checked against the log start offset before, so the partition has the offset. A consumer
+            // that is told otherwise would skip records.
+            ReadError::OutOfRange { .. } => {
+                error!(%error, "read failed");
+                Self::Storage
+            }
+            ReadError::Fault(error) => Self::from(error),
+        }
+    }
+}
+
+impl From<Error> for FetchRefusal {
+    fn from(error: Error) -> Self {
+        error!(%error, "read failed");
+        Self::Storage
+    }
+}
+
+impl Replica {
+    /// Checks that this replica leads in the epoch that a client knows; -1 matches every epoch.
+    fn check_reader(&self, current_leader_epoch: i32) -> Result<(), FetchRefusal> {
+        self.state.check_epoch(current_leader_epoch).map_err(FetchRefusal::Epoch)?;
+        let (leader, leader_epoch) = (self.state.leadership().leader, self.leader_epoch().0);
+        if self.is_leader() { Ok(()) } else { Err(FetchRefusal::NotLeader { leader, leader_epoch }) }
+    }
+
+    /// End of the records that a consumer may read.
+    fn readable_end(&self, read_committed: bool) -> milena_records::Offset {
+        if read_committed { self.last_stable_offset() } else { self.high_watermark() }
+    }
+
+    /// Handles a failed read that was planned when the log had counted `removals`. If segments have left the log since,
+    /// the data may have been overwritten during the read. Otherwise the damage is permanent.
+    fn read_failed(&mut self, error: &Error, removals: u64) {
+        self.is_damaged |= self.log.removals() == removals && matches!(error, Error::Damaged { .. });
+    }
+}

@@ -1,0 +1,157 @@
+//! The state of a replica, and its offsets. The other files of this crate add its behaviour.
+
+use std::sync::Arc;
+
+use milena_config::TopicConfig;
+use milena_log::{Error, Log};
+use milena_partition::{LogBounds, ProducerEntry, Producers, ReplicaState, Role};
+use milena_records::{LeaderEpoch, Offset};
+
+use crate::flush::Unflushed;
+use crate::open::{Checkpointed, RecoveredLog, log_config};
+
+/// The time of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// Milliseconds since 1970, for timestamps.
+    pub unix_ms: i64,
+    /// Milliseconds on a clock that never goes back, for durations.
+    pub monotonic_ms: i64,
+}
+
+/// A replica with an open log.
+#[derive(Debug)]
+pub struct Replica {
+    pub(crate) broker: i32,
+    pub(crate) config: Arc<TopicConfig>,
+    pub(crate) log: Log,
+    pub(crate) state: ReplicaState,
+    pub(crate) producers: Producers,
+    /// The producer state is that of a longer log, before a truncation; it must be rebuilt before the next append.
+    pub(crate) producers_are_old: bool,
+    pub(crate) unflushed: Unflushed,
+    /// When a batch was last refused with a retriable error, in monotonic milliseconds.
+    pub(crate) retried_ms: i64,
+    /// Whether the balancer is moving the leadership away, and enough replicas are in sync for `acks=all`.
+    pub(crate) is_handing_over: bool,
+    /// Whether a read has found a damaged batch.
+    pub(crate) is_damaged: bool,
+}
+
+impl Replica {
+    /// The replica on `broker`. It neither leads nor follows before [`Replica::apply`].
+    pub fn new(broker: i32, config: Arc<TopicConfig>, recovered: RecoveredLog) -> Self {
+        let RecoveredLog { mut log, producers, high_watermark } = recovered;
+        let bounds = LogBounds { start: log.log_start(), end: log.log_end() };
+        log.set_config(Arc::new(log_config(&config)));
+        Self {
+            broker,
+            config,
+            log,
+            state: ReplicaState::new(broker, bounds, high_watermark),
+            producers,
+            producers_are_old: false,
+            unflushed: Unflushed::default(),
+            retried_ms: i64::MIN,
+            is_handing_over: false,
+            is_damaged: false,
+        }
+    }
+
+    /// Applies changed settings of the topic.
+    pub fn configure(&mut self, config: Arc<TopicConfig>) {
+        self.log.set_config(Arc::new(log_config(&config)));
+        self.config = config;
+    }
+
+    /// The log on this broker.
+    pub fn log(&self) -> &Log {
+        &self.log
+    }
+
+    /// Role, ISR and the positions of followers.
+    pub fn state(&self) -> &ReplicaState {
+        &self.state
+    }
+
+    /// State of the idempotent producers, by ascending producer id.
+    pub fn producers(&self) -> Vec<ProducerEntry> {
+        self.producers.entries()
+    }
+
+    /// Whether this replica is the leader.
+    pub fn is_leader(&self) -> bool {
+        self.state.role() == Role::Leader
+    }
+
+    /// The leader epoch in the current metadata.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.state.leadership().leader_epoch
+    }
+
+    /// Log start offset: the first offset of the partition. Clients see it, and DeleteRecords and retention raise it.
+    pub fn log_start(&self) -> Offset {
+        self.state.log_start()
+    }
+
+    /// The first offset in this broker's files; followers copy from here on. It is never below [`Replica::log_start`],
+    /// and equals it while all records are stored locally.
+    pub fn local_start(&self) -> Offset {
+        self.log.log_start()
+    }
+
+    /// Log end offset: the next one to be written.
+    pub fn log_end(&self) -> Offset {
+        self.log.log_end()
+    }
+
+    /// High watermark: consumers read below it.
+    pub fn high_watermark(&self) -> Offset {
+        self.state.high_watermark()
+    }
+
+    /// Last stable offset: a `read_committed` consumer reads below it.
+    pub fn last_stable_offset(&self) -> Offset {
+        let high_watermark = self.high_watermark();
+        match self.producers.first_unstable_offset(high_watermark) {
+            // Records of an open transaction may have been deleted.
+            Some(first) => first.min(high_watermark).max(self.log_start()),
+            None => high_watermark,
+        }
+    }
+
+    /// Whether a read has found a damaged batch. Another replica may have it intact.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// Makes the log fail, because its files are gone. This is permanent.
+    pub fn take_offline(&mut self) {
+        self.log.take_offline();
+    }
+
+    /// The offsets for the checkpoints.
+    pub fn checkpointed(&self) -> Checkpointed {
+        Checkpointed {
+            recovery_point: self.log.recovery_point(),
+            log_start: self.local_start(),
+            high_watermark: self.high_watermark(),
+            cleaned_to: self.log.cleaned_to(),
+        }
+    }
+
+    /// Writes everything that is only in memory, and returns the last offsets for the checkpoints. The caller syncs the
+    /// data directory before it writes them.
+    pub fn close(mut self, now: Now) -> Result<Checkpointed, Error> {
+        // The producer state goes into a snapshot that the next start trusts.
+        self.rebuild_producers(now)?;
+        let offsets = self.checkpointed();
+        let recovery_point = self.log.close_unsynced(&self.producers.entries())?;
+        Ok(Checkpointed { recovery_point, ..offsets })
+    }
+
+    /// Call this after the high watermark may have moved: transactions that ended below it are stable.
+    pub(crate) fn commit_producers(&mut self) {
+        self.producers.committed_to(self.state.high_watermark());
+    }
+}

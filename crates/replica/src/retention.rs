@@ -1,0 +1,74 @@
+//! Removes records from the start of a log: DeleteRecords and retention.
+
+use milena_log::{Error, Expired, Removed};
+use milena_records::Offset;
+use milena_wire::ErrorCode;
+
+use crate::Replica;
+
+/// Why records are not deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeleteRefusal {
+    /// Beyond the high watermark, or negative but not -1.
+    OutOfRange,
+    /// The topic's `cleanup.policy` does not include `delete`.
+    Policy,
+    /// Another broker leads.
+    NotLeader,
+}
+
+impl DeleteRefusal {
+    /// The corresponding error code of Kafka's protocol.
+    pub fn code(self) -> ErrorCode {
+        match self {
+            Self::OutOfRange => ErrorCode::OffsetOutOfRange,
+            Self::Policy => ErrorCode::PolicyViolation,
+            Self::NotLeader => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+}
+
+impl Replica {
+    /// Raises the log start offset to `offset`; -1 deletes everything committed. Returns the new log start offset. The
+    /// owner writes the checkpoint before it answers.
+    pub fn delete_records(&mut self, offset: i64) -> Result<Offset, DeleteRefusal> {
+        if !self.config.deletes() {
+            return Err(DeleteRefusal::Policy);
+        }
+        if !self.is_leader() {
+            return Err(DeleteRefusal::NotLeader);
+        }
+        let target = if offset == -1 { self.high_watermark() } else { Offset(offset) };
+        if target < Offset::ZERO || target > self.high_watermark() {
+            return Err(DeleteRefusal::OutOfRange);
+        }
+        self.raise_log_start(target);
+        Ok(self.log_start())
+    }
+
+    /// Removes expired producers and segments. Returns the base offsets of those segments, each with the reason.
+    pub fn retain(
+        &mut self,
+        unix_ms: i64,
+        producer_expiration_ms: i64,
+    ) -> Result<Vec<(Offset, Expired)>, Error> {
+        self.producers.expire(unix_ms, producer_expiration_ms);
+        let removed = self.log.retention(unix_ms, self.state.high_watermark(), || self.producers.entries());
+        // After an error, too: some segments may be gone.
+        self.raise_log_start(self.local_start());
+        removed
+    }
+
+    /// The files of segments removed at least `file.delete.delay.ms` ago. The owner unlinks them without holding the
+    /// replica, because gigabytes take a while.
+    pub fn take_removed(&mut self, unix_ms: i64) -> Removed {
+        self.log.take_removed(unix_ms)
+    }
+
+    /// Raises the log start offset, at most to the log end. The local start follows if it is lower.
+    pub(crate) fn raise_log_start(&mut self, offset: Offset) {
+        let start = offset.min(self.log_end()).max(self.log_start());
+        self.log.advance_log_start(start);
+        self.state.log_start_moved(start);
+    }
+}

@@ -1,0 +1,57 @@
+//! Applies metadata to a replica: it becomes leader or follower, and learns the ISR and the state of the brokers.
+
+use milena_bugs::{Bug, is_on};
+use milena_metadata::Partition;
+use milena_partition::{Leadership, Lives, Transition};
+use tracing::error;
+
+use crate::{Now, Replica};
+
+impl Replica {
+    /// Applies a newer record of the partition.
+    pub fn apply(&mut self, partition: &Partition, now: Now) -> Transition {
+        let leader_changes = partition.is_changing_leader()
+            || partition.leader.is_some_and(|id| partition.removing.contains(&id));
+        self.is_handing_over = partition.moving.is_some()
+            && leader_changes
+            && partition.isr.len() >= partition.effective_min_isr();
+        self.lead(milena_roles::leadership(partition), now)
+    }
+
+    /// Applies a newer leader, epoch and ISR.
+    pub fn lead(&mut self, leadership: Leadership, now: Now) -> Transition {
+        let transition = self.state.lead(leadership, now.monotonic_ms);
+        match transition {
+            Transition::BecameLeader { .. } => self.begin_epoch(now),
+            Transition::BecameFollower { .. } if is_on(Bug::TruncateToHighWatermark) => {
+                self.log.lower_recovery_point(self.high_watermark());
+                let _ = self.truncate(self.high_watermark(), now);
+            }
+            Transition::BecameFollower { .. } | Transition::Updated | Transition::Ignored => {}
+        }
+        if transition.is_new_epoch() {
+            self.producers.forget_verifications();
+        }
+        self.commit_producers();
+        transition
+    }
+
+    /// Applies the state of the brokers in the metadata, which decides which of them may join the ISR.
+    pub fn see_brokers(&mut self, lives: &Lives) {
+        self.state.see_brokers(lives);
+        self.commit_producers();
+    }
+
+    /// The epoch of a new leader begins at its log end, even if it writes nothing (KAFKA-7415). The epoch file is
+    /// written with the next append or flush: until then only this process depends on the entry, and after a crash the
+    /// next leader epoch replaces it.
+    fn begin_epoch(&mut self, now: Now) {
+        // Otherwise the leader would take batches that were truncated for duplicates and acknowledge them.
+        if let Err(error) = self.rebuild_producers(now) {
+            error!(dir = %self.log.dir().display(), %error, "producer state cannot be rebuilt; replica taken offline");
+            self.producers = self.producers.emptied();
+            self.log.take_offline();
+        }
+        self.log.assign_epoch(self.leader_epoch());
+    }
+}

@@ -1,0 +1,88 @@
+//! A follower whose files fail.
+
+use milena_log::fs::Fault;
+use milena_partition::EpochEnd;
+use milena_records::Offset;
+
+use super::*;
+use crate::{FollowStep, Outcome, Refusal, Response};
+
+const FILE: &str = "/words-0/00000000000000000000.log";
+
+/// A follower of broker 0 in epoch 3. It has two records of epoch 1 and one of epoch 2, each in its own batch; the
+/// leader has the first two.
+fn follower() -> (MemoryFs, Replica) {
+    let (fs, mut replica) = replica(1, &[]);
+    replica.lead(leadership(0, 3, &[0, 1]), NOW);
+    for offset in 0..3 {
+        let mut batch = batch(offset).build();
+        batch.stamp(Offset(offset.into()), LeaderEpoch(if offset < 2 { 1 } else { 2 }));
+        let response = response(&replica, Outcome::Batches(batch.to_bytes()));
+        assert_eq!(replica.follow(&response, NOW), FollowStep::SendPosition);
+    }
+    (fs, replica)
+}
+
+/// A response to the current position.
+fn response(replica: &Replica, outcome: Outcome) -> Response {
+    Response { outcome, ..Response::unknown_topic(&replica.position().unwrap()) }
+}
+
+fn diverging(replica: &Replica) -> Response {
+    response(replica, Outcome::Diverging(EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset(2) }))
+}
+
+#[test]
+fn position_is_the_log_end_whatever_failed_in_a_truncation() {
+    let mut cut_and_failed = 0;
+    for nth in 0..12 {
+        let (fs, mut replica) = follower();
+        fs.fail_at(nth, Fault::Error(std::io::ErrorKind::StorageFull));
+        let next = replica.follow(&diverging(&replica), NOW);
+        // A failed log sends no position.
+        let sent = replica.position().map(|position| position.fetch_offset);
+        assert_eq!(sent, (!replica.log().has_failed()).then(|| replica.log_end()), "change {nth}");
+        cut_and_failed +=
+            usize::from(next == FollowStep::SendPositionLater && replica.log_end() == Offset(2));
+    }
+    assert!(cut_and_failed > 0);
+}
+
+#[test]
+fn log_without_space_to_start_over_asks_for_what_comes_next() {
+    let mut failed_and_empty = 0;
+    for nth in 0..12 {
+        let (fs, mut replica) = follower();
+        let refused = response(&replica, Outcome::Refused(Refusal::OffsetOutOfRange));
+        let refused = Response { log_start: Offset(9), log_end: Offset(12), ..refused };
+        fs.fail_at(nth, Fault::Error(std::io::ErrorKind::StorageFull));
+        let next = replica.follow(&refused, NOW);
+        if let Some(position) = replica.position() {
+            assert_eq!((position.fetch_offset, position.log_start), (Offset(9), Offset(9)), "change {nth}");
+            assert_eq!((replica.log_end(), replica.producers().len()), (Offset(9), 0), "change {nth}");
+            failed_and_empty += usize::from(next == FollowStep::SendPositionLater);
+        }
+    }
+    assert!(failed_and_empty > 0);
+}
+
+#[test]
+fn producers_of_truncated_records_are_forgotten_though_the_log_cannot_be_read_at_first() {
+    let sequences =
+        |replica: &Replica| replica.producers().iter().map(|it| it.last_sequence).collect::<Vec<_>>();
+    let damage = |fs: &MemoryFs| fs.flip(Path::new(FILE), 16, 0xff);
+    for readable_again in [true, false] {
+        let (fs, mut replica) = follower();
+        damage(&fs);
+        assert_eq!(replica.follow(&diverging(&replica), NOW), FollowStep::SendPositionLater);
+        assert_eq!((replica.log_end(), sequences(&replica)), (Offset(2), vec![2]));
+        if readable_again {
+            damage(&fs);
+        }
+        replica.lead(leadership(1, 4, &[0, 1]), NOW);
+        // A client repeats what the old leader did not acknowledge.
+        let repeated = produce(&mut replica, batch(2), Guard::WAIVED, NOW).map(|it| it.base_offset);
+        assert_eq!(repeated, if readable_again { Ok(Offset(2)) } else { Err(ErrorCode::KafkaStorageError) });
+        assert_eq!(replica.log_end(), Offset(if readable_again { 3 } else { 2 }));
+    }
+}
