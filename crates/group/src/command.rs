@@ -2,7 +2,9 @@
 
 use milena_levels::{Ability, NotWhole, whole};
 
-use crate::stored::{self, command::Kind};
+use crate::groups::kinds::rules_of;
+use crate::stored;
+use crate::stored::command::Kind;
 
 /// One entry of the `coordination` log. A [`Coordinator`](crate::Coordinator) makes most of them.
 #[derive(Debug, Clone, PartialEq)]
@@ -23,11 +25,9 @@ impl Command {
     /// What the cluster's level must allow before this is proposed; `None` if every release reads it.
     pub fn ability(&self) -> Option<Ability> {
         match &self.0 {
-            Kind::ChangeConsumerGroup(it) if it.header.is_some_and(|it| it.is_share_group) => {
-                Some(Ability::ShareGroups)
-            }
+            Kind::ChangeConsumerGroup(it) => Some(rules_of(&it.header.unwrap_or_default()).ability()),
             Kind::ChangeShareOffsets(_) | Kind::FormShareQuorum(_) => Some(Ability::ShareGroups),
-            Kind::ChangeConsumerGroup(_) | Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
+            Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
             Kind::FormGeneration(_)
             | Kind::StoreAssignment(_)
             | Kind::ReplaceMember(_)

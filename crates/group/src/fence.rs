@@ -2,16 +2,16 @@
 
 use milena_bugs::{Bug, is_on};
 
-use crate::ClassicState;
+use crate::classic::live::ClassicState;
 use crate::refusal::Refusal;
 
 /// Members of one group, live or applied.
-pub(crate) trait Roster {
+pub(crate) trait MemberLookup {
     /// Whether the member id belongs to the group.
     fn has_member(&self, member_id: &str) -> bool;
     /// The member id that holds the group instance id.
     fn static_member(&self, instance_id: &str) -> Option<&str>;
-    /// Whether this member holds this instance id; a shortcut past [`Roster::static_member`].
+    /// Whether this member holds this instance id; a shortcut past [`MemberLookup::static_member`].
     fn holds(&self, member_id: &str, instance_id: &str) -> bool {
         self.static_member(instance_id) == Some(member_id)
     }
@@ -19,30 +19,30 @@ pub(crate) trait Roster {
 
 /// UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID, if the claim does not fit the roster (KIP-345).
 pub(crate) fn check_member(
-    roster: &impl Roster,
+    members: &impl MemberLookup,
     member_id: &str,
     instance_id: Option<&str>,
 ) -> Result<(), Refusal> {
     match instance_id {
-        Some(instance) if roster.holds(member_id, instance) => return Ok(()),
-        Some(instance) => match roster.static_member(instance) {
+        Some(instance) if members.holds(member_id, instance) => return Ok(()),
+        Some(instance) => match members.static_member(instance) {
             None => return Err(Refusal::UnknownMemberId),
             Some(holder) if holder != member_id => return Err(Refusal::FencedInstanceId),
             Some(_) => {}
         },
         None => {}
     }
-    if roster.has_member(member_id) { Ok(()) } else { Err(Refusal::UnknownMemberId) }
+    if members.has_member(member_id) { Ok(()) } else { Err(Refusal::UnknownMemberId) }
 }
 
 /// Who commits offsets.
-pub(crate) struct Claim<'a> {
+pub(crate) struct Committer<'a> {
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
     pub generation: i32,
 }
 
-impl Claim<'_> {
+impl Committer<'_> {
     /// Whether the client commits as a member. Tools and consumers that choose their partitions themselves do not.
     pub fn names_member(&self) -> bool {
         self.generation >= 0 || !self.member_id.is_empty() || self.instance_id.is_some()
@@ -52,38 +52,38 @@ impl Claim<'_> {
 /// Whether an existing group takes offsets from this claim into a transaction (T12). Unlike a plain commit,
 /// from a client that names nobody, as versions before 3 must, and while the assignment is not yet known.
 pub(crate) fn check_txn_commit(
-    roster: &impl Roster,
+    members: &impl MemberLookup,
     state: ClassicState,
     generation: i32,
-    claim: &Claim<'_>,
+    committer: &Committer<'_>,
 ) -> Result<(), Refusal> {
-    if !claim.names_member()
-        || (claim.generation < 0 && state == ClassicState::Empty)
+    if !committer.names_member()
+        || (committer.generation < 0 && state == ClassicState::Empty)
         || is_on(Bug::AcceptOffsetsOfFencedMember)
     {
         return Ok(());
     }
-    check_member(roster, claim.member_id, claim.instance_id)?;
-    if claim.generation == generation { Ok(()) } else { Err(Refusal::IllegalGeneration) }
+    check_member(members, committer.member_id, committer.instance_id)?;
+    if committer.generation == generation { Ok(()) } else { Err(Refusal::IllegalGeneration) }
 }
 
 /// Whether an existing group takes offsets from this claim.
 pub(crate) fn check_commit(
-    roster: &impl Roster,
+    members: &impl MemberLookup,
     state: ClassicState,
     generation: i32,
-    claim: &Claim<'_>,
+    committer: &Committer<'_>,
 ) -> Result<(), Refusal> {
-    if claim.generation < 0 && state == ClassicState::Empty {
+    if committer.generation < 0 && state == ClassicState::Empty {
         // An administrator, or a consumer that assigns its partitions itself. On a group with members this
         // would overwrite what its owners committed.
         return Ok(());
     }
-    if !claim.names_member() {
+    if !committer.names_member() {
         return Err(Refusal::UnknownMemberId);
     }
-    check_member(roster, claim.member_id, claim.instance_id)?;
-    if claim.generation != generation {
+    check_member(members, committer.member_id, committer.instance_id)?;
+    if committer.generation != generation {
         return Err(Refusal::IllegalGeneration);
     }
     if state == ClassicState::CompletingRebalance {

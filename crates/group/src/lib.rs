@@ -7,6 +7,9 @@
 //! - [`Coordinator`] lives on the Raft leader alone, for one term: requests that wait, timers, members that
 //!   are about to join. It turns [`Event`]s into [`Effect`]s. Heartbeats never enter the log.
 //!
+//! Each type of group has a folder with its part of both halves: `classic`, `consumer` and `share`. `epochs` holds what
+//! the last two have in common, and `offsets` the committed offsets of all types. `groups/kinds.rs` tells the types apart.
+//!
 //! What a failover may forget is what Kafka forgets: a rebalance that had not formed its generation. Members,
 //! generation and assignment of the last generation stay, so clients need not rejoin.
 //!
@@ -22,16 +25,16 @@
 
 mod assign;
 mod catalog;
+mod classic;
 mod command;
 mod consumer;
-mod consumer_protocol;
 mod coordinator;
 mod effect;
+mod epochs;
 mod event;
 mod fence;
 mod groups;
-mod in_transaction;
-mod offsets_topic;
+mod offsets;
 mod pattern;
 mod refusal;
 mod settings;
@@ -43,33 +46,37 @@ mod topic;
 
 pub use assign::Assignor;
 pub use catalog::{Catalog, CatalogTopic, FixedCatalog, SharedCatalog};
-pub use command::{Command, DecodeError};
-pub use consumer::{
-    BareHeartbeat, ConsumerHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH,
-};
-pub use consumer_protocol::{
+pub use classic::consumer_protocol::{
     ClassicSubscription, NamedPartitions, read_assignment, subscribed_topics, write_assignment,
 };
-pub use coordinator::{
-    ConsumerDescription, Coordinator, DescribedConsumer, DescribedMember, Description, ListedGroup,
+pub use classic::describe::{DescribedMember, Description};
+pub use classic::messages::{
+    Heartbeat, Join, JoinRefused, Joined, JoinedMember, Leave, LeavingMember, LeftMember, Protocol, Sync,
+    Synced,
 };
-pub use effect::{Effect, GroupChange, JoinRefused, Joined, JoinedMember, LeftMember, Reply, Synced};
-pub use event::{
-    CommitOffsets, DeleteGroup, DeleteOffsets, Event, Failure, Heartbeat, Join, Leave, LeavingMember, Now,
-    OffsetToCommit, ProposalId, Protocol, RequestId, Sync,
+pub use command::{Command, DecodeError};
+pub use consumer::describe::{ConsumerDescription, DescribedConsumer};
+pub use consumer::messages::ConsumerHeartbeat;
+pub use coordinator::Coordinator;
+pub use coordinator::list::ListedGroup;
+pub use effect::{Effect, GroupChange, Reply};
+pub use epochs::messages::{
+    BareHeartbeat, HeartbeatRefused, JOIN_EPOCH, LEAVE_EPOCH, MemberUpdate, PAUSE_EPOCH,
 };
-pub use groups::{
-    Answer, Committed, Groups, Record, RestoreError, ShareQuorum, group_of_offset, is_about_share_starts,
-};
-pub use in_transaction::CommitInTransaction;
-pub use offsets_topic::{OffsetRecord, OffsetRecords, java_hash, offsets_partition};
+pub use event::{DeleteGroup, Event, Failure, Now, ProposalId, RequestId};
+pub use groups::records::{Record, RestoreError, group_of_offset, is_about_share_starts};
+pub use groups::{Answer, Groups};
+pub use offsets::committed::Committed;
+pub use offsets::in_transaction::CommitInTransaction;
+pub use offsets::messages::{CommitOffsets, DeleteOffsets, OffsetToCommit};
+pub use offsets::offsets_topic::{OffsetRecord, OffsetRecords, java_hash, offsets_partition};
 pub use pattern::{InvalidPattern, TopicPattern};
 pub use refusal::Refusal;
 pub use settings::{GroupTimings, Migration, Settings};
-pub use share::{
-    ChangeShareOffsets, DescribedShareMember, SHARE_ASSIGNOR, ShareDescription, ShareHeartbeat, ShareStart,
-    StartFrom,
-};
+pub use share::describe::{DescribedShareMember, ShareDescription};
+pub use share::group::{SHARE_ASSIGNOR, ShareStart, StartFrom};
+pub use share::messages::{ChangeShareOffsets, ShareHeartbeat};
+pub use share::starts::ShareQuorum;
 pub use topic::{PartitionSet, TopicId, by_topic};
 
 /// What a group is doing, under Kafka's names.
@@ -99,26 +106,6 @@ impl GroupState {
             Self::Assigning => "Assigning",
             Self::Reconciling => "Reconciling",
             Self::Stable => "Stable",
-        }
-    }
-}
-
-/// The states that a classic group can be in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClassicState {
-    Empty,
-    PreparingRebalance,
-    CompletingRebalance,
-    Stable,
-}
-
-impl From<ClassicState> for GroupState {
-    fn from(state: ClassicState) -> Self {
-        match state {
-            ClassicState::Empty => Self::Empty,
-            ClassicState::PreparingRebalance => Self::PreparingRebalance,
-            ClassicState::CompletingRebalance => Self::CompletingRebalance,
-            ClassicState::Stable => Self::Stable,
         }
     }
 }

@@ -21,3 +21,13 @@ pub fn by_topic<T>(items: impl IntoIterator<Item = (TopicId, T)>) -> Vec<(TopicI
     }
     topics
 }
+
+impl TopicId {
+    pub(crate) fn from_stored(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+
+    pub(crate) fn to_stored(self) -> bytes::Bytes {
+        bytes::Bytes::copy_from_slice(&self.0)
+    }
+}

@@ -39,8 +39,8 @@ fn spread(partitions: PartitionSet, members: &[&Subscriber<'_>]) -> Vec<Partitio
     for member in members {
         let mut kept = PartitionSet::new();
         for partition in member.target.range(first..=last) {
-            let has_room = kept.len() < least || (kept.len() == least && extra > 0);
-            if let Some(lacks) = lacking.get_mut(partition).filter(|lacks| has_room && **lacks > 0) {
+            let has_capacity = kept.len() < least || (kept.len() == least && extra > 0);
+            if let Some(lacks) = lacking.get_mut(partition).filter(|lacks| has_capacity && **lacks > 0) {
                 *lacks -= 1;
                 extra -= usize::from(kept.len() == least);
                 kept.insert(*partition);

@@ -1,17 +1,11 @@
-//! ConsumerGroupHeartbeat and its answers.
+//! ConsumerGroupHeartbeat, and the checks of its fields.
 
 use crate::assign::Assignor;
+use crate::epochs::messages::{HeartbeatRefused, JOIN_EPOCH, PAUSE_EPOCH};
 use crate::pattern::TopicPattern;
 use crate::refusal::Refusal;
 use crate::stored::MemberProfile;
 use crate::topic::PartitionSet;
-
-/// The member epoch with which a member joins, or joins again.
-pub const JOIN_EPOCH: i32 = 0;
-/// The member epoch with which a member leaves.
-pub const LEAVE_EPOCH: i32 = -1;
-/// The member epoch with which a static member leaves and keeps its partitions for the rest of its session.
-pub const PAUSE_EPOCH: i32 = -2;
 
 /// ConsumerGroupHeartbeat. A field that is `None` has not changed since the member's last heartbeat.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -42,61 +36,6 @@ pub struct ConsumerHeartbeat {
     pub assignor: Option<String>,
     /// The partitions that the member has. A list without the revoked ones acknowledges the revocation.
     pub owned: Option<PartitionSet>,
-}
-
-/// A ConsumerGroupHeartbeat that only names its member. Clients send it while nothing changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BareHeartbeat<'a> {
-    /// Group id.
-    pub group: &'a str,
-    /// Member id.
-    pub member_id: &'a str,
-    /// The last epoch that the member heard.
-    pub member_epoch: i32,
-    /// `group.instance.id` of a static member.
-    pub instance_id: Option<&'a str>,
-}
-
-/// A successful ConsumerGroupHeartbeat or ShareGroupHeartbeat.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberUpdate {
-    /// Id of the answered member.
-    pub member_id: String,
-    /// Its epoch.
-    pub member_epoch: i32,
-    /// When to send the next heartbeat; 0 after leaving.
-    pub heartbeat_interval_ms: i32,
-    /// The partitions that it may read; `None` if it knows them.
-    pub assignment: Option<PartitionSet>,
-}
-
-impl MemberUpdate {
-    /// The answer to a member that has left with this epoch.
-    pub(crate) fn left(member_id: &str, member_epoch: i32) -> Self {
-        Self { member_id: member_id.to_owned(), member_epoch, heartbeat_interval_ms: 0, assignment: None }
-    }
-}
-
-/// A refused ConsumerGroupHeartbeat or ShareGroupHeartbeat.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeartbeatRefused {
-    /// Why.
-    pub refusal: Refusal,
-    /// For the client's user.
-    pub message: String,
-}
-
-impl Refusal {
-    /// This refusal of a heartbeat, with a text that says more.
-    pub fn because(self, message: impl Into<String>) -> HeartbeatRefused {
-        HeartbeatRefused { refusal: self, message: message.into() }
-    }
-}
-
-impl From<Refusal> for HeartbeatRefused {
-    fn from(refusal: Refusal) -> Self {
-        refusal.because(refusal.to_string())
-    }
 }
 
 impl ConsumerHeartbeat {
@@ -161,11 +100,11 @@ impl ConsumerHeartbeat {
 
     /// What the member is after this heartbeat; `None` if it is as `before`.
     pub(crate) fn profile(&self, before: &MemberProfile) -> Option<MemberProfile> {
-        let says_nothing = !self.has_subscription()
+        let is_unchanged = !self.has_subscription()
             && self.rebalance_timeout_ms.is_none()
             && self.assignor.is_none()
             && self.rack_id.is_none();
-        if says_nothing {
+        if is_unchanged {
             return None;
         }
         let regex = self.pattern.as_ref().map_or(&*before.regex, TopicPattern::text).to_owned();

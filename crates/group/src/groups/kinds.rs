@@ -1,9 +1,14 @@
-//! The types of groups, and what committed offsets need to know of each. A new type begins with a variant here.
+//! The types of groups. Code outside a type's folder asks here, so a new type begins with a variant of [`Membership`].
+//! If its members send heartbeats with epochs, it also implements [`EpochRules`].
 
-use crate::consumer::ConsumerGroup;
-use crate::fence::{Claim, check_commit, check_txn_commit};
+use crate::consumer::rules::ConsumerRules;
+use crate::epochs::group::EpochGroup;
+use crate::epochs::rules::EpochRules;
+use crate::fence::{Committer, check_commit, check_txn_commit};
+use crate::offsets::expiry::Subscription;
 use crate::refusal::Refusal;
-use crate::share::ShareGroup;
+use crate::share::group::ShareGroup;
+use crate::share::rules::ShareRules;
 use crate::stored::{self, Phase};
 use crate::topic::TopicId;
 use crate::{CONSUMER_PROTOCOL_TYPE, GroupState, GroupType};
@@ -12,7 +17,7 @@ use crate::{CONSUMER_PROTOCOL_TYPE, GroupState, GroupType};
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Membership {
     Classic(stored::Group),
-    Consumer(ConsumerGroup),
+    Consumer(EpochGroup),
     /// It has no committed offsets, and never changes its type.
     Share(ShareGroup),
 }
@@ -78,15 +83,71 @@ impl Membership {
         }
     }
 
+    /// The members, if the coordinator computes their assignment.
+    pub fn epoch_group(&self) -> Option<&EpochGroup> {
+        match self {
+            Self::Classic(_) => None,
+            Self::Consumer(members) | Self::Share(ShareGroup { members, .. }) => Some(members),
+        }
+    }
+
+    pub fn epoch_group_mut(&mut self) -> Option<&mut EpochGroup> {
+        match self {
+            Self::Classic(_) => None,
+            Self::Consumer(members) | Self::Share(ShareGroup { members, .. }) => Some(members),
+        }
+    }
+
+    /// Whether a group with this header may replace this one. A share group never changes its type.
+    pub fn accepts(&self, header: &stored::ConsumerGroupHeader) -> bool {
+        matches!(self, Self::Share(_)) == header.is_share_group
+    }
+
+    /// Replaces the group by an empty one of the header's type, unless it keeps its members in that form already.
+    pub fn adopt_type_of(&mut self, header: &stored::ConsumerGroupHeader) {
+        if header.is_share_group && !matches!(self, Self::Share(_)) {
+            *self = Self::Share(ShareGroup::default());
+        }
+    }
+
+    /// Whether expiry removes the group once it is unused. A share group stays until it is deleted, as in Kafka.
+    pub fn can_expire(&self) -> bool {
+        !matches!(self, Self::Share(_))
+    }
+
+    /// The time from which retention counts, and the topics whose offsets are kept; `None` if nothing expires.
+    ///
+    /// Retention never counts from before an offset's commit. Kafka removes the offsets of an empty group however new
+    /// they are, so it forgets within minutes the reset of a group that was idle for a week.
+    pub fn expiry_rule(&self) -> Option<(i64, Subscription)> {
+        match self {
+            Self::Classic(record) => record.expiry_rule(),
+            Self::Consumer(group) if group.is_empty() => Some((group.header.time_ms, Subscription::none())),
+            // The topics of a new regular expression are not in the target yet.
+            Self::Consumer(group) if group.is_assigning() => None,
+            Self::Consumer(group) => Some((i64::MIN, Subscription::of_consumers(group))),
+            Self::Share(_) => None,
+        }
+    }
+
+    /// The topics whose offsets OffsetDelete must keep, or the refusal of the whole request.
+    pub fn protected_topics(&self) -> Result<Subscription, Refusal> {
+        match self {
+            Self::Classic(record) => record.protected_topics(),
+            Self::Consumer(group) => Ok(Subscription::of_consumers(group)),
+            Self::Share(_) => Err(Refusal::GroupIdNotFound),
+        }
+    }
+
     /// Whether the group takes offsets of these partitions from this claim.
     pub fn check_commit(
         &self,
-        claim: &Claim<'_>,
+        committer: &Committer<'_>,
         partitions: impl Iterator<Item = (TopicId, i32)>,
     ) -> Result<(), Refusal> {
         match self {
-            Self::Classic(record) => check_commit(record, record.state(), record.generation, claim),
-            Self::Consumer(group) => group.check_commit(claim, partitions),
+            Self::Classic(record) => check_commit(record, record.state(), record.generation, committer),
+            Self::Consumer(group) => group.check_commit(committer, partitions),
             Self::Share(_) => Err(Refusal::GroupIdNotFound),
         }
     }
@@ -94,23 +155,22 @@ impl Membership {
     /// The same for a transaction. Producers do not know STALE_MEMBER_EPOCH.
     pub fn check_txn_commit(
         &self,
-        claim: &Claim<'_>,
+        committer: &Committer<'_>,
         partitions: impl Iterator<Item = (TopicId, i32)>,
     ) -> Result<(), Refusal> {
         match self {
-            Self::Classic(record) => check_txn_commit(record, record.state(), record.generation, claim),
-            Self::Consumer(_) if !claim.names_member() => Ok(()),
-            Self::Consumer(group) => match group.check_commit(claim, partitions) {
+            Self::Classic(record) => check_txn_commit(record, record.state(), record.generation, committer),
+            Self::Consumer(_) if !committer.names_member() => Ok(()),
+            Self::Consumer(group) => match group.check_commit(committer, partitions) {
                 Err(Refusal::StaleMemberEpoch) => Err(Refusal::IllegalGeneration),
-                verdict => verdict,
+                outcome => outcome,
             },
             Self::Share(_) => Err(Refusal::IllegalGeneration),
         }
     }
 }
 
-impl stored::OffsetToCommit {
-    pub(super) fn place(&self) -> (TopicId, i32) {
-        (TopicId::from_stored(&self.topic_id).unwrap_or_default(), self.partition)
-    }
+/// The rules of the group with this header.
+pub(crate) fn rules_of(header: &stored::ConsumerGroupHeader) -> &'static dyn EpochRules {
+    if header.is_share_group { &ShareRules } else { &ConsumerRules }
 }

@@ -1,34 +1,23 @@
 //! The replicated half: every group's members and every committed offset.
 
-mod consumers;
-mod expiry;
-mod kinds;
-mod membership;
-mod offsets;
-mod pending;
-mod records;
-mod shares;
+pub(crate) mod kinds;
+pub(crate) mod records;
 
 use std::collections::BTreeMap;
 
 use milena_state::Changes;
 use prost::Message;
 
-pub(crate) use expiry::Subscription;
-pub(crate) use kinds::Membership;
-pub use offsets::Committed;
-pub use records::{Record, RestoreError, group_of_offset, is_about_share_starts};
-pub use shares::ShareQuorum;
-
 use crate::command::Command;
-use crate::consumer::ConsumerGroup;
+use crate::epochs::group::EpochGroup;
+use crate::groups::kinds::Membership;
+use crate::groups::records::{group_key, offset_key};
+use crate::offsets::committed::TopicOffsets;
+use crate::offsets::pending::PendingOffset;
 use crate::refusal::Refusal;
-use crate::share::ShareGroup;
-use crate::stored::{self, command::Kind};
+use crate::stored::command::Kind;
 use crate::topic::TopicId;
-use crate::{GroupState, GroupType};
-use offsets::TopicOffsets;
-use pending::PendingOffset;
+use crate::{GroupState, GroupType, stored};
 
 /// State of all groups, a function of the log alone.
 ///
@@ -36,17 +25,17 @@ use pending::PendingOffset;
 /// behind a confirmation of leadership (ReadIndex): this value may be that of a leader that was replaced.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Groups {
-    entries: BTreeMap<String, Entry>,
-    share_quorum: Option<stored::ShareQuorum>,
+    pub(crate) entries: BTreeMap<String, StoredGroup>,
+    pub(crate) share_quorum: Option<stored::ShareQuorum>,
 }
 
 /// One group: a membership always, offsets perhaps.
 #[derive(Debug, Clone, Default, PartialEq)]
-struct Entry {
-    membership: Membership,
-    offsets: BTreeMap<TopicId, TopicOffsets>,
+pub(crate) struct StoredGroup {
+    pub(crate) membership: Membership,
+    pub(crate) offsets: BTreeMap<TopicId, TopicOffsets>,
     /// By topic, partition and producer id.
-    pending: BTreeMap<(TopicId, i32, i64), PendingOffset>,
+    pub(crate) pending: BTreeMap<(TopicId, i32, i64), PendingOffset>,
 }
 
 /// What applying a command came to.
@@ -59,11 +48,11 @@ pub enum Answer {
     },
     /// The group was not at the revision that the command builds on; nothing changed.
     Stale,
-    /// One verdict per item of the batch.
+    /// One outcome per item of the batch.
     Commits(Vec<Result<(), Refusal>>),
     /// TxnOffsetCommit: for all offsets.
     OffsetsPending(Result<(), Refusal>),
-    /// For all, or one verdict per partition.
+    /// For all, or one outcome per partition.
     OffsetsDeleted(Result<Vec<Result<(), Refusal>>, Refusal>),
     /// Whether the start offsets of a share group were changed.
     ShareOffsets(Result<(), Refusal>),
@@ -80,10 +69,10 @@ pub enum Answer {
     },
 }
 
-impl Entry {
+impl StoredGroup {
     /// Makes the group a classic one with this record.
-    fn set(&mut self, group: &str, record: stored::Group, changes: &mut Changes) {
-        changes.put(records::group_key(group), record.encode_to_vec());
+    pub fn set(&mut self, group: &str, record: stored::Group, changes: &mut Changes) {
+        changes.put(group_key(group), record.encode_to_vec());
         self.membership = Membership::Classic(record);
     }
 }
@@ -153,16 +142,43 @@ impl Groups {
         Some(record)
     }
 
-    pub(crate) fn consumer_group(&self, group: &str) -> Option<&ConsumerGroup> {
+    pub(crate) fn consumer_group(&self, group: &str) -> Option<&EpochGroup> {
         let Membership::Consumer(group) = self.membership(group)? else { return None };
         Some(group)
     }
 
     /// The members of a group in which the coordinator assigns: a consumer group or a share group.
-    pub(crate) fn assigned_members(&self, group: &str) -> Option<&ConsumerGroup> {
-        match self.membership(group)? {
-            Membership::Classic(_) => None,
-            Membership::Consumer(members) | Membership::Share(ShareGroup { members, .. }) => Some(members),
+    pub(crate) fn epoch_group(&self, group: &str) -> Option<&EpochGroup> {
+        self.membership(group)?.epoch_group()
+    }
+}
+
+impl Groups {
+    pub(crate) fn delete_group(
+        &mut self,
+        command: &stored::DeleteGroup,
+        changes: &mut Changes,
+    ) -> Result<(), Refusal> {
+        let entry = self.entries.get(&command.group).ok_or(Refusal::GroupIdNotFound)?;
+        if !entry.membership.is_empty() {
+            return Err(Refusal::NonEmptyGroup);
         }
+        self.remove_entry(&command.group, changes);
+        Ok(())
+    }
+
+    /// Removes the group with all that is left of its offsets; how many those were.
+    pub(crate) fn remove_entry(&mut self, group: &str, changes: &mut Changes) -> u64 {
+        let Some(mut entry) = self.entries.remove(group) else { return 0 };
+        entry.drop_all_pending(group, changes);
+        let mut removed = 0;
+        for (topic_id, topic) in std::mem::take(&mut entry.offsets) {
+            for partition in topic.partitions.into_keys() {
+                changes.remove(offset_key(group, topic_id, partition));
+                removed += 1;
+            }
+        }
+        entry.remove_membership_keys(group, changes);
+        removed
     }
 }

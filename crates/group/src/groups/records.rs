@@ -12,16 +12,16 @@ use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
 use milena_state::{Changes, Replicated};
 
-use super::Groups;
-use super::offsets::Committed;
-use super::pending::PendingOffset;
+use crate::groups::Groups;
+use crate::offsets::committed::Committed;
+use crate::offsets::pending::PendingOffset;
 use crate::stored;
 use crate::topic::TopicId;
 
-pub(super) const MEMBER_PROFILE: &[u8] = b"m/";
-pub(super) const MEMBER_PARTITIONS: &[u8] = b"p/";
+pub(crate) const MEMBER_PROFILE: &[u8] = b"m/";
+pub(crate) const MEMBER_PARTITIONS: &[u8] = b"p/";
 
-pub(super) const SHARE_QUORUM: &[u8] = b"q";
+pub(crate) const SHARE_QUORUM: &[u8] = b"q";
 const SHARE_TOPIC: &[u8] = b"s/";
 
 const TAIL: usize = 1 + 16 + 4;
@@ -212,27 +212,27 @@ fn parse_place(bytes: &[u8]) -> Option<(TopicId, i32)> {
     Some((TopicId(topic_id.try_into().ok()?), i32::from_be_bytes(partition.try_into().ok()?)))
 }
 
-pub(super) fn group_key(group: &str) -> Vec<u8> {
+pub(crate) fn group_key(group: &str) -> Vec<u8> {
     [b"g/", group.as_bytes()].concat()
 }
 
-pub(super) fn header_key(group: &str) -> Vec<u8> {
+pub(crate) fn header_key(group: &str) -> Vec<u8> {
     [b"c/", group.as_bytes()].concat()
 }
 
-pub(super) fn member_key(prefix: &[u8], group: &str, member_id: &str) -> Vec<u8> {
+pub(crate) fn member_key(prefix: &[u8], group: &str, member_id: &str) -> Vec<u8> {
     [prefix, &(group.len() as u32).to_be_bytes(), group.as_bytes(), member_id.as_bytes()].concat()
 }
 
-pub(super) fn share_topic_key(group: &str, topic_id: TopicId) -> Vec<u8> {
+pub(crate) fn share_topic_key(group: &str, topic_id: TopicId) -> Vec<u8> {
     [SHARE_TOPIC, group.as_bytes(), b"/", &topic_id.0].concat()
 }
 
-pub(super) fn offset_key(group: &str, topic_id: TopicId, partition: i32) -> Vec<u8> {
+pub(crate) fn offset_key(group: &str, topic_id: TopicId, partition: i32) -> Vec<u8> {
     place_key(b"o/", group, topic_id, partition)
 }
 
-pub(super) fn pending_key(group: &str, topic_id: TopicId, partition: i32, producer_id: i64) -> Vec<u8> {
+pub(crate) fn pending_key(group: &str, topic_id: TopicId, partition: i32, producer_id: i64) -> Vec<u8> {
     let mut key = place_key(b"t/", group, topic_id, partition);
     key.extend_from_slice(&producer_id.to_be_bytes());
     key

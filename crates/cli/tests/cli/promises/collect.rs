@@ -19,8 +19,8 @@ const FORMATS: &[(&str, &str, &str)] = &[
     ("snapshot of producers", "log/src/snapshot.rs", "const VERSION: i16 = (.+);"),
     ("checkpoint", "log/src/checkpoint.rs", r#"let mut text = format!\("(\d+)\\n"#),
     ("meta.properties", "log/src/meta_properties.rs", r#""version=(\d+)"#),
-    ("key of a committed offset", "group/src/offsets_topic.rs", "const KEY_VERSION: i16 = (.+);"),
-    ("committed offset", "group/src/offsets_topic.rs", "const VALUE_VERSION: i16 = (.+);"),
+    ("key of a committed offset", "group/src/offsets/offsets_topic.rs", "const KEY_VERSION: i16 = (.+);"),
+    ("committed offset", "group/src/offsets/offsets_topic.rs", "const VALUE_VERSION: i16 = (.+);"),
     ("calls between nodes", "peer/src/identity.rs", "const PROTOCOL: u32 = (.+);"),
 ];
 

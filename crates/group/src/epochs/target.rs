@@ -1,0 +1,93 @@
+//! When a consumer group or a share group gets a new target assignment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_bugs::{Bug, is_on};
+
+use crate::assign::Subscriber;
+use crate::coordinator::step::Step;
+use crate::effect::GroupChange;
+use crate::epochs::live::LiveEpochGroup;
+use crate::epochs::subscriptions::ResolvedSubscriptions;
+
+/// How long a new coordinator waits for the metadata that its predecessor had. After a forced recovery of the quorum
+/// that metadata never comes.
+const CATALOG_TIMEOUT_MS: u64 = 60_000;
+/// Interval between checks whether it has come.
+const CATALOG_RETRY_MS: u64 = 100;
+
+impl Step<'_> {
+    /// Computes a new target if the group needs one and may have one now; otherwise sets the group's timer.
+    pub(crate) fn update_target(&mut self, group: &mut LiveEpochGroup) {
+        let now = self.now.monotonic_ms;
+        if group.converting.is_some() || !(group.must_check_topics || group.state.is_assigning()) {
+            return;
+        }
+        if group.state.is_empty() {
+            group.state.header.assignment_epoch = group.state.header.group_epoch;
+            return group.assigned_at = None;
+        }
+        if now < group.retry_at || self.is_catalog_behind(group) {
+            return self.wake_at(group, group.retry_at.max(now + CATALOG_RETRY_MS));
+        }
+        group.must_check_topics = false;
+        if !group.state.is_assigning() {
+            if self.resolve(group).hash == group.state.header.topics_hash {
+                return;
+            }
+            group.raise_epoch("the subscribed topics changed");
+        }
+        let interval_ms = u64::try_from(group.timings.assignment_interval_ms).unwrap_or(0);
+        match group.assigned_at.map(|at| at + interval_ms) {
+            Some(earliest) if now < earliest => self.wake_at(group, earliest),
+            _ => self.assign(group),
+        }
+    }
+
+    /// Whether the target was computed from newer metadata than this broker has. Topics would seem deleted.
+    pub(crate) fn is_catalog_behind(&self, group: &LiveEpochGroup) -> bool {
+        self.term.catalog.index() < group.state.header.metadata_index
+            && self.now.monotonic_ms < group.loaded_at + CATALOG_TIMEOUT_MS
+            && !is_on(Bug::AssignFromOlderMetadata)
+    }
+
+    pub(crate) fn resolve(&self, group: &mut LiveEpochGroup) -> ResolvedSubscriptions {
+        let profiles = || group.state.members().map(|(_, it)| &*it.profile);
+        let used: BTreeSet<&String> = profiles().map(|it| &it.regex).collect();
+        group.patterns.retain(|text, _| used.contains(text));
+        ResolvedSubscriptions::of(profiles(), &mut group.patterns, &*self.term.catalog)
+    }
+
+    fn assign(&mut self, group: &mut LiveEpochGroup) {
+        let resolved = self.resolve(group);
+        let state = &group.state;
+        let subscribers =
+            state.members().zip(resolved.of_members).map(|((_, it), subscription)| Subscriber {
+                instance_id: it.profile.instance_id.as_deref(),
+                subscription,
+                target: &it.ownership.target,
+            });
+        let subscribers: Vec<_> = subscribers.collect();
+        let targets = state.rules().assign(state, &self.term.settings, &resolved.distinct, &subscribers);
+        let changed: Vec<_> = (state.members().zip(targets))
+            .filter(|((_, it), target)| it.ownership.target != *target)
+            .map(|((id, it), target)| (Arc::clone(id), state.retargeted(it, target)))
+            .collect();
+        let report = GroupChange::Assigned {
+            epoch: state.header.group_epoch,
+            members: state.len(),
+            changed_members: changed.len(),
+            cause: group.cause.unwrap_or("a change under the former coordinator"),
+        };
+        for (id, ownership) in changed {
+            group.set_ownership(&id, ownership);
+        }
+        group.state.rules().record_target(group.decisions(), resolved.distinct);
+        let header = &mut group.state.header;
+        header.assignment_epoch = header.group_epoch;
+        (header.topics_hash, header.metadata_index) = (resolved.hash, self.term.catalog.index());
+        group.assigned_at = Some(self.now.monotonic_ms);
+        group.decisions().reports.push(report);
+    }
+}

@@ -1,0 +1,131 @@
+//! Which offsets nobody needs any more, by the time in the log entry and the applied state alone.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use milena_bugs::{Bug, is_on};
+use milena_state::Changes;
+
+use crate::classic::consumer_protocol::subscribed_topics;
+use crate::epochs::group::EpochGroup;
+use crate::groups::{Answer, Groups, StoredGroup};
+use crate::offsets::committed::Committed;
+use crate::stored;
+use crate::topic::TopicId;
+
+/// The topics that a group's members consume, as far as the broker can tell.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Subscription {
+    /// These, in any number.
+    Topics(BTreeSet<String>),
+    /// These names, and the topics in the target of a consumer group, which include those of regular expressions.
+    Assigned(BTreeSet<String>, BTreeSet<TopicId>),
+    /// Consumers whose subscription does not parse: any topic may be among them.
+    Unknown,
+}
+
+impl Subscription {
+    /// Of the members of a classic group's generation.
+    pub fn of(record: &stored::Group) -> Self {
+        let protocol = record.protocol_name.as_deref().unwrap_or_default();
+        let mut topics = BTreeSet::new();
+        for member in &record.members {
+            let offered = member.protocols.iter().find(|it| it.name == protocol);
+            let Some(parsed) = offered.and_then(|it| subscribed_topics(&it.metadata)) else {
+                return Self::Unknown;
+            };
+            topics.extend(parsed.into_iter().map(str::to_owned));
+        }
+        Self::Topics(topics)
+    }
+
+    pub fn of_consumers(group: &EpochGroup) -> Self {
+        let names: BTreeSet<_> = group.members().flat_map(|(_, it)| &it.profile.topics).collect();
+        let ids = group.members().flat_map(|(_, it)| &it.ownership.target).map(|(topic, _)| *topic);
+        Self::Assigned(names.into_iter().cloned().collect(), ids.collect())
+    }
+
+    /// No topic.
+    pub fn none() -> Self {
+        Self::Topics(BTreeSet::new())
+    }
+
+    pub(crate) fn includes(&self, id: TopicId, topic: &str) -> bool {
+        match self {
+            Self::Topics(topics) => topics.contains(topic),
+            Self::Assigned(names, ids) => names.contains(topic) || ids.contains(&id),
+            Self::Unknown => true,
+        }
+    }
+}
+
+impl Groups {
+    /// Whether expiry would take anything from the group now. Cheaper than proposing to find out.
+    pub(crate) fn has_expired(&self, group: &str, now_ms: i64, retention_ms: i64) -> bool {
+        let Some(entry) = self.entries.get(group) else { return false };
+        entry.is_unused() || !entry.expired(now_ms, retention_ms).is_empty()
+    }
+
+    /// Whether anything was written at `unix_ms` or later, by the clock of whoever coordinated then.
+    pub(crate) fn has_changed_since(&self, unix_ms: i64) -> bool {
+        let is_newer = |entry: &StoredGroup| {
+            let mut offsets = entry.offsets.values().flat_map(|topic| topic.partitions.values());
+            entry.membership.time_ms() >= unix_ms || offsets.any(|it| it.commit_time_ms >= unix_ms)
+        };
+        self.entries.values().any(is_newer)
+    }
+
+    /// Group ids after `after`, ascending.
+    pub(crate) fn ids_after<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.entries.range::<str, _>((from, Bound::Unbounded)).map(|(group, _)| group.as_str())
+    }
+
+    pub(crate) fn expire_offsets(
+        &mut self,
+        command: &stored::ExpireOffsets,
+        changes: &mut Changes,
+    ) -> Answer {
+        let (mut offsets, mut groups) = (0, 0);
+        for it in &command.groups {
+            let Some(entry) = self.entries.get_mut(&it.group) else { continue };
+            if entry.membership.revision() != it.revision && !is_on(Bug::ExpireOffsetsInUse) {
+                continue;
+            }
+            for (topic_id, partition) in entry.expired(command.now_ms, command.retention_ms) {
+                entry.remove_offset(&it.group, topic_id, partition, changes);
+                offsets += 1;
+            }
+            if entry.is_unused() {
+                self.remove_entry(&it.group, changes);
+                groups += 1;
+            }
+        }
+        Answer::Removed { offsets, groups }
+    }
+}
+
+impl StoredGroup {
+    /// Whether the group has no members, no offsets and no pending offsets, and is of a type that expires.
+    fn is_unused(&self) -> bool {
+        self.membership.can_expire()
+            && self.membership.is_empty()
+            && self.offsets.is_empty()
+            && self.pending.is_empty()
+    }
+
+    /// Partitions whose offset has expired at `now_ms`.
+    fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<(TopicId, i32)> {
+        let Some((since, subscription)) = self.membership.expiry_rule() else { return Vec::new() };
+        let is_expired = |it: &Committed| match it.expire_time_ms {
+            Some(expire_time_ms) => now_ms >= expire_time_ms,
+            None => now_ms.saturating_sub(since.max(it.commit_time_ms)) >= retention_ms,
+        };
+        let topics = self.offsets.iter().filter(|(id, topic)| !subscription.includes(**id, &topic.name));
+        topics
+            .flat_map(|(id, topic)| topic.partitions.iter().map(|(partition, it)| (*id, *partition, it)))
+            .filter(|(id, partition, it)| is_expired(it) && !self.has_pending(*id, *partition))
+            .map(|(id, partition, _)| (id, partition))
+            .collect()
+    }
+}

@@ -1,0 +1,112 @@
+//! The coordinator's periodic search for expired offsets.
+
+use milena_bugs::{Bug, is_on};
+
+use crate::classic::live::{ClassicState, LiveClassicGroup};
+use crate::classic::requests::ClassicGroups;
+use crate::coordinator::step::{ProposalOwner, Step, TermState};
+use crate::coordinator::timers::{Deadline, Timer};
+use crate::epochs::requests::EpochGroups;
+use crate::event::Now;
+use crate::groups::Groups;
+use crate::stored;
+use crate::stored::command::Kind;
+
+/// Groups looked at in one step; the next slice follows in a later one, so that clients are served in
+/// between.
+const GROUPS_PER_SLICE: usize = 1_000;
+
+/// Offsets looked at in one step, at least those of one group.
+const OFFSETS_PER_SLICE: usize = 20_000;
+
+/// A wall clock that is further ahead than this of all that is known may be wrong. Nothing expires for as long again,
+/// so that somebody can set it right before offsets are gone.
+const MAX_CLOCK_JUMP_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The periodic look for offsets that nobody needs any more.
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryScan {
+    deadline: Deadline,
+    /// Last group id of the slice before; `None` at the start of a round.
+    after: Option<String>,
+    /// When the next round was set.
+    since: Now,
+    is_clock_suspect: bool,
+}
+
+impl ExpiryScan {
+    /// Sets the first round of a term. This broker's clock may be another than the one that wrote the commit times; after
+    /// a day without any change it is doubted in vain.
+    pub fn begin(&mut self, now: Now, groups: &Groups, term: &mut TermState) {
+        let newest_by_a_right_clock = now.unix_ms.saturating_sub(MAX_CLOCK_JUMP_MS as i64);
+        let is_suspect = groups.group_count() > 0 && !groups.has_changed_since(newest_by_a_right_clock);
+        self.schedule(now, is_suspect, term);
+    }
+
+    /// Whether nothing expires for now, as the wall clock may be wrong.
+    pub fn is_clock_suspect(&self) -> bool {
+        self.is_clock_suspect
+    }
+
+    /// Whether the wall clock was set forward since the round was set.
+    fn has_jumped(&self, now: Now) -> bool {
+        let passed = now.monotonic_ms.saturating_sub(self.since.monotonic_ms);
+        let shown = now.unix_ms.saturating_sub(self.since.unix_ms);
+        shown > passed.saturating_add(MAX_CLOCK_JUMP_MS) as i64
+    }
+
+    fn schedule(&mut self, now: Now, is_clock_suspect: bool, term: &mut TermState) {
+        let interval = term.settings.offsets_retention_check_interval_ms.max(1);
+        let pause = if is_clock_suspect { interval.max(MAX_CLOCK_JUMP_MS) } else { interval };
+        (self.since, self.is_clock_suspect) = (now, is_clock_suspect);
+        term.timers.set(&mut self.deadline, now.monotonic_ms.saturating_add(pause), || Timer::ExpiryScan);
+    }
+
+    /// The timer came up: looks at one slice of the groups.
+    pub fn on_timer(&mut self, step: &mut Step<'_>, live: &mut ClassicGroups, epochs: &mut EpochGroups) {
+        let now = step.now.monotonic_ms;
+        if !step.term.timers.has_expired(&mut self.deadline, now, || Timer::ExpiryScan) {
+            return;
+        }
+        if self.has_jumped(step.now) {
+            return self.schedule(step.now, true, step.term);
+        }
+        let (now_ms, retention_ms) = (step.now.unix_ms, step.term.settings.offsets_retention_ms);
+        let state = step.groups;
+        let (mut seen, mut offsets, mut last, mut more) = (0, 0, None, false);
+        let mut groups = Vec::new();
+        for id in state.ids_after(self.after.as_deref()) {
+            if seen == GROUPS_PER_SLICE || offsets >= OFFSETS_PER_SLICE {
+                more = true;
+                break;
+            }
+            seen += 1;
+            offsets += state.offset_count(id);
+            last = Some(id);
+            // A consumer group that is changing has another revision by the time that this is applied.
+            let is_at_rest = epochs.load(step, live, id)
+                || live.find(step, id).is_none_or(|it| is_at_rest(it))
+                || is_on(Bug::ExpireOffsetsInUse);
+            if is_at_rest && state.has_expired(id, now_ms, retention_ms) {
+                let revision = state.revision(id);
+                groups.push(stored::GroupAtRevision { group: id.to_owned(), revision });
+            }
+        }
+        if more {
+            self.after = last.map(str::to_owned);
+            step.term.timers.set(&mut self.deadline, now.saturating_add(1), || Timer::ExpiryScan);
+        } else {
+            self.after = None;
+            self.schedule(step.now, false, step.term);
+        }
+        if !groups.is_empty() {
+            let expire = stored::ExpireOffsets { now_ms, retention_ms, groups };
+            step.propose(ProposalOwner::Housekeeping, Kind::ExpireOffsets(expire));
+        }
+    }
+}
+
+/// In no rebalance, and nobody about to join.
+fn is_at_rest(group: &LiveClassicGroup) -> bool {
+    group.state == ClassicState::Stable && group.in_flight.is_none()
+}

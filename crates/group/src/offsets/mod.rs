@@ -1,0 +1,11 @@
+//! Committed offsets, for groups of every type: commits, transactions, deletion, expiry.
+
+pub(crate) mod commit_queue;
+pub(crate) mod committed;
+pub(crate) mod delete;
+pub(crate) mod expiry;
+pub(crate) mod expiry_scan;
+pub(crate) mod in_transaction;
+pub(crate) mod messages;
+pub(crate) mod offsets_topic;
+pub(crate) mod pending;

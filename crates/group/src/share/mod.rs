@@ -1,0 +1,8 @@
+//! Share groups (KIP-932). [`crate::epochs`] has the common parts.
+
+pub(crate) mod describe;
+pub(crate) mod group;
+pub(crate) mod heartbeat;
+pub(crate) mod messages;
+pub(crate) mod rules;
+pub(crate) mod starts;
