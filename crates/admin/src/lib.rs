@@ -12,6 +12,7 @@ pub mod elections;
 pub mod explained;
 pub mod failure;
 pub mod group_offsets;
+pub mod groups;
 pub mod health;
 pub mod incidents;
 pub mod lag;

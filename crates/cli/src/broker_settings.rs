@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 
 use milena_config::container;
 use milena_config::load::{Loaded, Sources};
-
-use crate::outside::{self, WithVariables};
+use milena_tool_common::outside::{self, WithVariables};
 
 /// Where settings come from, beside the environment.
 #[derive(Debug, Default, PartialEq, Eq, clap::Args)]

@@ -2,20 +2,18 @@
 
 use std::pin::Pin;
 
+use milena_admin::failure::{Failure, Outcome};
 use milena_broker::{HttpPages, HttpPeer, Server};
-use milena_client::{Client, ClientOptions, Security};
+use milena_client::{ClientOptions, Security};
 use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, is_any};
 use milena_config::quorum::join_address;
 use milena_console::{
-    Admission, ClientEndpoint, Console, ConsoleOptions, GroupFacts, GroupReply, GroupSource, HttpRequest,
-    HttpResponse, MemberFacts, PathPrefix, SchemaRegistry,
+    AdminGroups, Admission, ClientEndpoint, Console, ConsoleOptions, HttpRequest, HttpResponse, PathPrefix,
+    SchemaRegistry,
 };
 use milena_metadata::Endpoint;
 use tracing::{info, warn};
-
-use crate::admin::groups;
-use crate::failure::{Failure, Outcome};
 
 /// SASL mechanisms with passwords, the best first.
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
@@ -149,39 +147,5 @@ impl HttpPages for ConsolePages {
         peer: HttpPeer,
     ) -> Pin<Box<dyn Future<Output = HttpResponse> + Send + '_>> {
         self.0.answer(request, peer.address, peer.is_encrypted)
-    }
-}
-
-/// Groups as `milena group` sees them.
-pub struct AdminGroups;
-
-impl GroupSource for AdminGroups {
-    fn list<'a>(&self, client: &'a Client) -> GroupReply<'a, Vec<GroupFacts>> {
-        let facts = |it: groups::Listing| GroupFacts {
-            id: it.id,
-            state: it.state,
-            kind: it.kind.to_lowercase(),
-            members: Vec::new(),
-        };
-        Box::pin(async move { Ok(groups::list(client, &[], &[]).await?.into_iter().map(facts).collect()) })
-    }
-
-    fn describe<'a>(&self, client: &'a Client, group: &'a str) -> GroupReply<'a, GroupFacts> {
-        let member = |it: groups::Member| MemberFacts {
-            id: it.id,
-            client: it.client,
-            host: it.host.trim_start_matches('/').to_owned(),
-            assignment: it.assignment,
-        };
-        Box::pin(async move {
-            let it = groups::describe_any(client, group).await?;
-            let kind = it.kind.name().to_owned();
-            Ok(GroupFacts {
-                id: it.id,
-                state: it.state,
-                kind,
-                members: it.members.into_iter().map(member).collect(),
-            })
-        })
     }
 }

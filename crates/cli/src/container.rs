@@ -5,8 +5,10 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::output::complain;
-use crate::{outside, platform, serve};
+use milena_tool_common::output::complain;
+use milena_tool_common::{outside, platform};
+
+use crate::serve;
 
 /// Whether the program was called as that script: `run` in a directory `docker`.
 pub fn is_start_script(called: &OsStr) -> bool {

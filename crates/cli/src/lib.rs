@@ -4,33 +4,24 @@
 //! `.sh`, from any directory, or as `milena kafka-topics ...`) it takes the flags and prints the
 //! output of Apache Kafka's tool; otherwise it is `milena`.
 
-mod admin;
 mod broker_settings;
 mod commands;
 mod completion;
-mod connection;
 mod console;
 mod container;
-mod drill;
 mod exposure;
 mod kafka;
-mod offset_file;
-mod output;
-mod outside;
-mod platform;
-mod progress;
-mod record;
-mod security;
 mod serve;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use milena_admin::{diagnosis, failure, offset_spec, partitions, time};
+use clap::CommandFactory;
+use milena_tool_common::outside;
 
 /// Runs what the arguments of this process ask for.
 pub fn run() -> ExitCode {
-    completion::answer_shell();
+    completion::answer_shell(commands::Milena::command);
     outside::install_proxies();
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
     let called = arguments.first().cloned().unwrap_or_default();

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use milena_broker::Server;
 use milena_config::load::Loaded;
+use milena_tool_common::platform;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -15,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
-use crate::{console, exposure, platform};
+use crate::{console, exposure};
 
 /// Runs a broker in the foreground.
 ///

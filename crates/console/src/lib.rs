@@ -5,6 +5,7 @@
 //! `actions`.
 
 mod actions;
+mod admin_groups;
 mod connections;
 mod html;
 mod http;
@@ -19,6 +20,7 @@ mod sign_in;
 mod visit;
 mod worker;
 
+pub use admin_groups::AdminGroups;
 pub use http::{HttpRequest, HttpResponse, PathPrefix, ROOT};
 pub use options::{
     Admission, ClientEndpoint, ConsoleOptions, GroupFacts, GroupReply, GroupSource, MemberFacts,

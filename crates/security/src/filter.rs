@@ -48,6 +48,19 @@ pub struct FilterFields<'a> {
     pub permission_type: i8,
 }
 
+impl FilterFields<'static> {
+    /// Matches every entry. In a filter, the code 1 means ANY.
+    pub const ALL: Self = Self {
+        resource_type: 1,
+        resource_name: None,
+        pattern_type: 1,
+        principal: None,
+        host: None,
+        operation: 1,
+        permission_type: 1,
+    };
+}
+
 /// A filter with a code that this release does not know. The code for clients is INVALID_REQUEST.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "each variant's text says what it means")]
@@ -134,16 +147,6 @@ mod tests {
         Acl::new(entry).unwrap()
     }
 
-    const ALL: FilterFields<'static> = FilterFields {
-        resource_type: 1,
-        resource_name: None,
-        pattern_type: 1,
-        principal: None,
-        host: None,
-        operation: 1,
-        permission_type: 1,
-    };
-
     #[test]
     fn a_filter_compares_names_as_its_pattern_type_says() {
         let entries =
@@ -158,7 +161,9 @@ mod tests {
             (4, Some("ord"), vec![2]),
             (4, None, vec![2, 3, 5]),
         ] {
-            let filter = AclFilter::new(FilterFields { pattern_type, resource_name: name, ..ALL }).unwrap();
+            let filter =
+                AclFilter::new(FilterFields { pattern_type, resource_name: name, ..FilterFields::ALL })
+                    .unwrap();
             let found: Vec<_> = (0..entries.len()).filter(|at| filter.matches(&entries[*at])).collect();
             assert_eq!(found, want, "{pattern_type} {name:?}");
         }
@@ -168,13 +173,13 @@ mod tests {
     fn other_fields_are_compared_exactly() {
         let entry = acl(3, "orders");
         for (fields, want) in [
-            (ALL, true),
-            (FilterFields { resource_type: 2, operation: 3, permission_type: 3, ..ALL }, true),
-            (FilterFields { resource_type: 3, ..ALL }, false),
-            (FilterFields { operation: 8, ..ALL }, false),
-            (FilterFields { permission_type: 2, ..ALL }, false),
-            (FilterFields { principal: Some("User:*"), ..ALL }, false),
-            (FilterFields { host: Some("10.0.0.1"), ..ALL }, false),
+            (FilterFields::ALL, true),
+            (FilterFields { resource_type: 2, operation: 3, permission_type: 3, ..FilterFields::ALL }, true),
+            (FilterFields { resource_type: 3, ..FilterFields::ALL }, false),
+            (FilterFields { operation: 8, ..FilterFields::ALL }, false),
+            (FilterFields { permission_type: 2, ..FilterFields::ALL }, false),
+            (FilterFields { principal: Some("User:*"), ..FilterFields::ALL }, false),
+            (FilterFields { host: Some("10.0.0.1"), ..FilterFields::ALL }, false),
         ] {
             assert_eq!(AclFilter::new(fields).unwrap().matches(&entry), want, "{fields:?}");
         }
@@ -183,10 +188,10 @@ mod tests {
     #[test]
     fn unknown_codes_are_refused() {
         for (fields, want) in [
-            (FilterFields { resource_type: 0, ..ALL }, InvalidFilter::Pattern),
-            (FilterFields { pattern_type: 9, ..ALL }, InvalidFilter::Pattern),
-            (FilterFields { operation: 0, ..ALL }, InvalidFilter::Entry),
-            (FilterFields { permission_type: 7, ..ALL }, InvalidFilter::Entry),
+            (FilterFields { resource_type: 0, ..FilterFields::ALL }, InvalidFilter::Pattern),
+            (FilterFields { pattern_type: 9, ..FilterFields::ALL }, InvalidFilter::Pattern),
+            (FilterFields { operation: 0, ..FilterFields::ALL }, InvalidFilter::Entry),
+            (FilterFields { permission_type: 7, ..FilterFields::ALL }, InvalidFilter::Entry),
         ] {
             assert_eq!(AclFilter::new(fields), Err(want), "{fields:?}");
         }

@@ -1,45 +1,20 @@
 //! `milena NOUN VERB`: the tree of commands, a file for each noun.
 
-mod check;
-mod cluster;
-mod cluster_balance;
-mod cluster_drain;
-mod cluster_events;
-mod cluster_health;
-mod cluster_members;
-mod cluster_upgrade;
-mod config;
-mod console;
-mod consume;
-mod debug;
-mod doctor;
-mod each;
-mod explain;
-mod group;
-mod group_members;
-mod group_offsets;
-mod group_reset;
-mod group_share;
-mod health;
-mod password;
-mod produce;
 mod security;
-mod security_explain;
-mod topic;
-mod txn;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
-use milena_admin::counted;
-use regex::Regex;
-
-use each::Each;
+use milena_admin::failure::Outcome;
+use milena_drill::{DrillArgs, check};
+use milena_tool_common::runtime::block_on;
+use milena_tools::{
+    cluster, config, console, consume, debug, doctor, explain, group, health, produce, topic, txn,
+};
 
 use crate::completion::CompletionsArgs;
-use crate::failure::{Failure, Outcome};
-use crate::{drill, kafka, serve};
+use crate::{kafka, serve};
 
 /// Kafka in one small binary: broker, metadata quorum and tools.
 #[derive(Debug, Parser)]
@@ -67,7 +42,7 @@ pub enum Milena {
     Doctor(doctor::DoctorArgs),
     #[command(subcommand)]
     Debug(debug::DebugCommand),
-    Drill(drill::DrillArgs),
+    Drill(DrillArgs),
     Check(check::CheckArgs),
     Completions(CompletionsArgs),
 }
@@ -118,28 +93,6 @@ impl Milena {
     }
 }
 
-/// Runs a tool's work on this thread: tools wait for one broker at a time, threads would only cost their start.
-pub fn block_on<F: Future>(future: F) -> F::Output {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime on this thread needs nothing but memory and a descriptor").block_on(future)
-}
-
-/// Parses `key=value`.
-fn key_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
-        _ => Err(format!("'{text}' is not KEY=VALUE")),
-    }
-}
-
-/// A regular expression that a whole name has to match.
-fn pattern(text: &str) -> Outcome<Regex> {
-    Regex::new(&format!("^(?:{text})$")).map_err(|_| {
-        Failure::new(format!("'{text}' is no regular expression"))
-            .hint("write 'orders.*' for all that begin with orders")
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
@@ -149,13 +102,5 @@ mod tests {
     #[test]
     fn the_tree_is_consistent() {
         Milena::command().debug_assert();
-    }
-
-    #[test]
-    fn key_values_need_a_key() {
-        assert_eq!(key_value("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
-        assert_eq!(key_value("a="), Ok(("a".to_owned(), String::new())));
-        assert_eq!(key_value("=b"), Err("'=b' is not KEY=VALUE".to_owned()));
-        assert_eq!(key_value("a"), Err("'a' is not KEY=VALUE".to_owned()));
     }
 }

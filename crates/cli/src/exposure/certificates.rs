@@ -4,23 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use milena_tls::Certificate;
 
-use super::{Finding, Node};
+use super::finding::Finding;
+use super::node::{Held, Node};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Days before the end of a certificate from which on it is worth a warning, as in the broker's log.
 const SOON: u32 = 30;
 const RENEW: &str = "write a renewed one to the same file; the broker uses it without a restart";
-
-/// The certificate of a listener.
-#[derive(Debug, Clone)]
-pub struct Held {
-    /// Name of the listener.
-    pub listener: String,
-    /// What the certificate says.
-    pub certificate: Certificate,
-    /// Hosts that clients are told to connect to, and for which it is not valid.
-    pub lacks: Vec<String>,
-}
 
 /// A finding for each certificate that clients refuse, or soon will.
 pub(super) fn findings(node: &Node<'_>) -> Vec<Finding> {

@@ -3,54 +3,13 @@
 use milena_broker::{NodePort, NodeProof};
 use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, SecurityProtocol};
-use serde::Serialize;
 
+use super::finding::Finding;
+use super::node::Node;
 use super::ports::{Port, Stranger, has_authorizer, is_anonymous_super};
-use super::{Node, certificates, passwords};
+use super::{certificates, passwords};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-
-/// How grave a finding is, the gravest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    /// Strangers can read or change data.
-    Open,
-    /// Something is less protected than it should be.
-    Warning,
-}
-
-/// Something that should be changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    /// How grave it is.
-    pub level: Severity,
-    /// What is wrong.
-    pub problem: String,
-    /// Lines to add to the settings, in place of others of the same name.
-    pub add: Vec<String>,
-    /// What else there is to do.
-    pub hint: Option<&'static str>,
-}
-
-impl Finding {
-    pub(super) fn open(problem: impl Into<String>) -> Self {
-        Self { level: Severity::Open, problem: problem.into(), add: Vec::new(), hint: None }
-    }
-
-    pub(super) fn warning(problem: impl Into<String>) -> Self {
-        Self { level: Severity::Warning, ..Self::open(problem) }
-    }
-
-    pub(super) fn add(mut self, line: impl Into<String>) -> Self {
-        self.add.push(line.into());
-        self
-    }
-
-    pub(super) fn hint(self, hint: &'static str) -> Self {
-        Self { hint: Some(hint), ..self }
-    }
-}
 
 /// All findings, the gravest first.
 pub fn findings(node: &Node<'_>) -> Vec<Finding> {

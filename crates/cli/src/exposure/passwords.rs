@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use milena_config::{BrokerConfig, Layer};
 use milena_security::jaas::{JaasFile, JaasModule};
 
-use super::{Finding, Node, Port};
+use super::finding::Finding;
+use super::node::Node;
+use super::ports::Port;
 
 /// Passwords of the documentation and the examples of Apache Kafka, of common images, and of Java.
 const EXAMPLES: [&str; 19] = [

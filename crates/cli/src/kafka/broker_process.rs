@@ -4,12 +4,13 @@ use std::ffi::OsString;
 
 use clap::{Args, Command, FromArgMatches};
 use milena_config::load::Loaded;
+use milena_tool_common::{outside, platform};
 
+use super::command_line;
 use super::server_start::{self, Call};
-use super::{Tool, run_class};
 use crate::broker_settings::{self, SettingsArgs};
+use crate::container;
 use crate::serve::ServeArgs;
-use crate::{container, outside, platform};
 
 /// A broker's process.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -59,11 +60,11 @@ impl BrokerProcess {
         }
         for (at, word) in words.iter().enumerate().take(2) {
             let arguments = rest(at + 1);
-            let arguments = match Tool::named(word).map(|tool| tool.name) {
+            let arguments = match command_line::tool_name(word) {
                 Some(server_start::NAME) => &arguments[..],
-                Some(run_class::NAME) => {
-                    let (class, rest) = run_class::class(&arguments)?;
-                    Tool::of_class(class).filter(|tool| tool.name == server_start::NAME)?;
+                Some(command_line::RUN_CLASS) => {
+                    let (class, rest) = command_line::class(&arguments)?;
+                    command_line::simple_name(class).filter(|it| *it == server_start::CLASS)?;
                     rest
                 }
                 _ => continue,

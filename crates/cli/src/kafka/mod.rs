@@ -1,63 +1,27 @@
-//! Apache Kafka's tools by their own names, flags and output.
-//!
-//! Standard output and exit codes are those of Kafka 4.3 byte for byte; standard error has the same
-//! lines without Java's stack traces. `tests/cli/run` compares each with Apache's own tool.
+//! The table of Apache Kafka's tools. The tools that start and stop a broker are here, all others in `kafka-tools`.
 
-mod acl_flags;
-mod acls;
-mod add_scram;
-mod await_topic;
-mod broker_api_versions;
 pub mod broker_process;
-mod cluster_tool;
-mod config_entity;
-mod configs;
-mod console_consumer;
-mod console_producer;
-mod console_share_consumer;
-mod console_tool;
-mod consumer_groups;
-mod cub;
-mod delegation_tokens;
-mod delete_records;
-mod describe_groups;
-mod describe_share_groups;
-mod describe_topics;
-mod dump_log;
-mod exception;
-mod features;
-mod get_offsets;
-mod groups;
-mod java;
-mod leader_election;
-mod line_reader;
-mod log_dirs;
-mod message_formatter;
-mod metadata_quorum;
-mod options;
-mod perf;
-mod producer_properties;
-mod quota_configs;
-mod reassign_partitions;
-mod reassignment_file;
-mod reset_offsets;
-mod run_class;
+mod command_line;
 mod server_start;
 mod server_stop;
-mod share_groups;
-mod storage;
-mod throttles;
-mod tool;
-mod topic_filter;
-mod topics;
-mod transactions;
-mod user_configs;
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
 use std::process::ExitCode;
 
-use crate::output::complain;
+use milena_kafka_tools::cluster::{
+    broker_api_versions, cluster_tool, cub, features, leader_election, log_dirs, metadata_quorum,
+    reassign_partitions,
+};
+use milena_kafka_tools::console::{console_consumer, console_producer, console_share_consumer};
+use milena_kafka_tools::disk::storage;
+use milena_kafka_tools::group::{consumer_groups, groups, share_groups};
+use milena_kafka_tools::security::{acls, delegation_tokens};
+use milena_kafka_tools::settings::configs;
+use milena_kafka_tools::topic::{delete_records, get_offsets, topics, transactions};
+use milena_kafka_tools::{dump_log, perf};
+use milena_tool_common::output::complain;
+
+use command_line::RUN_CLASS;
 
 /// One of Apache's tools.
 #[derive(Debug, Clone, Copy)]
@@ -113,9 +77,9 @@ const TOOLS: &[Tool] = &[
     tool("kafka-producer-perf-test", "ProducerPerformance", perf::producer::main),
     tool("kafka-consumer-perf-test", "ConsumerPerformance", perf::consumer::main),
     tool("kafka-storage", "StorageTool", storage::main),
-    tool("kafka-server-start", "Kafka", server_start::main),
+    tool(server_start::NAME, server_start::CLASS, server_start::main),
     tool("kafka-server-stop", "", server_stop::main),
-    tool(run_class::NAME, "", run_class::main),
+    tool(RUN_CLASS, "", run_class),
     tool("cub", "", cub::main),
     absent("kafka-client-metrics", "ClientMetricsCommand", "brokers take no metrics from clients yet"),
     absent("kafka-share-consumer-perf-test", "ShareConsumerPerformance", APACHES_WORKS),
@@ -144,14 +108,13 @@ const TOOLS: &[Tool] = &[
 impl Tool {
     /// The tool of this name: any directory, with or without `.sh`.
     pub fn named(called: &OsStr) -> Option<Tool> {
-        let file = Path::new(called).file_name()?.to_str()?;
-        let name = file.strip_suffix(".sh").unwrap_or(file);
+        let name = command_line::tool_name(called)?;
         TOOLS.iter().find(|tool| tool.name == name).copied()
     }
 
     /// The tool that stands in for a class of Apache's, of whatever package: it changed with releases.
     fn of_class(class: &str) -> Option<Tool> {
-        let name = class.rsplit('.').next().filter(|name| !name.is_empty())?;
+        let name = command_line::simple_name(class)?;
         TOOLS.iter().find(|tool| tool.class == name).copied()
     }
 
@@ -171,6 +134,24 @@ impl Tool {
     /// Names of all tools, of those that run here or of the others.
     pub fn names(run: bool) -> impl Iterator<Item = &'static str> {
         TOOLS.iter().filter(move |tool| matches!(tool.main, Main::Runs(_)) == run).map(|tool| tool.name)
+    }
+}
+
+/// `kafka-run-class`: runs the tool that replaces a class of Apache Kafka.
+fn run_class(arguments: &[String]) -> ExitCode {
+    let Some((class, rest)) = command_line::class(arguments) else {
+        complain!("USAGE: {RUN_CLASS} [-daemon] [-name servicename] [-loggc] classname [opts]");
+        return ExitCode::FAILURE;
+    };
+    match Tool::of_class(class) {
+        Some(tool) => tool.run(rest.iter().map(OsString::from).collect()),
+        None => {
+            complain!(
+                "error: no tool here stands in for the class {class}; `milena --help` lists the tools, and Apache Kafka's \
+                 own work with this broker"
+            );
+            ExitCode::FAILURE
+        }
     }
 }
 

@@ -6,11 +6,15 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use crate::output::complain;
+use milena_tool_common::output::complain;
+
 use crate::serve;
 
 /// Name of the tool, as the daemon's process has it: `kafka-server-stop` looks for it.
 pub const NAME: &str = "kafka-server-start";
+
+/// The class that starts a broker of Apache Kafka.
+pub const CLASS: &str = "Kafka";
 
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*";
 
@@ -67,7 +71,7 @@ impl Call {
         let folder = log_folder();
         create_dir_all(&folder)?;
         let out = File::options().create(true).append(true).open(folder.join("kafkaServer.out"))?;
-        let mut command = Command::new(crate::platform::own_program()?);
+        let mut command = Command::new(milena_tool_common::platform::own_program()?);
         command.arg(NAME).arg(&self.file);
         for pair in &self.overrides {
             command.args(["--override", pair]);

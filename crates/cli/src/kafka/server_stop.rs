@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use milena_kafka_tools::common::java;
+use milena_tool_common::output::complain;
+use milena_tool_common::platform;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::broker_process::BrokerProcess;
-use super::java;
-use crate::output::complain;
-use crate::platform;
 
 const USAGE: &str = "Usage: kafka-server-stop [--process-role=value] [--node-id=value]";
 

@@ -10,17 +10,6 @@ use crate::html::{Screen, Tone, action_link, badge, is_found, notice, paged, sea
 use crate::http::{PageError, PageResult, url};
 use crate::visit::Visit;
 
-/// Chooses every entry.
-const ALL: FilterFields<'static> = FilterFields {
-    resource_type: 1,
-    resource_name: None,
-    pattern_type: 1,
-    principal: None,
-    host: None,
-    operation: 1,
-    permission_type: 1,
-};
-
 pub(crate) async fn users(visit: &Visit<'_>) -> PageResult<Screen> {
     check_may_see(visit).await?;
     let mut all = users::describe(visit.client, &[]).await?;
@@ -43,7 +32,7 @@ pub(crate) async fn users(visit: &Visit<'_>) -> PageResult<Screen> {
 
 pub(crate) async fn entries(visit: &Visit<'_>) -> PageResult<Screen> {
     check_may_see(visit).await?;
-    let mut all = match acls::find(visit.client, ALL).await {
+    let mut all = match acls::find(visit.client, FilterFields::ALL).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             let text =
                 "the cluster has no authorizer, so every client may do everything; set authorizer.class.name";

@@ -3,18 +3,20 @@
 use std::time::SystemTime;
 
 use clap::Args;
+use milena_admin::failure::{Failure, Outcome};
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_tls::Settings;
+use milena_tool_common::output::{self, Align, Format, Table, complain};
+use milena_tool_common::outside;
+use milena_tools::security::init::random_text;
 use serde::Serialize;
 
-use super::init::random_text;
 use crate::broker_settings::{self, SettingsArgs};
-use crate::exposure::{Finding, Held, Node, Port, Severity, findings, in_force};
-use crate::failure::{Failure, Outcome};
+use crate::container;
+use crate::exposure::Node;
+use crate::exposure::{Finding, Held, Port, Severity, findings, in_force};
 use crate::kafka::broker_process::BrokerProcess;
-use crate::output::{self, Align, Format, Table, complain};
-use crate::{container, outside};
 
 /// Exit code if strangers can read or change data.
 const OPEN: u8 = 2;

@@ -1,0 +1,41 @@
+//! What a round is to do, and the cluster that it runs on.
+
+use std::time::Duration;
+
+use milena_client::Client;
+
+use crate::cut::Cut;
+use crate::fault::{Aim, Fault};
+use crate::ground::Land;
+use crate::nodes::Nodes;
+use crate::shape::Shape;
+
+/// What all rounds have in common.
+pub struct Plan {
+    /// The fault.
+    pub fault: Fault,
+    /// The broker that it targets.
+    pub aim: Aim,
+    /// How a broker is cut off.
+    pub cut: Cut,
+    /// How long it lasts at least.
+    pub lasts: Duration,
+    /// Partitions of the load.
+    pub partitions: i32,
+    /// The rest of the load; the topic's name is set for each round.
+    pub shape: Shape,
+    /// Longest wait for anything that ought to happen.
+    pub patience: Duration,
+    /// Where the history of each round goes, with its number in the name; nowhere if none.
+    pub history_file: Option<std::path::PathBuf>,
+}
+
+/// What a round works on.
+pub struct Field<'a> {
+    /// The brokers.
+    pub nodes: &'a mut Nodes,
+    /// Their directories, mounts and networks; `None` for an existing cluster.
+    pub land: Option<&'a Land>,
+    /// The client for metadata and admin requests.
+    pub client: &'a Client,
+}

@@ -1,0 +1,20 @@
+//! What the load of a round consists of.
+
+use std::time::Duration;
+
+/// What a load is made of.
+#[derive(Clone, Debug)]
+pub struct Shape {
+    /// The topic.
+    pub topic: String,
+    /// Its partitions.
+    pub partitions: i32,
+    /// Time between two records of a partition.
+    pub every: Duration,
+    /// Bytes of a record's value.
+    pub record_size: usize,
+    /// Longest that the load's clients wait for an answer.
+    pub request_timeout: Duration,
+    /// Whether the load includes transactions and a `read_committed` consumer.
+    pub transactional: bool,
+}

@@ -1,0 +1,9 @@
+//! Tools for consumer groups and share groups.
+
+pub mod consumer_groups;
+mod describe_groups;
+mod describe_share_groups;
+mod group_arguments;
+pub mod groups;
+mod reset_offsets;
+pub mod share_groups;

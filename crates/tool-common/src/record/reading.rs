@@ -1,0 +1,247 @@
+//! Reads records until a limit is reached, and commits or acknowledges exactly what was handed on.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use milena_client::{Acknowledgement, Consumer, Error, Fetched, OffsetSpec, ShareConsumer, TopicPartition};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::Instant;
+
+use super::Consumed;
+use crate::platform;
+
+/// Longest wait for records before limits are looked at again.
+const POLL: Duration = Duration::from_millis(500);
+
+const SIGINT: u8 = 2;
+const SIGTERM: u8 = 15;
+
+/// When to stop.
+#[derive(Debug, Clone, Default)]
+pub struct Limits {
+    /// After so many records.
+    pub records: Option<u64>,
+    /// When none came for so long.
+    pub idle: Option<Duration>,
+    /// Where each partition ends; records from there on are not handed on.
+    pub ends: Option<BTreeMap<TopicPartition, i64>>,
+}
+
+/// Why reading stopped.
+#[derive(Debug)]
+pub enum Stopped {
+    /// As many records were read as were wanted, or the end was reached.
+    Done,
+    /// No record came for as long as it was waited for.
+    Idle,
+    /// SIGINT or SIGTERM, by its number.
+    Signal(u8),
+    /// The reader of the output has gone, or it cannot be written.
+    Output(io::Error),
+    /// Reading failed.
+    Failed(Error),
+}
+
+/// What takes the records.
+pub trait Sink {
+    /// Takes one record.
+    fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()>;
+    /// Called when no more records are at hand.
+    fn flush(&mut self) -> io::Result<()>;
+}
+
+/// What gives the records.
+#[allow(async_fn_in_trait, reason = "tools run on one thread, so the futures need not be Send")]
+pub trait Source {
+    /// The next records. At most `wanted` more will be handed on.
+    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error>;
+    /// The next offset of each partition where there is one.
+    fn positions(&self) -> BTreeMap<TopicPartition, i64>;
+    /// Takes back the records that were not handed on: those of `batch` from `offset` on, and all of `rest`.
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]);
+    /// The other records of the last poll have left this process.
+    fn confirm(&mut self);
+    /// Ends reading.
+    async fn close(self) -> Result<(), Error>;
+}
+
+/// A member of a share group.
+pub struct SharedSource {
+    /// The member.
+    pub consumer: ShareConsumer,
+    /// What becomes of the records that were handed on.
+    pub acknowledgement: Acknowledgement,
+}
+
+/// Reads until a limit; returns how many records were handed on, and why it stopped.
+pub async fn read(mut consumer: impl Source, limits: &Limits, sink: &mut impl Sink) -> (u64, Stopped) {
+    let mut count = 0;
+    let stopped = read_on(&mut consumer, limits, sink, &mut count).await;
+    let flushed = sink.flush();
+    let closed = consumer.close().await;
+    match (stopped, flushed, closed) {
+        (Stopped::Done | Stopped::Idle | Stopped::Signal(_), Err(error), _) => {
+            (count, Stopped::Output(error))
+        }
+        (Stopped::Done | Stopped::Idle | Stopped::Signal(_), _, Err(error)) => {
+            (count, Stopped::Failed(error))
+        }
+        (stopped, _, _) => (count, stopped),
+    }
+}
+
+async fn read_on(
+    consumer: &mut impl Source,
+    limits: &Limits,
+    sink: &mut impl Sink,
+    count: &mut u64,
+) -> Stopped {
+    let (Ok(mut interrupt), Ok(mut terminate)) =
+        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return Stopped::Output(io::Error::other("signals cannot be handled"));
+    };
+    let mut quiet_since = Instant::now();
+    loop {
+        if limits.records == Some(*count) || limits.reached(consumer) {
+            return Stopped::Done;
+        }
+        let patience = limits.idle.map_or(POLL, |idle| idle.saturating_sub(quiet_since.elapsed()).min(POLL));
+        let fetched = tokio::select! {
+            fetched = consumer.poll(patience, limits.records.map(|most| most - *count)) => fetched,
+            _ = interrupt.recv() => return Stopped::Signal(SIGINT),
+            _ = terminate.recv() => return Stopped::Signal(SIGTERM),
+        };
+        let fetched = match fetched {
+            Ok(fetched) => fetched,
+            Err(error) => return Stopped::Failed(error),
+        };
+        if !fetched.is_empty() {
+            quiet_since = Instant::now();
+        } else if platform::reader_is_gone() {
+            return Stopped::Output(io::ErrorKind::BrokenPipe.into());
+        } else if limits.idle.is_some_and(|idle| quiet_since.elapsed() >= idle) {
+            return Stopped::Idle;
+        }
+        if let Err(stopped) = hand_on(consumer, limits, sink, &fetched, count) {
+            return stopped;
+        }
+    }
+}
+
+impl Limits {
+    /// Whether every partition with an end has been read up to it.
+    fn reached(&self, consumer: &impl Source) -> bool {
+        let Some(ends) = &self.ends else { return false };
+        let positions = consumer.positions();
+        ends.iter().all(|(partition, end)| *end <= 0 || positions.get(partition).is_some_and(|at| at >= end))
+    }
+
+    fn is_beyond(&self, fetched: &Fetched, offset: i64) -> bool {
+        let end =
+            self.ends.as_ref().and_then(|ends| ends.get(&(fetched.topic.to_string(), fetched.partition)));
+        end.is_some_and(|end| offset >= *end)
+    }
+}
+
+fn hand_on(
+    consumer: &mut impl Source,
+    limits: &Limits,
+    sink: &mut impl Sink,
+    fetched: &[Fetched],
+    count: &mut u64,
+) -> Result<(), Stopped> {
+    'batches: for (at, batch) in fetched.iter().enumerate() {
+        let header = batch.header();
+        let (timestamp_type, leader_epoch) = (header.timestamp_type(), header.partition_leader_epoch.0);
+        for record in batch.iter() {
+            let record = record.map_err(Stopped::Failed)?;
+            if limits.records == Some(*count) {
+                consumer.go_back(batch, record.offset.0, &fetched[at + 1..]);
+                break 'batches;
+            }
+            if limits.is_beyond(batch, record.offset.0) {
+                break;
+            }
+            let (partition, delivery_count) = (batch.partition, batch.delivery_count);
+            let consumed = Consumed {
+                topic: &batch.topic,
+                partition,
+                leader_epoch,
+                timestamp_type,
+                delivery_count,
+                record,
+            };
+            sink.take(&consumed).map_err(Stopped::Output)?;
+            *count += 1;
+        }
+    }
+    sink.flush().map_err(Stopped::Output)?;
+    consumer.confirm();
+    Ok(())
+}
+
+impl Source for Consumer {
+    async fn poll(&mut self, patience: Duration, _: Option<u64>) -> Result<Vec<Fetched>, Error> {
+        Consumer::poll(self, patience).await
+    }
+
+    fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+        Consumer::positions(self)
+    }
+
+    /// Puts the positions back to the first record of each partition that was not handed on, so that no more is
+    /// committed than was.
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]) {
+        let first = |it: &Fetched| it.iter().next().and_then(|record| Some(record.ok()?.offset.0));
+        let mut back: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+        back.insert((batch.topic.to_string(), batch.partition), offset);
+        for later in rest {
+            if let Some(offset) = first(later) {
+                back.entry((later.topic.to_string(), later.partition)).or_insert(offset);
+            }
+        }
+        for (partition, offset) in back {
+            // A partition that has been taken away meanwhile needs no position.
+            let _ = self.seek(&partition, OffsetSpec::At(offset));
+        }
+    }
+
+    /// The positions have moved already.
+    fn confirm(&mut self) {}
+
+    async fn close(self) -> Result<(), Error> {
+        Consumer::close(self).await
+    }
+}
+
+impl Source for SharedSource {
+    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error> {
+        if let Some(records) = wanted {
+            self.consumer.limit_to(records);
+        }
+        self.consumer.poll(patience).await
+    }
+
+    /// The broker chooses the records, so a member has no positions.
+    fn positions(&self) -> BTreeMap<TopicPartition, i64> {
+        BTreeMap::new()
+    }
+
+    fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]) {
+        for (batch, from) in [(batch, offset)].into_iter().chain(rest.iter().map(|it| (it, 0))) {
+            for record in batch.iter().flatten().filter(|it| it.offset.0 >= from) {
+                self.consumer.acknowledge(batch, record.offset.0, Acknowledgement::Release);
+            }
+        }
+    }
+
+    fn confirm(&mut self) {
+        self.consumer.acknowledge_rest(self.acknowledgement);
+    }
+
+    async fn close(self) -> Result<(), Error> {
+        self.consumer.close().await
+    }
+}

@@ -1,0 +1,53 @@
+//! Names from the cluster, for shell completion.
+
+use std::time::Duration;
+
+use clap::Parser;
+use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
+use milena_admin::{groups, topics};
+use milena_client::Client;
+use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::runtime::block_on;
+
+/// Longest that a shell waits for names from the cluster.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// Completes names of topics.
+pub fn topics() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| {
+        names(async |client| {
+            let listed = topics::list(&client).await.unwrap_or_default();
+            listed.into_iter().map(|it| it.name).collect()
+        })
+    })
+}
+
+/// Completes ids of groups.
+pub fn groups() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| {
+        names(async |client| {
+            let listed = groups::list(&client, &[], &[]).await.unwrap_or_default();
+            listed.into_iter().map(|it| it.id).collect()
+        })
+    })
+}
+
+/// The connection that the environment describes.
+#[derive(Debug, Parser)]
+struct Environment {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// Names from the cluster that the environment names; none if it does not answer at once.
+fn names(ask: impl AsyncFnOnce(Client) -> Vec<String>) -> Vec<CompletionCandidate> {
+    let names = block_on(async {
+        let asked = async {
+            // No flags: the environment says which cluster, and as whom to log in.
+            let connection = Environment::try_parse_from(["milena"]).ok()?.connection;
+            Some(ask(connection.open().await.ok()?).await)
+        };
+        tokio::time::timeout(PATIENCE, asked).await.ok().flatten().unwrap_or_default()
+    });
+    names.into_iter().map(CompletionCandidate::new).collect()
+}

@@ -1,0 +1,48 @@
+//! `milena doctor`
+
+use clap::Args;
+use milena_admin::diagnosis::{self, Area, Diagnosis, Examination};
+use milena_admin::failure::{Failure, Outcome};
+use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::output::{self, Align, Format, Table};
+
+/// Check hosts, settings, disks, network and cluster, and say what to change: exit code 0 without findings, else 1.
+#[derive(Debug, Args)]
+pub struct DoctorArgs {
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl DoctorArgs {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        let client = self.connection.open().await?;
+        let diagnosis = diagnosis::of(&Examination::of(&client).await?);
+        output::print(self.format, &diagnosis, tables)?;
+        if diagnosis.findings.is_empty() && diagnosis.unchecked.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::Reported)
+        }
+    }
+}
+
+fn tables(diagnosis: &Diagnosis) -> Vec<Table> {
+    let mut table = Table::new(["AREA", "RESULT", "FINDING"].map(|name| (name, Align::Left)));
+    let mut row = |cells: [&str; 3]| table.row(cells.map(output::printable));
+    for (area, name) in Area::ALL {
+        let mut findings = diagnosis.findings.iter().filter(|it| it.area == area).peekable();
+        if findings.peek().is_none() {
+            row([name, if diagnosis.unchecked.is_empty() { "ok" } else { "no-finding" }, ""]);
+        }
+        for it in findings {
+            row([name, "problem", &it.problem]);
+            row([name, "fix", &it.fix]);
+        }
+    }
+    diagnosis.unchecked.iter().for_each(|what| row(["", "unchecked", what]));
+    vec![table]
+}

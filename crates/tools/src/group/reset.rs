@@ -1,0 +1,154 @@
+//! `milena group reset-offsets`
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use milena_admin::failure::{Failure, Outcome};
+use milena_admin::group_offsets::OffsetKind;
+use milena_admin::groups::{self, GroupType};
+use milena_admin::offset_spec::OffsetSpec;
+use milena_admin::partitions::{self, TopicSelection};
+use milena_admin::{TopicPartition, counted};
+use milena_client::Client;
+use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::output::{self, Align, Format, Table};
+use serde::Serialize;
+
+use super::offsets::read_csv;
+use crate::candidates;
+
+/// Arguments of `milena group reset-offsets`.
+#[derive(Debug, Args)]
+pub struct ResetArgs {
+    /// Group id; it is created if it does not exist.
+    #[arg(value_name = "GROUP", add = candidates::groups())]
+    group: String,
+    /// Topic, or topic:0,1 for some of its partitions; may be repeated. All that is committed if left out.
+    #[arg(short, long, value_name = "TOPIC[:PARTITIONS]")]
+    topic: Vec<TopicSelection>,
+    /// Where to: start, end, an offset, @2026-01-31T12:00:00Z, @-1h, +10 (after the start), -10 (before the end).
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, required_unless_present_any = ["shift", "from_file"])]
+    to: Option<OffsetSpec>,
+    /// Move by so many records, forward or back.
+    #[arg(long, value_name = "COUNT", allow_hyphen_values = true, conflicts_with = "to")]
+    shift: Option<i64>,
+    /// To the offsets of a CSV file with lines of topic,partition,offset, as export-offsets writes them.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "shift", "topic"])]
+    from_file: Option<PathBuf>,
+    /// Create a share group if the group does not exist. An existing share group needs no flag.
+    #[arg(long)]
+    share: bool,
+    /// Only show what would be committed.
+    #[arg(long)]
+    dry_run: bool,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+type PresentOffsets = BTreeMap<TopicPartition, Option<i64>>;
+
+#[derive(Debug, Serialize)]
+struct Reset {
+    topic: String,
+    partition: i32,
+    old_offset: Option<i64>,
+    new_offset: i64,
+}
+
+impl ResetArgs {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        let client = self.connection.open().await?;
+        let (kind, old) = self.present_offsets(&client).await?;
+        let of_file = match &self.from_file {
+            Some(path) => read_csv(path, &self.group)?,
+            None => BTreeMap::new(),
+        };
+        let wanted: Vec<TopicPartition> = match self.topic.is_empty() {
+            true if self.from_file.is_some() => of_file.keys().cloned().collect(),
+            true => old.keys().cloned().collect(),
+            false => partitions::select(&client, &self.topic).await?,
+        };
+        if let (Some(path), true) = (&self.from_file, wanted.is_empty()) {
+            return Err(Failure::new(format!("{} has no offset of group {}", path.display(), self.group)));
+        }
+        if wanted.is_empty() {
+            return Err(Failure::new(format!("group {} {}", self.group, kind.has_none()))
+                .hint("name the topics with --topic TOPIC"));
+        }
+        let new = self.plan(&client, kind, &wanted, &old, &of_file).await?;
+        if !self.dry_run {
+            kind.write(&client, &self.group, &new).await?;
+        }
+        let reset = |(it, new_offset): (TopicPartition, i64)| Reset {
+            old_offset: old.get(&it).copied().flatten(),
+            new_offset,
+            topic: it.topic,
+            partition: it.partition,
+        };
+        let resets: Vec<Reset> = new.into_iter().map(reset).collect();
+        output::print(self.format, &resets, |resets| vec![table(resets)])
+    }
+
+    /// Fails for a group with members, which takes no offsets from outside.
+    async fn present_offsets(&self, client: &Client) -> Outcome<(OffsetKind, PresentOffsets)> {
+        let group = &self.group;
+        let kind = match groups::find(client, group).await? {
+            None if self.share => return Ok((OffsetKind::ShareStart, PresentOffsets::new())),
+            None => OffsetKind::Committed,
+            Some(it) if self.share && it.kind != GroupType::Share => {
+                let what = format!("group {group} is a {} group, not a share group", it.kind.name());
+                return Err(Failure::new(what).hint("leave out --share, or choose another name"));
+            }
+            Some(it) if it.members.is_empty() => match it.kind {
+                GroupType::Classic | GroupType::Consumer => OffsetKind::Committed,
+                GroupType::Share => OffsetKind::ShareStart,
+            },
+            Some(it) => {
+                let what =
+                    format!("group {group} has {} and is {}", counted(it.members.len(), "member"), it.state);
+                return Err(Failure::new(what).hint("stop its consumers first"));
+            }
+        };
+        Ok((kind, kind.read(client, group).await?))
+    }
+
+    async fn plan(
+        &self,
+        client: &Client,
+        kind: OffsetKind,
+        wanted: &[TopicPartition],
+        old: &PresentOffsets,
+        of_file: &BTreeMap<TopicPartition, i64>,
+    ) -> Outcome<BTreeMap<TopicPartition, i64>> {
+        let shifted = |partition: &TopicPartition, count: i64| match old.get(partition).copied().flatten() {
+            Some(offset) => Ok((partition.clone(), OffsetSpec::Exact(offset.saturating_add(count).max(0)))),
+            None => Err(Failure::new(format!("group {} {} in {partition}", self.group, kind.has_none()))
+                .hint("--shift moves what is committed; use --to")),
+        };
+        let specs = match (self.to, self.shift) {
+            (Some(spec), _) => wanted.iter().map(|it| (it.clone(), spec)).collect(),
+            (None, Some(count)) => wanted.iter().map(|it| shifted(it, count)).collect::<Outcome<Vec<_>>>()?,
+            (None, None) => of_file.iter().map(|(it, at)| (it.clone(), OffsetSpec::Exact(*at))).collect(),
+        };
+        Ok(partitions::resolve(client, &specs).await?.into_iter().collect())
+    }
+}
+
+fn table(resets: &[Reset]) -> Table {
+    let mut table = Table::new([
+        ("TOPIC", Align::Left),
+        ("PARTITION", Align::Right),
+        ("OLD-OFFSET", Align::Right),
+        ("NEW-OFFSET", Align::Right),
+    ]);
+    for it in resets {
+        let old = it.old_offset.map(|offset| offset.to_string()).unwrap_or_default();
+        table.row([it.topic.clone(), it.partition.to_string(), old, it.new_offset.to_string()]);
+    }
+    table
+}

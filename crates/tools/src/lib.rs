@@ -1,0 +1,18 @@
+//! The commands `milena NOUN VERB` that are clients of a cluster, a module for each noun. Crate `cli` has their parser.
+
+mod arguments;
+mod candidates;
+pub mod cluster;
+pub mod config;
+pub mod console;
+pub mod consume;
+pub mod debug;
+pub mod doctor;
+mod each;
+pub mod explain;
+pub mod group;
+pub mod health;
+pub mod produce;
+pub mod security;
+pub mod topic;
+pub mod txn;
