@@ -8,7 +8,7 @@ use milena_wire::describe_acls::DescribeAclsRequest;
 
 use super::check;
 
-/// The entries that a filter chooses.
+/// The entries that a filter matches.
 pub async fn find(client: &Client, filter: FilterFields<'_>) -> Result<Vec<Acl>, Error> {
     let request = DescribeAclsRequest {
         resource_type_filter: filter.resource_type,
@@ -62,7 +62,7 @@ pub async fn create(client: &Client, entries: &[Acl]) -> Result<(), Error> {
         .try_for_each(|it| check(|| "add permissions".to_owned(), it.error_code, it.error_message.as_deref()))
 }
 
-/// Removes the entries that any of the filters chooses.
+/// Removes the entries that any of the filters matches.
 pub async fn delete(client: &Client, filters: &[FilterFields<'_>]) -> Result<(), Error> {
     let filter = |it: &FilterFields<'_>| DeleteAclsFilter {
         resource_type_filter: it.resource_type,

@@ -1,4 +1,4 @@
-//! The cluster: brokers, controller, metadata quorum, and how many partitions are well.
+//! The cluster: brokers, controller, metadata quorum, and how many partitions are healthy.
 
 use std::collections::BTreeMap;
 
@@ -15,20 +15,20 @@ use super::configs::{self, Kind};
 use super::topics::{Moves, PartitionDescription, TopicDescription};
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
-/// Name under which the metadata log is asked for.
+/// The name of the metadata log in requests.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Longest that a voter is silent while all is well, in milliseconds: Kafka's `controller.quorum.fetch.timeout.ms`.
-/// Idle ones are heard of several times a second too.
+/// The longest time for which a healthy voter is silent, in milliseconds: Kafka's `controller.quorum.fetch.timeout.ms`.
+/// Even an idle voter contacts the leader several times a second.
 const SILENCE_MS: i64 = 2_000;
 
-/// Who belongs to the cluster.
+/// The id, controller and brokers of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     /// The cluster's id, if it has one.
     pub cluster_id: Option<String>,
-    /// Broker that decides, if one does.
+    /// The active controller, if there is one.
     pub controller: Option<i32>,
-    /// Registered brokers by id, fenced ones too if the broker tells of them.
+    /// Registered brokers by id, including fenced ones if the response lists them.
     pub brokers: Vec<Broker>,
 }
 
@@ -43,7 +43,7 @@ pub struct Broker {
     pub port: i32,
     /// Its rack, if it has one.
     pub rack: Option<String>,
-    /// Not to be relied on: unreachable, or not yet caught up.
+    /// Whether it is fenced: unreachable, or not yet caught up.
     pub fenced: bool,
 }
 
@@ -56,9 +56,9 @@ pub struct Quorum {
     pub epoch: i32,
     /// First offset that is not committed.
     pub high_watermark: i64,
-    /// Those who vote.
+    /// The voters.
     pub voters: Vec<QuorumMember>,
-    /// Those who only listen.
+    /// The observers, which do not vote.
     pub observers: Vec<QuorumMember>,
 }
 
@@ -67,9 +67,9 @@ pub struct Quorum {
 pub struct QuorumMember {
     /// Its id.
     pub id: i32,
-    /// Next offset of its log; -1 if nobody knows.
+    /// Next offset of its log; -1 if unknown.
     pub log_end: i64,
-    /// When it last fetched, in milliseconds since 1970; -1 if nobody knows.
+    /// When it last fetched, in milliseconds since 1970; -1 if unknown.
     pub last_fetch_ms: i64,
 }
 
@@ -79,27 +79,27 @@ impl Quorum {
         self.voters.iter().find(|it| Some(it.id) == self.leader)
     }
 
-    /// When this was told. The times are the leader's, whose clock need not be ours: it hears itself at the moment of its
-    /// answer.
+    /// The time of the response by the leader's clock, which may differ from ours. It is the leader's own last fetch
+    /// time.
     pub fn told_at_ms(&self) -> Option<i64> {
         self.leading().map(|it| it.last_fetch_ms).filter(|at| *at >= 0)
     }
 
-    /// Voters that the leader has not heard of for a while. None where nobody knows: without a leader, or where it
-    /// tells no times.
+    /// The voters that have not contacted the leader for a while. Empty if that is unknown: there is no leader, or it
+    /// reports no times.
     pub fn silent_voters(&self) -> Vec<i32> {
         let Some(now_ms) = self.told_at_ms() else { return Vec::new() };
         self.voters.iter().filter(|it| now_ms - it.last_fetch_ms > SILENCE_MS).map(|it| it.id).collect()
     }
 
-    /// Whether there is a leader, and a majority of voters that answer is left without `lost`.
+    /// Whether there is a leader, and a majority of the voters still answers without `lost`.
     pub fn has_majority_without(&self, lost: Option<i32>) -> bool {
         let silent = self.silent_voters();
         let left = self.voters.iter().filter(|it| Some(it.id) != lost && !silent.contains(&it.id)).count();
         self.leader.is_some() && left * 2 > self.voters.len()
     }
 
-    /// The leader while a majority follows it. Alone it decides nothing.
+    /// The leader, if a majority follows it. Without a majority it commits nothing.
     pub fn controller(&self) -> Option<i32> {
         self.leader.filter(|_| self.has_majority_without(None))
     }
@@ -119,7 +119,7 @@ pub async fn members(client: &Client) -> Result<Members, Error> {
     }
 }
 
-/// Live brokers that are not reached from here where they say that they are, each with the words for it.
+/// The live brokers that this client cannot reach at their advertised addresses, each with an error message.
 pub async fn misadvertised(client: &Client, members: &Members) -> BTreeMap<i32, String> {
     let mut asked = JoinSet::new();
     for id in members.brokers.iter().filter(|it| !it.fenced).map(|it| it.id) {
@@ -167,7 +167,7 @@ fn from_metadata(metadata: &milena_client::Metadata) -> Members {
     }
 }
 
-/// The metadata quorum, as its leader sees it; `None` where the broker does not tell.
+/// The metadata quorum, as its leader sees it; `None` if the broker does not report it.
 pub async fn quorum(client: &Client) -> Result<Option<Quorum>, Error> {
     let request = || DescribeQuorumRequest {
         topics: vec![RequestTopicData {
@@ -185,7 +185,8 @@ pub async fn quorum(client: &Client) -> Result<Option<Quorum>, Error> {
         answer.topics.into_iter().flat_map(|topic| topic.partitions).next().map(from_partition)
     };
     let Some(quorum) = first(answer) else { return Ok(None) };
-    // Only the leader knows how far the others are. If it cannot be reached, anybody's answer has the rest.
+    // Only the leader knows the progress of the others. If it is unreachable, any broker's response has the other
+    // fields.
     let Some(leader) = quorum.leader else { return Ok(Some(quorum)) };
     let answer = client.send_once(Target::Broker(leader), request(), i16::MAX).await;
     let leaders = answer.ok().filter(|answer| answer.error_code == 0).and_then(first);
@@ -216,7 +217,7 @@ pub async fn min_isr(client: &Client, topics: &[TopicDescription]) -> Result<BTr
     let described = configs::describe_keys(client, Kind::Topic, &names, Some(&[MIN_ISR]), false).await?;
     let mut found = BTreeMap::new();
     for (name, entries) in names.into_iter().zip(described) {
-        // A topic that was deleted meanwhile has none and is missed by nobody.
+        // A topic that was deleted meanwhile has no settings, which is not an error.
         let Ok(entries) = entries else { continue };
         let value = entries.iter().find(|it| it.name == MIN_ISR).and_then(|it| it.value.as_ref());
         found.insert(name, value.and_then(|it| it.parse().ok()).unwrap_or(1));
@@ -224,7 +225,7 @@ pub async fn min_isr(client: &Client, topics: &[TopicDescription]) -> Result<BTr
     Ok(found)
 }
 
-/// Partitions that are not well, by what ails them, as `topic-partition`.
+/// The unhealthy partitions by kind of problem, as `topic-partition`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ailing {
     /// Without a leader.
@@ -233,8 +234,8 @@ pub struct Ailing {
     pub under_replicated: Vec<String>,
     /// With fewer in sync than `min.insync.replicas`: they refuse `acks=all`.
     pub under_min_isr: Vec<String>,
-    /// With exactly as many: the loss of one more would stop writes. Those that always have, as they ask for all
-    /// their replicas, are not counted.
+    /// With exactly `min.insync.replicas` in sync: the loss of one more would stop writes. Partitions whose minimum
+    /// equals their replication factor are always in this state, and are not counted.
     pub at_min_isr: Vec<String>,
     /// With one replica: they are lost with its disk.
     pub single_replica: Vec<String>,
@@ -260,7 +261,7 @@ impl Ailing {
         moves: &Moves,
     ) {
         let name = || format!("{}-{}", topic.name, partition.index);
-        // Kafka asks for no more copies than there can be.
+        // Kafka caps the minimum at the number of replicas.
         let needed = min_isr.min(partition.replicas.len());
         if partition.leader.is_none() {
             self.offline.push(name());
@@ -285,7 +286,7 @@ mod tests {
     use crate::TopicPartition;
     use crate::topics::Reassignment;
 
-    /// Leader, replicas, those in sync.
+    /// Leader, replicas, in-sync replicas.
     type Row<'a> = (Option<i32>, &'a [i32], &'a [i32]);
 
     fn topic(partitions: &[Row<'_>]) -> TopicDescription {

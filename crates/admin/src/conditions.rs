@@ -1,4 +1,5 @@
-//! Why brokers are fenced, and what to do about it. The brokers know; this module only words it.
+//! Why brokers are fenced, and what to do about it. The brokers report the conditions; this module only puts them into
+//! words.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ impl Fenced {
         Self(fenced.map(|it| (it.id, BrokerReport { id: it.id, ..BrokerReport::default() })).collect())
     }
 
-    /// Those that answer requests for reports.
+    /// The fenced brokers that answer requests for reports.
     pub fn answering(&self) -> Vec<i32> {
         self.0.values().filter(|it| it.condition == BrokerCondition::DiskFull).map(|it| it.id).collect()
     }

@@ -42,9 +42,9 @@ pub struct Entry {
     pub read_only: bool,
     /// Whether its value is secret.
     pub sensitive: bool,
-    /// All that define it, the one that counts first.
+    /// All sources that define it, the effective one first.
     pub synonyms: Vec<Synonym>,
-    /// What it means, if asked for.
+    /// Its documentation, if that was requested.
     pub documentation: Option<String>,
 }
 
@@ -158,7 +158,7 @@ pub async fn describe_keys(
     Ok(names.iter().map(entries).collect())
 }
 
-/// Who answers: the broker itself for its own configuration, else any.
+/// The broker to ask: a broker's own configuration comes from that broker, all others from any.
 fn target(client: &Client, kind: Kind, names: &[String]) -> Target<'static> {
     let id = names.first().and_then(|name| name.parse().ok());
     match (kind, id) {

@@ -16,11 +16,11 @@ pub struct Token {
     pub id: String,
     /// The password for a login by it, before it is written in base64.
     pub hmac: Vec<u8>,
-    /// Who its holder is.
+    /// The principal that the token's holder acts as.
     pub owner: Principal,
-    /// Who has asked for it.
+    /// The principal that requested it.
     pub requester: Principal,
-    /// Who may renew it, beside the owner.
+    /// The principals other than the owner that may renew it.
     pub renewers: Vec<Principal>,
     /// When it was made.
     pub issued_ms: i64,
@@ -30,7 +30,7 @@ pub struct Token {
     pub ends_ms: i64,
 }
 
-/// Creates a token for `owner`, or for the client itself. A life of -1 is the longest that the broker allows.
+/// Creates a token for `owner`, or for the client itself. A lifetime of -1 is the longest that the broker allows.
 pub async fn create(
     client: &Client,
     owner: Option<&Principal>,
@@ -60,7 +60,7 @@ pub async fn create(
     })
 }
 
-/// Lets a token live longer. Returns when it expires. A period of -1 is the longest that the broker allows.
+/// Renews a token. Returns when it expires. A period of -1 is the longest that the broker allows.
 pub async fn renew(client: &Client, hmac: Vec<u8>, renew_period_ms: i64) -> Result<i64, Error> {
     let request = RenewDelegationTokenRequest { hmac: hmac.into(), renew_period_ms };
     let answer = client.send_to(Target::Controller, request).await?;

@@ -7,7 +7,7 @@ use milena_wire::describe_cluster::{BalanceBroker, BalanceReport};
 use crate::balance;
 use crate::failure::{Failure, Outcome};
 
-/// What a drain would move. Fails if it could not end.
+/// What a drain would move. Fails if it could not finish.
 pub async fn plan(client: &Client, id: i32, as_far_as_possible: bool) -> Outcome<BalanceReport> {
     let report = balance::report(client, &[id]).await?;
     let broker = find_broker(&report, id)?;
@@ -26,13 +26,13 @@ pub async fn plan(client: &Client, id: i32, as_far_as_possible: bool) -> Outcome
     Ok(report)
 }
 
-/// Starts a drain, unless it could not end.
+/// Starts a drain, unless it could not finish.
 pub async fn begin(client: &Client, id: i32, as_far_as_possible: bool) -> Outcome {
     plan(client, id, as_far_as_possible).await?;
     Ok(balance::put_on(client, Some(BrokerList::Drain), &[id]).await?)
 }
 
-/// Lets a broker take its share again. Returns whether it was being drained.
+/// Lets a broker receive its share of replicas again. Returns whether it was being drained.
 pub async fn end(client: &Client, id: i32) -> Outcome<bool> {
     let was_drained = is_drained(find_broker(&balance::report(client, &[]).await?, id)?);
     if was_drained {

@@ -1,4 +1,4 @@
-//! Elections of leaders that somebody asks for.
+//! Leader elections that an operator requests.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +13,14 @@ use super::{CHANGE_TIMEOUT_MS, TopicPartition, by_topic, check};
 pub enum Election {
     /// The first of the assignment, if it is in sync.
     Preferred = 0,
-    /// Any that lives, where no eligible one does: records may be lost.
+    /// Any live replica, if no eligible one is alive. Records may be lost.
     Unclean = 1,
 }
 
-/// The outcome of one partition: an error code (0 for done) and the broker's words.
+/// The outcome of one partition: an error code (0 for done) and the broker's message.
 pub type Elected = (i16, Option<String>);
 
-/// Elects leaders of `partitions`, or of all that need it; what became of each.
+/// Elects leaders of `partitions`, or of all that need it. Returns the result for each.
 pub async fn elect(
     client: &Client,
     election: Election,

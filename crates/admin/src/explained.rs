@@ -1,5 +1,5 @@
 //! The sentences of `milena explain partition`: Kafka's rules of election and acknowledgement (KIP-966) applied to one
-//! partition. Decides nothing; it says what the brokers would.
+//! partition. It decides nothing, and only describes what the brokers would do.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cluster::{Members, Quorum};
 use crate::topics::{PartitionDescription, Reassignment};
 
-/// What holds without a controller. Brokers acknowledge only while they know that they still lead.
+/// The text for a cluster without a controller. Brokers acknowledge only while they know that they still lead.
 const NO_MAJORITY: &str =
     "no majority of the voters on metadata is left: nothing is acknowledged, and no leader is elected";
 
@@ -21,13 +21,13 @@ pub struct Facts {
     pub replicas: Vec<i32>,
     /// Those in sync.
     pub isr: Vec<i32>,
-    /// Those out of sync that still hold all that was acknowledged.
+    /// The replicas outside the ISR that still hold all acknowledged records.
     pub elr: Vec<i32>,
-    /// The last leader, kept while nobody is in sync or eligible.
+    /// The last leader, kept while no replica is in sync or eligible.
     pub last_known_elr: Vec<i32>,
     /// `min.insync.replicas` of the topic.
     pub min_isr: usize,
-    /// Who votes on metadata, if the brokers tell.
+    /// The metadata quorum, if the brokers report it.
     pub quorum: Option<Quorum>,
     /// Brokers that are not fenced.
     pub live: BTreeSet<i32>,
@@ -39,10 +39,10 @@ pub struct Facts {
     pub removing: Vec<i32>,
 }
 
-/// What there is to say.
+/// The explanation of a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Explained {
-    /// Why it is as it is.
+    /// The reasons for its current state.
     pub now: Vec<String>,
     /// What the loss of each replica would do.
     pub what_if: Vec<String>,
@@ -106,7 +106,7 @@ impl Facts {
             Some(leader) if leader != lost => Some(leader),
             _ => in_order(&left).or_else(|| in_order(&self.elr)),
         };
-        // Whoever leads is in sync, also when it comes from the eligible ones.
+        // The leader is always in sync, even if it was elected from the ELR.
         let in_sync = left.len().max(usize::from(successor.is_some()));
         (successor, in_sync)
     }
@@ -130,7 +130,7 @@ impl Facts {
         Explained { now, what_if: what_if.collect() }
     }
 
-    /// Copies that `acks=all` needs: never more than there can be.
+    /// The number of in-sync replicas that `acks=all` needs. It is never above the number of replicas.
     fn needed(&self) -> usize {
         self.min_isr.clamp(1, self.replicas.len().max(1))
     }

@@ -14,16 +14,16 @@ pub type Outcome<T = ()> = Result<T, Failure>;
 pub enum Failure {
     /// Something went wrong.
     Said {
-        /// What, with the values involved; lower-case, no full stop.
+        /// What went wrong, with the values involved; lower-case, no full stop.
         what: String,
         /// What to do, if we know.
         hint: Option<String>,
     },
-    /// Everything there is to say has been printed; only the exit code is left.
+    /// The error is printed already; only the exit code is left.
     Reported,
     /// The same, for a command that has more than one exit code for failures.
     ReportedAs(u8),
-    /// Nobody reads our output any more (`milena consume | head`): end quietly.
+    /// The reader of the output has closed it (`milena consume | head`): end quietly.
     BrokenPipe,
 }
 
@@ -42,7 +42,7 @@ impl Failure {
         }
     }
 
-    /// Puts in front where it happened.
+    /// Prefixes the message with the place where the failure happened.
     #[must_use]
     pub fn at(self, place: &str) -> Self {
         match self {
@@ -59,7 +59,7 @@ impl Failure {
             Failure::ReportedAs(code) => return ExitCode::from(code),
             Failure::BrokenPipe => return ExitCode::SUCCESS,
         };
-        // If standard error is gone as well, there is nobody left to tell.
+        // If standard error is closed too, the failure cannot be reported.
         let mut stderr = io::stderr().lock();
         let _ = writeln!(stderr, "error: {what}");
         if let Some(hint) = hint {
@@ -97,7 +97,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// What a user can do about a refusal, where that is not obvious from its words.
+/// What a user can do about a refusal, where that is not obvious from its message.
 fn hint(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::UnknownTopicOrPartition => Some("`milena topic list` shows which topics there are"),

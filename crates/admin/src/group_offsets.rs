@@ -26,7 +26,7 @@ pub struct Committed {
     pub leader_epoch: Option<i32>,
 }
 
-/// The offsets at which a group goes on.
+/// The offsets at which a group continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetKind {
     /// The committed offsets of a classic group or a consumer group.
@@ -112,7 +112,7 @@ pub async fn committed(client: &Client, group: &str) -> Result<BTreeMap<TopicPar
     Ok(committed)
 }
 
-/// Commits offsets in the name of nobody: only a group without members takes them.
+/// Commits offsets without a member id. Only a group without members accepts them.
 pub async fn commit(
     client: &Client,
     group: &str,

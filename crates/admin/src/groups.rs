@@ -64,7 +64,7 @@ pub struct Member {
     pub target: Vec<TopicPartition>,
     /// Its epoch, unless the group is classic.
     pub epoch: Option<i32>,
-    /// Whether it speaks the consumer protocol, in a group of that protocol whose broker tells.
+    /// Whether it uses the consumer protocol. `None` in other types of groups, or if the broker does not report it.
     pub upgraded: Option<bool>,
 }
 
@@ -177,8 +177,8 @@ pub async fn describe(client: &Client, group: &str) -> Result<GroupDescription, 
             describe_classic(client, group).await
         }
         Err(error) if is_not_found(&error) => match describe_classic(client, group).await {
-            // The group may have become a consumer group between the two requests. If it does not exist, Apache's
-            // tools print the words of this answer.
+            // The group may have become a consumer group between the two requests. If it does not exist, Apache's tools
+            // print the message of this response.
             Err(error) if is_not_found(&error) => describe_new(client, group).await,
             described => described,
         },

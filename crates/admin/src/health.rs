@@ -12,10 +12,10 @@ use crate::diagnosis::Examination;
 use crate::failure::Outcome;
 use crate::{counted, reports, topics};
 
-/// Live brokers from which on a single replica is worth a word: new topics get three there.
+/// From this number of live brokers on, a single replica is reported, because new topics get three.
 const REPLICATED: usize = 3;
 
-/// The verdict on a cluster.
+/// The result of a health check.
 #[derive(Debug, Serialize)]
 pub struct Health {
     /// Whether there are no `reasons`.
@@ -30,7 +30,7 @@ pub struct Health {
     pub silent_voters: Vec<i32>,
     /// Brokers that are fenced.
     pub fenced_brokers: Vec<i32>,
-    /// Not reached from here where they say that they are.
+    /// The brokers that this client cannot reach at their advertised addresses.
     pub misadvertised_brokers: Vec<i32>,
     /// See [`Ailing::offline`].
     pub offline: Vec<String>,
@@ -82,7 +82,7 @@ impl Health {
         self
     }
 
-    /// Clients are as unlucky as this command with brokers that it cannot reach.
+    /// Adds the brokers that this command cannot reach. Other clients will probably not reach them either.
     fn with_misadvertised(mut self, brokers: BTreeMap<i32, String>) -> Self {
         self.healthy &= brokers.is_empty();
         let (ids, reasons): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
@@ -142,7 +142,8 @@ impl Health {
         Self {
             healthy: reasons.is_empty(),
             brokers: live,
-            // Any broker takes what is for the controller, and so names itself. The quorum knows better.
+            // Every broker accepts requests for the controller, and so names itself as the controller. Only the quorum
+            // names the real one.
             controller: quorum.map_or(members.controller, Quorum::controller),
             reasons,
             silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),

@@ -12,7 +12,7 @@ const EVIDENCE_MS: i64 = 5_000;
 pub struct Incident {
     /// What happened.
     pub summary: TimelineEvent,
-    /// The events that it stands for, oldest first; empty if it is a single one.
+    /// The events that it combines, oldest first; empty for a single event.
     pub parts: Vec<TimelineEvent>,
 }
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::TopicPartition;
 
-/// Longest that all records together are waited for.
+/// The time-out for reading all records together.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Timestamps, in milliseconds since 1970, of the first record at or after each offset. Partitions whose

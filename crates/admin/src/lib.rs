@@ -37,7 +37,7 @@ use std::fmt;
 
 use milena_client::{Client, Error};
 
-/// Longest that a broker may take over a change, in milliseconds.
+/// The time that a broker may take for a change, in milliseconds.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// A partition by its topic's name.
@@ -62,7 +62,7 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// `Err` if `code` is one; `what` says what was to be done.
+/// `Err` if `code` is an error. `what` names the operation.
 pub fn check(what: impl FnOnce() -> String, code: i16, message: Option<&str>) -> Result<(), Error> {
     match code {
         0 => Ok(()),

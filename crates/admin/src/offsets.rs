@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{CHANGE_TIMEOUT_MS, TopicPartition, by_topic};
 
-/// Timestamps with a meaning of their own; others are milliseconds since 1970.
+/// Timestamps with a special meaning. All others are milliseconds since 1970.
 pub mod at {
     /// The log end offset.
     pub const LATEST: i64 = -1;
@@ -38,12 +38,12 @@ pub struct Found {
 /// What the leaders answered, by partition.
 pub type Answers = BTreeMap<TopicPartition, Result<Found, Error>>;
 
-/// Longest that partitions are asked for again whose leader has just changed: an election takes a fraction of a second, and who
-/// has a partition that is offline should hear so.
+/// How long requests are retried for partitions whose leader has just changed. It is short: an election takes a
+/// fraction of a second, and the user should learn soon that a partition is offline.
 const MOVING: Duration = Duration::from_secs(5);
 
-/// Asks the leader of each partition for the offset at `timestamp`. One request for each broker; another after the metadata was
-/// asked for anew, while leaders move.
+/// Asks the leader of each partition for the offset at `timestamp`, with one request for each broker. While leaders
+/// move, it refreshes the metadata and retries.
 pub async fn list(
     client: &Client,
     wanted: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -71,7 +71,7 @@ pub async fn list(
         pause = (pause * 2).min(options.retry_backoff_max);
         refresh(client, left.iter().map(|(it, _)| it.topic.as_str())).await?;
     }
-    // A broker that cannot be asked fails all; what it refuses, only that.
+    // An unreachable broker fails the whole call. A refusal fails only its partition.
     let broken = answers.values().find_map(|it| it.as_ref().err().filter(|error| error.code().is_none()));
     broken.cloned().map_or(Ok(answers), Err)
 }
@@ -88,7 +88,7 @@ async fn refresh<'a>(client: &Client, topics: impl Iterator<Item = &'a str>) -> 
     }
 }
 
-/// Whether a leader refuses because it is none (any more), or is one only since now.
+/// Whether a broker refuses because it is no longer the leader, or has only just become it.
 fn has_moved(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(

@@ -9,10 +9,10 @@ use milena_wire::alter_partition_reassignments::{
 
 use super::{CHANGE_TIMEOUT_MS, TopicPartition, by_topic, check};
 
-/// What is wanted of a partition: these replicas, or with `None` the end of a move that is under way.
+/// The new replicas of a partition, or `None` to cancel its reassignment.
 pub type Wanted = Option<Vec<i32>>;
 
-/// Starts or cancels moves; error code and the broker's words of those that were refused.
+/// Starts or cancels reassignments. Returns the error code and the broker's message for those that were refused.
 pub async fn alter(
     client: &Client,
     wanted: &BTreeMap<TopicPartition, Wanted>,

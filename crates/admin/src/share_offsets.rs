@@ -1,4 +1,4 @@
-//! How far share groups have come in their partitions: read, set, delete.
+//! The progress of share groups in their partitions: read, set, delete.
 
 use std::collections::BTreeMap;
 

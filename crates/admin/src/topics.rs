@@ -26,9 +26,9 @@ use super::{CHANGE_TIMEOUT_MS, TopicPartition, check};
 pub struct TopicDescription {
     /// Name.
     pub name: String,
-    /// Id; zero if the broker has none.
+    /// Id; zero if the broker reports none.
     pub id: Uuid,
-    /// Whether the cluster itself keeps something in it.
+    /// Whether it is an internal topic.
     pub internal: bool,
     /// Ascending.
     pub partitions: Vec<PartitionDescription>,
@@ -41,13 +41,13 @@ pub struct PartitionDescription {
     pub index: i32,
     /// Leader, if there is one.
     pub leader: Option<i32>,
-    /// Its epoch; `None` if the broker does not tell.
+    /// Its epoch; `None` if the broker does not report it.
     pub leader_epoch: Option<i32>,
     /// Replicas, the preferred leader first.
     pub replicas: Vec<i32>,
     /// In-sync replicas.
     pub isr: Vec<i32>,
-    /// Replicas that may still lead though they left the ISR (KIP-966); `None` if the broker does not tell.
+    /// Replicas that may still lead though they left the ISR (KIP-966); `None` if the broker does not report them.
     pub elr: Option<Vec<i32>>,
     /// The last eligible leader replicas that are known.
     pub last_known_elr: Option<Vec<i32>>,
@@ -151,7 +151,7 @@ async fn describe_by_pages(
         for topic in answer.topics {
             let name = topic.name.as_deref().unwrap_or_default().to_owned();
             match (found.get_mut(&name), from_page(&name, topic)) {
-                // A topic that fills more than a page goes on in the next.
+                // A topic that fills more than a page continues in the next.
                 (Some(Ok(known)), Ok(more)) => known.partitions.extend(more.partitions),
                 (_, described) => drop(found.insert(name, described)),
             }
@@ -313,7 +313,7 @@ pub async fn delete(client: &Client, names: &[String]) -> Result<Vec<(String, Re
     Ok(answer.responses.iter().map(result).collect())
 }
 
-/// Moves of replicas that are under way; empty where the broker does not serve the question.
+/// Moves of replicas that are under way; empty if the broker does not support the request.
 pub async fn reassignments(client: &Client) -> Result<Moves, Error> {
     let request = ListPartitionReassignmentsRequest::default();
     let answer = match client.send_to(Target::Any, request).await {

@@ -28,14 +28,14 @@ pub struct Listing {
     pub state: String,
 }
 
-/// Which transactional ids are listed; what is empty or `None` lets all through.
+/// Selects transactional ids. A field that is empty or `None` matches all.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     /// Any of these states.
     pub states: Vec<String>,
     /// Any of these producer ids.
     pub producer_ids: Vec<i64>,
-    /// Transactions that began longer ago, in milliseconds.
+    /// Only transactions that began more than this many milliseconds ago.
     pub longer_than_ms: Option<i64>,
     /// A regular expression that the whole id matches.
     pub pattern: Option<String>,
@@ -71,7 +71,7 @@ pub struct Hanging {
     pub producer: ProducerState,
 }
 
-/// Transactional ids on all brokers that the filter lets through.
+/// Transactional ids on all brokers that match the filter.
 pub async fn list(client: &Client, filter: &Filter) -> Result<Vec<Listing>, Error> {
     let request = ListTransactionsRequest {
         state_filters: filter.states.iter().map(Into::into).collect(),
@@ -196,8 +196,8 @@ pub async fn abort(
     codes.try_for_each(|code| check(|| format!("abort a transaction of {partition}"), code, None))
 }
 
-/// Transactions that are open in `partitions` for longer than `longest_ms` without a coordinator that will end them:
-/// none knows the producer, or its transaction does not have the partition.
+/// The transactions that have been open in `partitions` for longer than `longest_ms`, and that no coordinator will end:
+/// either no coordinator knows the producer, or its transaction does not include the partition.
 pub async fn find_hanging(
     client: &Client,
     partitions: &[TopicPartition],

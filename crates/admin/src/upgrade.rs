@@ -10,9 +10,10 @@ use super::{CHANGE_TIMEOUT_MS, check, cluster};
 /// Kafka's code for a level that may only rise (KIP-778).
 const UPGRADE: i8 = 1;
 
-/// What a broker that knows levels tells of the upgrade, and its id; `None` if all are of the first release.
+/// The upgrade status from a broker that knows levels, and that broker's id; `None` if all brokers run the first
+/// release.
 ///
-/// Brokers of that release answer the question as if it had not been asked, so each is asked until one tells.
+/// Brokers of that release ignore the query, so each broker is asked until one reports the status.
 pub async fn status(client: &Client) -> Result<Option<(i32, Upgrade)>, Error> {
     let mut failed = None;
     for broker in cluster::members(client).await?.brokers.iter().filter(|broker| !broker.fenced) {

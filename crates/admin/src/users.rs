@@ -1,4 +1,4 @@
-//! Users who log in with a password.
+//! Users that log in with a password.
 
 use milena_client::{Client, Error, Target};
 use milena_security::{RANDOM_BYTES, ScramHash, Secret, random_text};

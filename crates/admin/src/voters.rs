@@ -1,4 +1,4 @@
-//! Who votes in the metadata quorum: changes, and what Kafka's tool shows of it.
+//! The voters of the metadata quorum: changing them, and the data that Kafka's tool shows.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use milena_wire::{Text, Uuid};
 
 use super::check;
 
-/// Name under which the metadata log is asked for.
+/// The name of the metadata log in requests.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// A node of the quorum: its id and the id of its data directory.
@@ -26,7 +26,7 @@ pub struct VoterKey {
     pub directory: Uuid,
 }
 
-/// The quorum with its nodes, as the broker tells it.
+/// The quorum with its nodes, as the broker reports it.
 pub async fn describe(client: &Client) -> Result<DescribeQuorumResponse, Error> {
     let request = DescribeQuorumRequest {
         topics: vec![RequestTopicData {
@@ -52,7 +52,7 @@ pub async fn directory(client: &Client, id: i32) -> Result<Option<Uuid>, Error> 
     Ok(member.map(|member| member.replica_directory_id))
 }
 
-/// Makes an observer a voter; answers when it is one.
+/// Makes an observer a voter; returns once it is one.
 pub async fn add(
     client: &Client,
     cluster_id: Option<String>,

@@ -1,7 +1,7 @@
 //! How many bytes a second the balancer's copies may take at one broker.
 //!
-//! The limit is half of the spare bandwidth. Bandwidth is an estimate and the disk may be slower than the network, so the
-//! rate begins low, rises while clients do not suffer, and halves when they do.
+//! The limit is half of the spare bandwidth. Bandwidth is an estimate and the disk may be slower than the network, so
+//! the rate begins low, rises while the latency of clients is normal, and halves when it is not.
 
 use crate::{Policy, Sample};
 
@@ -11,9 +11,9 @@ pub const UNSAMPLED_COPY_RATE: u64 = 64 << 10;
 const FIRST_COPY_RATE: u64 = 20 << 20;
 /// 1 Gbit/s.
 const ASSUMED_BANDWIDTH: f64 = 125e6;
-/// Copies always get this part of the bandwidth: an overloaded broker is relieved only if they end.
+/// Copies always get this fraction of the bandwidth: an overloaded broker is relieved only if they finish.
 const SMALLEST_PART: f64 = 0.02;
-/// A Produce request that is faster than this has not suffered.
+/// A Produce latency below this counts as normal.
 const TOLERATED_P99_US: u64 = 20_000;
 
 /// A broker's traffic in bytes a second, and the state of its replicas.
@@ -23,7 +23,7 @@ pub(crate) struct NetworkUse {
     pub(crate) sent: f64,
     /// Whether it sends or fetches a copy.
     pub(crate) is_copying: bool,
-    /// What producers write to the partitions that are being copied.
+    /// The rate at which producers write to the partitions that are being copied.
     pub(crate) growth_of_copies: f64,
     /// Whether it leads or holds a replica that runs and is not in sync.
     pub(crate) has_lagging_replica: bool,

@@ -20,14 +20,14 @@ const LITTLE_TRAFFIC: f64 = 1_048_576.0;
 /// The observations of one controller. Times are monotonic milliseconds.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// Time of the last observation, which is the present for a plan.
+    /// Time of the last observation. A plan uses it as the current time.
     pub(crate) now_ms: i64,
     pub(crate) brokers: BTreeMap<BrokerId, BrokerHistory>,
     pub(crate) topics: BTreeMap<Uuid, Vec<PartitionHistory>>,
-    /// Used part of all disks together.
+    /// The used fraction of all disks together.
     pub(crate) mean_disk_use: f64,
     filling: BTreeSet<BrokerId>,
-    /// When a broker was last added to those that take their share.
+    /// When a broker was last added to the list of brokers to fill.
     pub(crate) fill_began_ms: i64,
     /// Whether leaderships have begun to move for traffic, and more must follow.
     pub(crate) is_evening_traffic: bool,
@@ -176,7 +176,7 @@ impl History {
             if broker.disk.is_some_and(|disk| disk.used > mark * disk.size) {
                 broker.full_since_ms.get_or_insert(self.now_ms);
             } else {
-                // A relief that has begun goes on below the mark, until a plan ends it.
+                // Moves that relieve a disk continue below the mark, until a plan ends them.
                 broker.full_since_ms.take_if(|since| self.now_ms - *since <= policy.settle_ms);
             }
         }
@@ -225,7 +225,7 @@ impl PartitionHistory {
         let passed_ms = (at_ms - before.at_ms) as f64;
         self.rate_in = bytes_in.saturating_sub(before.bytes_in) as f64 * 1e3 / passed_ms;
         self.rate_out = bytes_out.saturating_sub(before.bytes_out) as f64 * 1e3 / passed_ms;
-        // The average forgets a peak before the peak can become a cause.
+        // The average decays fast enough that a short peak causes no move.
         let weight = (10.0 * passed_ms / policy.traffic_after_ms.max(1) as f64).min(1.0);
         let now = self.rate_in + self.rate_out;
         self.traffic = Some(self.traffic.map_or(now, |average| average + weight * (now - average)));

@@ -1,5 +1,5 @@
-//! The cluster as it will be when all running and planned moves are complete. Plans are made on it, so that no cause is
-//! answered twice. Brokers and partitions are known by their positions here.
+//! The cluster as it will be when all running and planned moves are complete. Plans are made on this layout, so that no
+//! cause leads to the same move twice. It refers to brokers and partitions by index.
 
 use std::ops::Range;
 
@@ -18,12 +18,12 @@ pub(crate) const TRAFFIC: usize = 2;
 /// Lower bounds of the averages, so that the noise in an empty or idle cluster weighs little.
 const SMALLEST_AVERAGE: Weight = [1.0, 65_536.0, 1_024.0];
 
-/// What a broker is to the balancer.
+/// The state of a broker, as the balancer sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerState {
     /// It runs.
     Up,
-    /// It runs and takes its share from the others.
+    /// It runs and receives its share from the others.
     Filling,
     /// It is fenced or shutting down, and expected back.
     Down,
@@ -38,7 +38,7 @@ pub enum BrokerState {
 pub struct BrokerSummary {
     /// Its id.
     pub id: BrokerId,
-    /// What it is to the balancer.
+    /// Its state, as the balancer sees it.
     pub state: BrokerState,
     /// Its replicas, including those that are being added or removed.
     pub replicas: usize,
@@ -48,7 +48,7 @@ pub struct BrokerSummary {
     pub leaders: usize,
     /// Bytes a second that clients write to them and read from them.
     pub leader_rate: f64,
-    /// Used part of its disk space, from 0 to 1, if it has reported.
+    /// The used fraction of its disk space, from 0 to 1, if it has reported.
     pub disk_use: Option<f64>,
 }
 
@@ -70,11 +70,11 @@ pub(crate) struct PlannedBroker {
     pub(crate) share: Weight,
     /// Bytes of its replicas after all moves.
     pub(crate) final_bytes: f64,
-    /// The same with the replicas that leave: they need space until their copies are complete.
+    /// The same, including the replicas that leave. They need space until their copies are complete.
     pub(crate) peak_bytes: f64,
-    /// How far a move that could wait may fill its disk.
+    /// The disk use up to which a move that is not urgent may fill it.
     pub(crate) soft_limit: f64,
-    /// How far any move may fill it.
+    /// The disk use up to which any move may fill it.
     pub(crate) hard_limit: f64,
     /// Its replicas of each topic.
     pub(crate) of_topic: Vec<u32>,
@@ -88,7 +88,7 @@ pub(crate) struct PlannedPartition<'a> {
     pub(crate) history: PartitionHistory,
     pub(crate) replicas: Vec<usize>,
     pub(crate) weight: Weight,
-    /// Whether it may move for a cause that could wait.
+    /// Whether it may move for a cause that is not urgent.
     pub(crate) is_movable: bool,
     /// Whether this plan moves one of its replicas.
     pub(crate) is_planned: bool,
@@ -212,18 +212,18 @@ impl PlannedBroker {
         self.now.state.is_serving() && self.history.disk.is_some()
     }
 
-    /// Used part of its disk space with replicas of so many bytes; 0 without a sample.
+    /// The used fraction of its disk with replicas of this many bytes; 0 without a sample.
     pub(crate) fn disk_use(&self, bytes: f64) -> f64 {
         self.history.disk.map_or(0.0, |disk| (disk.foreign + bytes) / disk.size)
     }
 
-    /// What the imbalance rises by if it receives a replica. The imbalance is half the sum of load² / share over all
+    /// The increase of the imbalance if it receives a replica. The imbalance is half the sum of load² / share over all
     /// brokers, which is lowest when each has its share.
     pub(crate) fn cost_of_receiving(&self, weight: &Weight) -> f64 {
         self.slope(weight, 0.5)
     }
 
-    /// What the imbalance falls by if it gives a replica away.
+    /// The decrease of the imbalance if it gives a replica away.
     pub(crate) fn gain_of_giving(&self, weight: &Weight) -> f64 {
         self.slope(weight, -0.5)
     }
@@ -261,7 +261,7 @@ pub(crate) fn copy_raises_minimum(record: &Partition) -> bool {
     record.min_insync_replicas as usize > record.replicas.len() - record.removing.len()
 }
 
-/// Whether a partition may move for a cause that could wait. The replica on `excused` need not be in sync.
+/// Whether a partition may move for a cause that is not urgent. The replica on `excused` need not be in sync.
 pub(crate) fn is_movable(record: &Partition, policy: &Policy, excused: Option<BrokerId>) -> bool {
     let is_in_sync = |id: &BrokerId| record.isr.contains(id) || Some(*id) == excused;
     let is_healthy = record.replicas.iter().all(is_in_sync) && record.leader.is_some() && !record.recovering;

@@ -26,7 +26,7 @@ pub struct Plan {
     pub stuck: BTreeMap<(BrokerId, Obstacle), Vec<String>>,
     /// The brokers before the moves.
     pub brokers: Vec<BrokerSummary>,
-    /// Brokers that have their share now.
+    /// Brokers that have received their share now.
     pub filled: Vec<BrokerId>,
     /// Brokers whose disks need no more relief.
     pub(crate) relieved: Vec<BrokerId>,

@@ -16,7 +16,7 @@ pub struct Policy {
     pub(crate) settle_ms: i64,
     pub(crate) dead_after_ms: i64,
     pub(crate) traffic_after_ms: i64,
-    /// Used part of a disk, from 0 to 1, above which it is relieved.
+    /// The used fraction of a disk, from 0 to 1, above which replicas move away.
     pub(crate) disk_mark: f64,
     pub(crate) bandwidth: Option<f64>,
 }
@@ -41,12 +41,12 @@ impl Policy {
         }
     }
 
-    /// How far a move that could wait may fill a disk.
+    /// The disk use up to which a move that is not urgent may fill a disk.
     pub(crate) fn soft_disk_limit(&self) -> f64 {
         self.disk_mark - DISK_MARGIN
     }
 
-    /// How far any move may fill a disk.
+    /// The disk use up to which any move may fill a disk.
     pub(crate) fn hard_disk_limit(&self) -> f64 {
         (self.disk_mark + DISK_MARGIN).min(0.98)
     }

@@ -11,7 +11,7 @@ pub struct Sample {
     pub free_bytes: u64,
     /// Since the last sample, 99 % of the Produce requests took less than this.
     pub produce_p99_us: u64,
-    /// Whether a disk finishes no writes.
+    /// Whether a disk is stalled: it finishes no writes.
     pub disk_stands_still: bool,
     /// All its replicas.
     pub replicas: Vec<ReplicaSample>,

@@ -8,9 +8,9 @@ use crate::event::Micros;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// An acknowledged value is nowhere, though later offsets were read.
+    /// An acknowledged value was never read, although later offsets were read.
     LostWrite,
-    /// An acknowledged value beyond the last record, though a consumer was driven to the end.
+    /// An acknowledged value is beyond the last record, although a consumer has read to the end.
     Unseen,
     /// A value was read once, and is gone (it was beyond the high watermark).
     DirtyRead,
@@ -26,7 +26,7 @@ pub enum Kind {
     NonmonotonicSend,
     /// A broker acknowledged below what its successor had acknowledged before the record was sent.
     ZombieReply,
-    /// A consumer passed over records.
+    /// A consumer skipped records.
     PollSkip,
     /// A consumer was given records again.
     NonmonotonicPoll,

@@ -1,8 +1,8 @@
 //! Judges committed offsets: each (group, partition) is a register, read by OffsetFetch.
 //!
-//! An answer may be any commit that was under way or over when it came, unless a later commit was acknowledged before
-//! the request was sent. Two commits are ordered if one ended before the other began, or if one committer sent one
-//! after the other: a retry that lands after its successor is an anomaly.
+//! A response may hold any commit that had begun when the response arrived, unless a later commit was acknowledged
+//! before the request was sent. Two commits are ordered if one ended before the other began, or if one committer sent
+//! one after the other. So a retry that takes effect after its successor is an anomaly.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -55,7 +55,7 @@ fn judge_answer(
     fetched: &FetchedCommit,
     findings: &mut Findings,
 ) {
-    // The acknowledged commit that began last, of those that were over before the request.
+    // Among the acknowledged commits that ended before the request, the one that began last.
     let before = &commits[..commits.partition_point(|it| it.began < fetched.began)];
     let settled = before.iter().rev().find(|it| is_acked(it) && it.ended < fetched.began);
     let Some(offset) = fetched.offset else {

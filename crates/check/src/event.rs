@@ -22,11 +22,11 @@ pub enum Event {
     Assigned(Assigned),
     /// An offset was committed.
     Commit(Commit),
-    /// A committed offset was asked for.
+    /// A client has fetched a committed offset.
     FetchedCommit(FetchedCommit),
-    /// The end of a partition was asked for.
+    /// A client has fetched the end offset of a partition.
     EndOffset(EndOffset),
-    /// A consumer has read a partition up to its end, after everything else was over.
+    /// A consumer has read a partition up to its end, after all other operations had ended.
     Driven(Driven),
     /// A fault was injected, or healed.
     Fault(Fault),
@@ -41,7 +41,7 @@ pub struct Send {
     pub ended: Micros,
     /// Which producer.
     pub producer: u32,
-    /// Its place among the sends of that producer.
+    /// Its sequence number among the sends of that producer.
     pub number: u64,
     /// Topic and partition, as in `orders-0`.
     pub partition: String,
@@ -81,7 +81,7 @@ pub enum Outcome {
 /// The end of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// When its end was asked for. No reader of committed records may see it earlier.
+    /// When the producer requested its end. No reader of committed records may see it earlier.
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
@@ -95,11 +95,11 @@ pub struct Transaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Settled {
-    /// The coordinator has said that it is committed.
+    /// The coordinator has confirmed the commit.
     Committed,
-    /// The coordinator has said that it is aborted, or its producer aborted without ever asking for a commit.
+    /// The coordinator has confirmed the abort, or its producer aborted without ever requesting a commit.
     Aborted,
-    /// A commit was asked for, and the answer is not known.
+    /// The producer requested a commit, and the result is unknown.
     Unknown,
 }
 
@@ -117,9 +117,9 @@ pub enum Isolation {
 /// Records that one poll returned of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Poll {
-    /// When it was asked for.
+    /// When the request was sent.
     pub began: Micros,
-    /// When the records were there.
+    /// When the poll returned.
     pub ended: Micros,
     /// Which consumer.
     pub consumer: u32,
@@ -127,7 +127,7 @@ pub struct Poll {
     pub partition: String,
     /// Offsets and values, as they came.
     pub records: Vec<(i64, Value)>,
-    /// What the consumer asked for.
+    /// The consumer's isolation level.
     #[serde(default)]
     pub isolation: Isolation,
 }
@@ -135,7 +135,7 @@ pub struct Poll {
 /// A consumer has a new assignment or position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assigned {
-    /// When it learnt of it.
+    /// When the consumer learned of it.
     pub at: Micros,
     /// Which consumer.
     pub consumer: u32,
@@ -150,7 +150,7 @@ pub struct Assigned {
 /// A commit of one offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
-    /// When it was asked for.
+    /// When the request was sent.
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
@@ -169,7 +169,7 @@ pub struct Commit {
 /// An answer to OffsetFetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchedCommit {
-    /// When it was asked for.
+    /// When the request was sent.
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
@@ -184,7 +184,7 @@ pub struct FetchedCommit {
 /// An answer to ListOffsets for the latest offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndOffset {
-    /// When it was asked for.
+    /// When the request was sent.
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
@@ -202,7 +202,7 @@ pub struct EndOffset {
 pub struct Driven {
     /// When.
     pub at: Micros,
-    /// Which consumer; it began at the log start offset and was not disturbed.
+    /// The consumer. It began at the log start offset and read without interruption.
     pub consumer: u32,
     /// Topic and partition.
     pub partition: String,

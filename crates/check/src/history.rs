@@ -9,7 +9,7 @@ pub struct History {
     pub events: Vec<Event>,
 }
 
-/// A line that is no event.
+/// A line that is not an event.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line} of the history is no event: {reason}")]
 pub struct NotAHistory {
@@ -20,10 +20,10 @@ pub struct NotAHistory {
 }
 
 impl History {
-    /// Reads JSON lines; empty lines are passed over.
+    /// Reads JSON lines; empty lines are skipped.
     ///
     /// # Errors
-    /// At the first line that is no event.
+    /// At the first line that is not an event.
     pub fn parse(text: &str) -> Result<Self, NotAHistory> {
         let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
         let events: Result<_, _> = lines

@@ -1,10 +1,8 @@
-//! A checker of histories: what clients sent, were promised, read and committed, judged against what a log
-//! must keep.
+//! A checker of histories. It compares what clients sent, read and committed with the guarantees of a log.
 //!
-//! It knows no broker and does no I/O. A [`History`] comes from any client in any language, as JSON lines; what is
-//! wrong with it comes back as [`Anomaly`]s, named as Jepsen's Kafka workload names them. Judgements are sound: each is
-//! a contradiction between answers, never a guess from timing. What cannot be judged (a write without a known outcome)
-//! is counted as unknown.
+//! It knows no broker and does no I/O. A client in any language can write a [`History`] as JSON lines. The result is a
+//! list of [`Anomaly`]s, named as in Jepsen's Kafka workload. Each anomaly is a contradiction between responses, never
+//! a guess from timing. A write without a known outcome cannot be checked, and is counted as unknown.
 //!
 //! Left out: cycles of dependencies between transactions (Elle's G0 and G1c), logs from which retention or
 //! compaction removed something while they were watched.

@@ -18,7 +18,7 @@ pub(crate) struct Partition<'a> {
     pub(crate) read_at: BTreeMap<i64, HashSet<Value>>,
     /// Offsets at which each value is or was.
     pub(crate) of: HashMap<Value, HashSet<i64>>,
-    /// What the last consumer to be driven to the end has read, and that end.
+    /// The records and the end offset of the last consumer that read to the end.
     pub(crate) last_read: Option<(BTreeMap<i64, Value>, i64)>,
 }
 

@@ -15,7 +15,7 @@ pub(crate) struct Transactions {
     pub(crate) aborted: HashSet<Value>,
     /// Values of transactions with an unknown outcome. `read_committed` consumers may or may not see them.
     undecided: HashSet<Value>,
-    /// Values of other transactions, with the moment at which the commit was asked for.
+    /// Values of other transactions, with the moment at which their commit was requested.
     asked: HashMap<Value, Micros>,
 }
 
@@ -39,7 +39,7 @@ impl Transactions {
                         transactions.undecided.insert(send.value);
                     }
                 }
-                // Its end was never asked for.
+                // The producer never requested its end.
                 Some(None) => {
                     transactions.asked.insert(send.value, Micros::MAX);
                     transactions.undecided.insert(send.value);

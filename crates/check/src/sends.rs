@@ -69,7 +69,7 @@ fn offsets(name: &str, partition: &Partition<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whatever was acknowledged or read is there at the end.
+/// Every record that was acknowledged or read must still be there at the end.
 fn losses(name: &str, partition: &Partition<'_>, transactions: &Transactions, findings: &mut Findings) {
     let read = partition.read();
     let highest_read = partition.highest_read();

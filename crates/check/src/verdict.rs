@@ -1,4 +1,4 @@
-//! The judgement on a whole history.
+//! The result of checking a whole history.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct Verdict {
     pub acked: u64,
     /// Sends with an unknown outcome.
     pub unknown_writes: u64,
-    /// Acknowledged sends beyond what was read, where no consumer was driven to the end.
+    /// Acknowledged sends beyond the last offset that was read, in partitions that no consumer read to the end.
     pub unread: u64,
     /// Commits that were acknowledged.
     pub commits_acked: u64,

@@ -36,8 +36,8 @@ pub fn windows(history: &History, partition: &str, producers: impl Fn(u32) -> bo
     acked.windows(2).map(|pair| Window { from: pair[0], to: pair[1] }).collect()
 }
 
-/// The longest of `windows` that ends after `since`, and its length without the gap that is normal: the median
-/// of those that end before. `None` if nothing was acknowledged after `since`.
+/// The longest of `windows` that ends after `since`, and its length minus the normal gap. The normal gap is the median
+/// of the windows that end earlier. `None` if nothing was acknowledged after `since`.
 pub fn longest_window(windows: &[Window], since: Micros) -> Option<(Window, Micros)> {
     let mut before: Vec<_> = windows.iter().filter(|it| it.to <= since).map(Window::length).collect();
     before.sort_unstable();

@@ -10,7 +10,7 @@ use milena_tool_common::output;
 /// Variable by which the scripts ask for completions.
 const VARIABLE: &str = "MILENA_COMPLETE";
 
-/// Answers the shell and ends the process, if it was a shell that called.
+/// Answers the shell and ends the process, if a shell has called it for completions.
 pub fn answer_shell(commands: fn() -> Command) {
     CompleteEnv::with_factory(commands).var(VARIABLE).complete();
 }

@@ -1,4 +1,4 @@
-//! Adds the console to a broker's HTTP port, and decides from the broker's settings who is let in.
+//! Adds the console to a broker's HTTP port, and decides from the broker's settings which viewers are admitted.
 
 use std::pin::Pin;
 

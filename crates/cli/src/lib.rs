@@ -1,8 +1,8 @@
 //! The `milena` program: `serve` and every tool.
 //!
-//! Which program it is follows from the name it is called by: as `kafka-topics` (with or without
-//! `.sh`, from any directory, or as `milena kafka-topics ...`) it takes the flags and prints the
-//! output of Apache Kafka's tool; otherwise it is `milena`.
+//! The name by which it is called selects the program. As `kafka-topics` (with or without `.sh`, from any directory, or
+//! as `milena kafka-topics ...`) it takes the flags and prints the output of Apache Kafka's tool. Under any other name
+//! it is `milena`.
 
 mod broker_settings;
 mod commands;

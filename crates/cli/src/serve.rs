@@ -40,8 +40,8 @@ pub enum LogFormat {
     Json,
 }
 
-/// What is logged unless `MILENA_LOG` or `RUST_LOG` says otherwise: the libraries only what needs attention. openraft
-/// warns of every message that does not get through, several times a second while a node is down.
+/// The log filter unless `MILENA_LOG` or `RUST_LOG` is set. Libraries log only what needs attention. openraft warns of
+/// every message that does not get through, several times a second while a node is down.
 const DEFAULT_LOG: &str = "info,openraft=error,sled=warn,h2=warn,tonic=warn";
 
 /// Runs the broker until SIGTERM, SIGINT, or a fault that it cannot survive.

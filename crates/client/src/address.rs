@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::Error;
 
-/// Port of an address that names none.
+/// The port of an address without one.
 const DEFAULT_PORT: u16 = 9092;
 
 /// Where a broker listens. IPv6 addresses are written in brackets.
@@ -17,7 +17,7 @@ pub(crate) struct Address {
 impl Address {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let bad = |reason| Error::BadAddress { address: text.into(), reason };
-        // A listener's name in front, as in `PLAINTEXT://host:9092`, is ignored.
+        // A listener's name as a prefix, as in `PLAINTEXT://host:9092`, is ignored.
         let rest = text.trim().split_once("://").map_or(text.trim(), |(_, rest)| rest);
         let (host, port) = match rest.strip_prefix('[') {
             Some(rest) => {

@@ -40,7 +40,8 @@ struct Inner {
     coordinators: Mutex<HashMap<(i8, String), i32>>,
     /// Addresses of brokers that the metadata leaves out: [`Client::reach_fenced`].
     fenced: Mutex<HashMap<i32, Address>>,
-    /// Addresses that did not answer the last time, the latest last. Bounded by the addresses there are.
+    /// The addresses whose last connection attempt failed, the latest one last. The number of brokers and bootstrap
+    /// addresses bounds it.
     silent: Mutex<Vec<Silent>>,
 }
 
@@ -53,7 +54,7 @@ struct Silent {
     is_told: bool,
 }
 
-/// Brokers serve the requests of a connection one after the other, so those that wait in the broker have
+/// A broker serves the requests of a connection one after the other, so requests that wait in the broker get
 /// connections of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Lane {
@@ -63,7 +64,7 @@ enum Lane {
     Fetches,
     /// Requests to coordinators: JoinGroup and SyncGroup wait for the other members.
     Coordinators,
-    /// Requests to a fenced broker. Its metadata may be old, so it gets none that any broker could answer.
+    /// Requests to a fenced broker. Its metadata may be old, so it gets no request that another broker could answer.
     Fenced,
 }
 
@@ -80,8 +81,8 @@ impl Lane {
 type Place = tokio::sync::Mutex<Option<Connection>>;
 
 impl Client {
-    /// Connects to the first of `bootstrap` (each `host:port`, or several separated by commas) that answers,
-    /// and learns from it which brokers there are.
+    /// Connects to the first of `bootstrap` (each `host:port`, or several separated by commas) that answers, and learns
+    /// from it the cluster's brokers.
     ///
     /// # Errors
     /// Fails at once if no address accepts a connection. A starting client does not wait for a broker.
@@ -106,8 +107,8 @@ impl Client {
         &self.inner.options
     }
 
-    /// Lets [`Target::Broker`] reach these brokers by id, host and port while they are fenced, in place of those of an
-    /// earlier call.
+    /// Lets [`Target::Broker`] reach these brokers by id, host and port while they are fenced. They replace the brokers
+    /// of an earlier call.
     pub fn reach_fenced(&self, brokers: impl IntoIterator<Item = (i32, String, u16)>) {
         let addresses = brokers.into_iter().map(|(id, host, port)| (id, Address { host, port }));
         *self.inner.fenced.lock().unwrap() = addresses.collect();
@@ -115,8 +116,8 @@ impl Client {
 
     /// Sends `request` in the highest version that both sides speak.
     ///
-    /// The answer is returned whatever error codes it holds; lost connections are tried again until the
-    /// deadline, so a request may reach the broker twice.
+    /// The response is returned whatever error codes it holds. After a lost connection the request is retried until the
+    /// deadline, so it may reach the broker twice.
     pub async fn send_to<R>(&self, target: Target<'_>, request: R) -> Result<R::Response, Error>
     where
         R: Request + Clone + Send + 'static,
@@ -168,7 +169,7 @@ impl Client {
         }
     }
 
-    /// One try: no second one after a lost connection.
+    /// Sends the request once, without a retry after a lost connection.
     pub async fn send_once<R>(&self, target: Target<'_>, request: R, most: i16) -> Result<R::Response, Error>
     where
         R: Request + Send + 'static,
@@ -176,7 +177,7 @@ impl Client {
         self.send_patiently(target, request, most, Duration::ZERO).await
     }
 
-    /// As [`Client::send_once`], for a request that the broker may keep for `patience`.
+    /// As [`Client::send_once`], for a request that the broker may hold for up to `timeout`.
     pub(crate) async fn send_patiently<R>(
         &self,
         target: Target<'_>,
@@ -200,7 +201,8 @@ impl Client {
         self.connection(target, Lane::of(R::KEY, target)).await?.start(request, most, Duration::ZERO).await
     }
 
-    /// Sends a request that is not answered (Produce with acks=0); done when the system has taken the bytes.
+    /// Sends a request that is not answered (Produce with acks=0); returns when the operating system has taken the
+    /// bytes.
     pub async fn send_unanswered<R>(&self, target: Target<'_>, request: R, most: i16) -> Result<(), Error>
     where
         R: Request + Send + 'static,
@@ -221,7 +223,7 @@ impl Client {
     /// Asks for brokers, and for `topics` (none of them is created).
     ///
     /// # Errors
-    /// When a topic cannot be described, with the broker's code; those that can are known afterwards.
+    /// The broker's error code if a topic cannot be described. The other topics are still cached.
     pub async fn refresh(&self, topics: &[&str]) -> Result<Arc<Metadata>, Error> {
         let mut retry = Retry::new(&self.inner.options);
         loop {
@@ -242,9 +244,9 @@ impl Client {
         Ok(metadata)
     }
 
-    /// A topic whose partitions all have leaders; waits for them until the deadline. `create` lets the broker
-    /// create the topic if `auto.create.topics.enable` is set; without it, an unknown topic fails at once, and else
-    /// after a moment.
+    /// Returns a topic once all its partitions have leaders, and waits for them until the deadline. `create` lets the
+    /// broker create the topic if `auto.create.topics.enable` is set. An unknown topic fails at once without `create`,
+    /// and after a short wait with it.
     pub async fn topic(&self, name: &str, create: bool) -> Result<Arc<Topic>, Error> {
         let max_age = self.inner.options.metadata_max_age;
         let usable = |it: &&Arc<Topic>| it.is_led() && it.learnt.elapsed() < max_age;
@@ -284,7 +286,7 @@ impl Client {
         Arc::make_mut(&mut self.inner.metadata.lock().unwrap()).forget(name);
     }
 
-    /// The id of the coordinator of a group or transactional id, asked for if it is not known.
+    /// The id of the coordinator of a group or transactional id. It is looked up unless it is cached.
     pub async fn coordinator(&self, target: Target<'_>) -> Result<i32, Error> {
         let (key_type, key) = match target {
             Target::Group(key) => (0, key),
@@ -351,7 +353,7 @@ impl Client {
         let failed = Arc::make_mut(&mut known).update(answer);
         let metadata = known.clone();
         drop(known);
-        // Brokers that are gone, or moved, leave no connection behind.
+        // Drops the connections to brokers that are gone or have moved.
         let mut connections = self.inner.connections.lock().unwrap();
         let has_fenced = !self.inner.fenced.lock().unwrap().is_empty();
         connections.retain(|(address, lane), _| {
@@ -439,7 +441,7 @@ impl Client {
         Err(first_error.expect("the bootstrap list is not empty"))
     }
 
-    /// The open connection for calls on which the fewest answers are due.
+    /// The open connection of the lane `Calls` with the fewest pending requests.
     fn idlest(&self) -> Option<Connection> {
         let connections = self.inner.connections.lock().unwrap();
         let places = connections.iter().filter(|((_, lane), _)| *lane == Lane::Calls).map(|(_, place)| place);

@@ -19,7 +19,8 @@ use crate::security::log_in;
 use crate::transport::{Transport, unreachable};
 use crate::{BrokerVersions, ClientOptions, Error, LoginFault};
 
-/// The part of a session after which a new connection replaces the old one: Java's clients renew their logins as early.
+/// The fraction of a session after which a new connection replaces the old one. Java's clients renew their logins at
+/// the same point.
 const SESSION_PART: f32 = 0.85;
 
 /// An open connection to a broker whose versions are known. Clones share it.
@@ -27,7 +28,7 @@ const SESSION_PART: f32 = 0.85;
 pub(crate) struct Connection {
     shared: Arc<Shared>,
     versions: Arc<BrokerVersions>,
-    /// When the login has to be renewed, which a new connection does (KIP-368).
+    /// When the login must be renewed. The client opens a new connection for that (KIP-368).
     session_end: Option<Instant>,
 }
 
@@ -39,7 +40,7 @@ struct Shared {
     link: Link,
 }
 
-/// A request that was sent and is to be answered.
+/// A request that was sent and awaits its response.
 pub(crate) struct Pending<R> {
     shared: Arc<Shared>,
     version: i16,
@@ -50,7 +51,7 @@ pub(crate) struct Pending<R> {
 }
 
 impl Connection {
-    /// Opens a connection, asks what the broker serves and logs in, all within the connect time-out.
+    /// Opens a connection, negotiates API versions and logs in, all within the connect time-out.
     pub(crate) async fn open(address: &Address, options: &ClientOptions) -> Result<Self, Error> {
         let until = Instant::now() + options.connect_timeout;
         let Some(login) = &options.security.login else {
@@ -73,7 +74,7 @@ impl Connection {
                     connection.session_end = lifetime.map(|it| Instant::now() + it.mul_f32(SESSION_PART));
                     return Ok(connection);
                 }
-                // A wrong password says more than a mechanism that is not offered.
+                // A wrong password is a more useful error than a mechanism that is not offered.
                 Err(error @ Error::Login { fault: LoginFault::Refused { .. }, .. }) => failed = Some(error),
                 Err(error @ Error::Login { fault: LoginFault::NotEnabled { .. }, .. }) => {
                     failed.get_or_insert(error);
@@ -123,8 +124,8 @@ impl Connection {
         self.shared.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Sends `request` in the highest common version up to `most`, and returns when it has its place in the order
-    /// of requests. The answer may take the request time-out or `patience`, whichever is longer.
+    /// Sends `request` in the highest common version up to `most`, and returns once it is queued. The answer may take
+    /// the request time-out or `timeout`, whichever is longer.
     pub(crate) async fn start<R>(
         &self,
         request: R,
@@ -151,7 +152,7 @@ impl Connection {
         self.start(request, most, patience).await?.answer().await
     }
 
-    /// Sends a request that is not answered (Produce with acks=0) and waits until the system has it.
+    /// Sends a request that is not answered (Produce with acks=0) and waits until the operating system has taken it.
     pub(crate) async fn send_unanswered<R>(&self, request: R, most: i16) -> Result<(), Error>
     where
         R: Request + Send + 'static,

@@ -24,7 +24,7 @@ pub(crate) enum Ending {
 }
 
 impl Ending {
-    /// The error for all that wait on the connection to `address`.
+    /// The error for all requests that wait on the connection to `address`.
     pub(crate) fn error(self, address: String) -> Error {
         match self {
             Self::Lost(reason) => Error::Disconnected { address, reason },

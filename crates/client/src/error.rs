@@ -1,4 +1,4 @@
-//! What can go wrong, in words that say what to do about it.
+//! The errors of the client. Their texts say what to do.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -86,7 +86,7 @@ pub enum Error {
         /// The request time-out.
         after: Duration,
     },
-    /// The whole call ran out of time; the last failure is why.
+    /// The whole call ran out of time; it holds the last failure.
     #[error("gave up after {after:?}: {last}")]
     DeadlinePassed {
         /// The deadline that was given.
@@ -103,7 +103,7 @@ pub enum Error {
         address: String,
         /// What the broker offers.
         theirs: Served,
-        /// What the client would take.
+        /// The versions that the client supports.
         ours: RangeInclusive<i16>,
     },
     /// A broker id that the cluster does not have.
@@ -117,7 +117,7 @@ pub enum Error {
     /// The broker refused; the code is Kafka's.
     #[error("{what}: {code}: {}", .message.as_deref().unwrap_or(.code.message()))]
     Refused {
-        /// What was to be done, for example `create topic orders`.
+        /// The operation, for example `create topic orders`.
         what: String,
         /// Kafka's error code.
         code: ErrorCode,
@@ -134,7 +134,7 @@ pub enum Error {
         /// How many it has.
         count: i32,
     },
-    /// Bytes that are not an answer.
+    /// The bytes are not a valid response.
     #[error("{address} answered {api} with bytes that are no such answer: {reason}")]
     BadAnswer {
         /// Which API.
@@ -185,7 +185,7 @@ pub enum Error {
     },
 }
 
-/// Versions a broker offers of an API, if it has it at all.
+/// The versions of an API that a broker offers, if it has the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served(pub Option<RangeInclusive<i16>>);
 
@@ -199,7 +199,7 @@ impl std::fmt::Display for Served {
 }
 
 impl Error {
-    /// A refusal by `code`, a number off the wire; `what` says what was to be done.
+    /// A refusal with an error code from the wire. `what` names the operation.
     pub fn refused(what: impl Into<String>, code: i16, message: Option<String>) -> Self {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         Self::Refused { what: what.into(), code, message: message.filter(|it| !it.is_empty()) }

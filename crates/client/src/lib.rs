@@ -1,9 +1,9 @@
 //! A small Kafka client: the command line, tests, benchmarks and drills speak through it.
 //!
-//! [`Client`] sends any request of `milena-wire` to the broker it belongs to; [`Producer`], [`Consumer`]
-//! and [`ShareConsumer`] are built on it. It is made for people who debug brokers: what it sends is what was asked
-//! for, errors say what to do, and all that it holds is bounded by its options. Left to others: Kerberos,
-//! transactions, the newer group protocol, cooperative rebalancing.
+//! [`Client`] sends any request of `milena-wire` to the broker it belongs to; [`Producer`], [`Consumer`] and
+//! [`ShareConsumer`] are built on it. It is made for people who debug brokers: it sends only what the caller requests,
+//! its errors say what to do, and its options bound its memory. Not supported: Kerberos, transactions, the newer group
+//! protocol, cooperative rebalancing.
 
 mod address;
 mod all_brokers;

@@ -1,7 +1,7 @@
 //! The two tasks behind a connection, which own the socket: one writes requests, one reads answers.
 //!
-//! A caller that stops waiting therefore never leaves half a request on the wire. Either task ends the connection for
-//! good.
+//! A caller that stops waiting therefore never leaves half a request on the wire. Either task ends the connection
+//! permanently.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -88,7 +88,7 @@ impl Link {
         self.ended.lock().unwrap().is_none() && !self.outgoing.is_closed()
     }
 
-    /// Queues a request once there is room among those in flight.
+    /// Queues a request, after waiting until fewer than the maximum are in flight.
     pub(crate) async fn push(&self, outgoing: Outgoing) -> Result<(), Error> {
         if let Some(error) = self.ended.lock().unwrap().clone() {
             return Err(error);
@@ -183,7 +183,7 @@ async fn write_all(
             }
         }
     }
-    // TLS holds back what the system did not take at once.
+    // TLS buffers the bytes that the socket did not take at once.
     Ok(socket.flush().await?)
 }
 
@@ -222,7 +222,7 @@ async fn read_frame(
 ) -> Result<Option<Bytes>, Ending> {
     let size = match socket.read_i32().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-        // A broker that turns a client away without reading its request resets the connection.
+        // A broker that rejects a client without reading its request resets the connection.
         Err(error) if is_new && error.kind() == io::ErrorKind::ConnectionReset => return Ok(None),
         size => size?,
     };

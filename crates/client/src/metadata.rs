@@ -1,4 +1,4 @@
-//! What is known of the cluster, as of the last answers to Metadata.
+//! The cached metadata of the cluster, from the latest Metadata responses.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use milena_wire::{ErrorCode, Uuid};
 use crate::Error;
 use crate::address::Address;
 
-/// A broker and where it says it can be reached.
+/// A broker and its advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
     /// Its id.
@@ -43,7 +43,7 @@ pub struct Partition {
 pub struct Topic {
     /// Its name.
     pub name: String,
-    /// Its id; zero if the broker does not tell.
+    /// Its id; zero if the broker does not report it.
     pub id: Uuid,
     /// Whether it belongs to the cluster itself.
     pub is_internal: bool,
@@ -53,7 +53,7 @@ pub struct Topic {
     pub(crate) learnt: Instant,
 }
 
-/// Brokers and those topics that were asked for.
+/// The brokers, and the topics that were requested.
 #[derive(Clone, Debug, Default)]
 pub struct Metadata {
     /// The cluster id, if the broker reports one.

@@ -11,11 +11,11 @@ pub struct ClientOptions {
     pub client_id: String,
     /// Encryption and login.
     pub security: Security,
-    /// An advertised `host:port`, and the host and port that are used in its place. For a client inside of that broker.
+    /// An advertised `host:port`, and the host and port that are used in its place. For a client inside that broker.
     pub own_broker: Option<(String, (String, u16))>,
     /// Longest that opening a connection may take, until the client is logged in.
     pub connect_timeout: Duration,
-    /// Longest wait for one answer; the connection is given up afterwards, as its answers come in order.
+    /// The time-out of one response. The connection is closed afterwards, because its responses arrive in order.
     pub request_timeout: Duration,
     /// Longest that one call may take with all its retries (`default.api.timeout.ms`).
     pub deadline: Duration,

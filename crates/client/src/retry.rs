@@ -1,4 +1,4 @@
-//! Trying again: how long to pause, and when to stop.
+//! Retries: how long to pause, and when to stop.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ impl Retry {
         }
     }
 
-    /// Pauses before the next try, or ends the call: with the error itself if trying again is no use, with
-    /// the deadline if the next try would begin after it.
+    /// Pauses before the next attempt, or ends the call. It returns the error itself if that is not retriable, and a
+    /// deadline error if the next attempt would begin too late.
     pub(crate) async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
         if !error.is_retriable() {
             return Err(error);

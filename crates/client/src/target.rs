@@ -3,7 +3,7 @@
 /// The broker that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target<'a> {
-    /// Whichever can be reached: metadata, API versions.
+    /// Any broker that can be reached: for metadata and API versions.
     Any,
     /// The controller: topics, configs, ACLs.
     Controller,

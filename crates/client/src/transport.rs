@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::address::Address;
 use crate::{ClientOptions, Error, TlsFault};
 
-/// Longest that a host may take to accept a connection, all its addresses together: where packets are dropped, as on the
-/// way to a container's own address, nothing else would end the attempt. Lost packets are sent again within it.
+/// The time-out for connecting to a host, over all its addresses. If packets are dropped, as on the way to a
+/// container's own address, nothing else would end the attempt. It is long enough for lost packets to be sent again.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(4);
 
 /// Both directions of a stream, encrypted or not.
@@ -22,7 +22,8 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Opens a connection to the first address of the host that takes one, and encrypts it if there is a configuration.
+    /// Opens a connection to the first address of the host that accepts it, and encrypts it if there is a
+    /// configuration.
     pub(crate) async fn connect(address: &Address, options: &ClientOptions) -> Result<Self, Error> {
         let place = match &options.own_broker {
             Some((advertised, (host, port))) if *advertised == address.to_string() => (host.as_str(), *port),
@@ -46,7 +47,7 @@ async fn encrypt(stream: Stream, tls: Arc<ClientConfig>, address: &Address) -> R
         let fault = match TlsFault::of(&error, &address.host) {
             Some(fault) => fault,
             None if error.kind() == io::ErrorKind::Other => TlsFault::Other(error.to_string()),
-            // A port without TLS takes the greeting for the length of a request, and closes the connection.
+            // A port without TLS reads the TLS greeting as the length of a request, and closes the connection.
             None => TlsFault::NotTls,
         };
         Error::Tls { address: address.to_string(), fault }

@@ -1,4 +1,4 @@
-//! What a broker says it serves, and which version to speak.
+//! The API versions of a broker, and the choice among them.
 
 use std::ops::RangeInclusive;
 

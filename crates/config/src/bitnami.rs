@@ -1,5 +1,5 @@
-//! Users and certificates as the image bitnami/kafka takes them: from variables that are no settings of Kafka, and from
-//! files with fixed names. Explicit settings take precedence.
+//! Users and certificates as the image bitnami/kafka takes them: from variables that are not settings of Kafka, and
+//! from files with fixed names. Explicit settings take precedence.
 //!
 //! That image has a default for each password. Milena has none, because a default password is public.
 
@@ -19,7 +19,8 @@ const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const JAAS_NAME: &str = "kafka_jaas.conf";
 const JAAS_FILE: &str = "milena.jaas.file";
 
-/// Replaces what the image's variables have left in `settings` by Kafka's own. Returns the users of SCRAM.
+/// Replaces the entries that the image's variables have left in `settings` with Kafka's own settings. Returns the users
+/// of SCRAM.
 pub(crate) fn adopt(settings: &mut Overrides, outside: &dyn Outside) -> Result<Vec<FirstUser>, Invalid> {
     let listeners = listeners::named(settings);
     let mut variables = Variables { settings, outside };

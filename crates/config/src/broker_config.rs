@@ -75,7 +75,7 @@ impl BrokerConfig {
 
     /// The same broker with these settings altered at run time, for all brokers and for this one.
     ///
-    /// Cannot fail: what does not parse is passed over, as are settings that cannot change at run time.
+    /// Cannot fail: a value that does not parse is ignored, and so is a setting that cannot change at run time.
     pub fn with_dynamic(&self, all_brokers: &Overrides, this_broker: &Overrides) -> Self {
         let changeable = |overrides: &Overrides| -> Overrides {
             overrides
@@ -132,7 +132,7 @@ impl BrokerConfig {
         &self.quorum
     }
 
-    /// The values for the placeholders of the JAAS file. They are no settings: clients cannot read them.
+    /// The values for the placeholders of the JAAS file. They are not settings: clients cannot read them.
     pub fn java_properties(&self) -> &JavaProperties {
         &self.java
     }

@@ -1,17 +1,17 @@
 //! The defaults of a container, which are those of Kafka's images.
 //!
-//! The weakest source of all: a mounted file or a variable wins over each of them.
+//! These have the lowest precedence: a mounted file or a variable overrides each of them.
 
 use crate::Overrides;
 
-/// Properties files of which the first that is mounted is read: those of apache/kafka and of bitnami/kafka.
+/// The properties files of apache/kafka and of bitnami/kafka. The first one that is mounted is read.
 pub const MOUNTED_FILES: &[&str] =
     &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
 
 /// Data directory of apache/kafka's volume.
 const DATA_DIR: &str = "/var/lib/kafka/data";
-/// Where apache/kafka keeps its data unless a setting says otherwise. A volume that is mounted there, as many compose files
-/// do, is to hold the data here, too.
+/// Where apache/kafka keeps its data unless a setting says otherwise. Many compose files mount a volume there, and
+/// Milena then uses it too.
 pub const APACHE_DATA_DIR: &str = "/tmp/kraft-combined-logs";
 /// Data directory of bitnami/kafka's volume.
 const BITNAMI_DATA_DIR: &str = "/bitnami/kafka/data";

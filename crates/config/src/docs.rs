@@ -87,7 +87,7 @@ The broker does not start if a value begins with a variable that has no value. T
 `--command-config` in the same way.
 ";
 
-/// The whole page: first what is obeyed, then what is refused or only accepted.
+/// The whole page: first the settings with an effect, then those that are refused or only accepted.
 pub fn render() -> String {
     let mut page = HEAD.to_owned();
     resource(&mut page, "Topics", TOPIC);

@@ -1,7 +1,7 @@
 //! Settings from the environment of a container, by the rules of the common images.
 //!
 //! `KAFKA_X_Y` (apache/kafka, confluentinc/cp-kafka) and `KAFKA_CFG_X_Y` (bitnami/kafka) mean `x.y`; two underscores
-//! mean an underscore, three a hyphen. Variables for the Java machine and for the images' own scripts are no settings.
+//! mean an underscore, three a hyphen. Variables for the Java machine and for the images' own scripts are not settings.
 //! The images write values into a properties file unchanged, so backslashes mean what they mean there.
 
 use crate::first_user::{self, FirstUser};
@@ -52,7 +52,7 @@ const NOT_SETTINGS: &[&str] = &[
 /// Prefixes of more such variables: log4j's, and those that Kubernetes sets in every pod for a service named kafka.
 const OTHERS: &[&str] = &["KAFKA_LOG4J", "KAFKA_SERVICE_", "KAFKA_PORT_"];
 
-/// Reads the variables. Others than the ones above are passed over.
+/// Reads the variables. All others than the ones above are ignored.
 pub fn read<I>(variables: I) -> Result<Environment, StartError>
 where
     I: IntoIterator<Item = (String, String)>,
@@ -84,7 +84,8 @@ where
     Ok(found)
 }
 
-/// Whether Kafka has this setting. Milena's own and the variables of an image's script pass no properties file anywhere.
+/// Whether Kafka has this setting. Only such values pass through a properties file in the images; Milena's own settings
+/// and the variables of an image's script do not.
 fn is_kafkas(setting: &str) -> bool {
     (tables::broker(setting).is_some() && !setting.starts_with("milena."))
         || setting.starts_with(of_listener::PREFIX)

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::StartError;
 
-/// A user who is created while a cluster has none.
+/// The user that is created if a cluster has no user yet.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FirstUser {
     /// Its name.

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-/// The pairs of a list; `None` if one has no host or no number from 0 up. An IPv6 address may stand in brackets.
+/// The pairs of a list; `None` if one has no host or no number from 0 up. An IPv6 address may be in brackets.
 pub fn parse(text: &str) -> Option<Vec<(&str, usize)>> {
     text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(pair).collect()
 }

@@ -48,7 +48,7 @@ impl JavaProperties {
         self.get(ALLOWED_URLS).is_some_and(|all| all.split(',').any(|it| it == address.trim()))
     }
 
-    /// Puts the properties in the places of `${name}`; nothing if one is not set. `${{...}}` stays, as in Java.
+    /// Replaces each `${name}` with its property; `None` if one is not set. `${{...}}` stays, as in Java.
     pub fn expand(&self, text: &str) -> Option<String> {
         let (mut expanded, mut rest) = (String::new(), text);
         while let Some((before, opened)) = rest.split_once("${") {
@@ -70,7 +70,7 @@ impl JavaProperties {
         let given = self.0.get(JAAS_FILE)?;
         // A second equals sign tells Java to read no other file.
         let given = unquoted(given.strip_prefix('=').unwrap_or(given));
-        // Not every start needs the file. One that does names the placeholder in its error.
+        // Not every start needs the file. A start that needs it fails with an error that names the placeholder.
         let given = self.expand(given).unwrap_or_else(|| given.to_owned());
         let path = match given.strip_prefix("file:") {
             Some(address) => {

@@ -69,7 +69,7 @@ impl ConfigType {
 /// A setting's value after parsing.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// Not set, for the settings whose default is that.
+    /// Not set. Some settings have this as their default.
     Null,
     /// Of a Boolean.
     Boolean(bool),

@@ -6,7 +6,7 @@
 use crate::of_listener::PREFIX;
 use crate::{Overrides, listeners, tables};
 
-/// What can stand between a listener's name and a key.
+/// The mechanism names that can come between a listener's name and a key.
 const MECHANISMS: [&str; 5] = ["", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer."];
 
 /// Renames the settings of `variables` that fit exactly one listener, mechanism and key. Returns a warning for each.

@@ -1,4 +1,4 @@
-//! Which addresses a broker opens and which it tells clients: `listeners`, `advertised.listeners`,
+//! The addresses that a broker binds and advertises: `listeners`, `advertised.listeners`,
 //! `listener.security.protocol.map`, `controller.listener.names`, `inter.broker.listener.name`.
 //!
 //! Listener names are free (`BROKER`, `TC-0`) and compared without regard to case.
@@ -63,7 +63,7 @@ impl SecurityProtocol {
     }
 }
 
-/// What settings are read for.
+/// The purpose for which settings are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A node starts and opens its listeners.
@@ -92,9 +92,9 @@ pub struct Listeners {
     pub bind: Vec<Listener>,
     /// Addresses advertised to clients of the listener of the same name; a listener may be missing here.
     pub advertised: Vec<Listener>,
-    /// Listeners of Kafka's controllers: at the first of them this broker listens for others.
+    /// The listeners of Kafka's controllers. This node listens for other nodes at the first of them.
     pub controller: Vec<Listener>,
-    /// Name and protocol of the controllers' listener, also on nodes that are no controllers.
+    /// Name and protocol of the controllers' listener, also on nodes that are not controllers.
     pub controller_protocol: Option<(String, SecurityProtocol)>,
     /// The advertised addresses of the controller listeners, if configured.
     pub controller_advertised: Vec<Listener>,
@@ -108,7 +108,7 @@ impl Listeners {
         self.advertised.iter().find(|listener| listener.name == name)
     }
 
-    /// Works out the listeners from a broker's settings, or says in Kafka's words why they contradict each other.
+    /// Derives the listeners from a broker's settings, or says in Kafka's words why they contradict each other.
     pub(crate) fn resolve(config: &BrokerConfig, purpose: Purpose) -> Result<Self, StartError> {
         let controllers: Vec<String> =
             config.controller_listener_names().iter().map(|name| name.to_ascii_uppercase()).collect();
@@ -236,7 +236,7 @@ fn parse_list(setting: &str, list: &[String], protocols: &Protocols) -> Result<V
         .collect()
 }
 
-/// Splits `name://host:port`; an IPv6 host stands in brackets.
+/// Splits `name://host:port`; an IPv6 host is in brackets.
 fn parse_endpoint(entry: &str) -> Option<(String, String, u16)> {
     let (name, address) = entry.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;

@@ -1,7 +1,7 @@
 //! From a properties file, the environment and the command line to a broker's settings.
 //!
-//! The command line wins over the environment, the environment over the file. Unknown names and relics warn, they do
-//! not stop a start: files from every release of Kafka work.
+//! The command line wins over the environment, the environment over the file. Unknown and obsolete names only cause a
+//! warning, so files from every release of Kafka work.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ const FIRST_USER_SETTING: &str = "milena.bootstrap.user";
 pub struct Sources {
     /// Name and text of the properties file.
     pub file: Option<(String, String)>,
-    /// The process's environment; variables that are none of ours are passed over.
+    /// The process's environment; unrelated variables are ignored.
     pub environment: Vec<(String, String)>,
     /// Arguments of `--set`, each `key=value`.
     pub set: Vec<String>,
@@ -34,7 +34,7 @@ pub struct Sources {
     pub apache_volume: bool,
 }
 
-/// A broker's settings, and what else the sources said.
+/// A broker's settings, and the other values from the same sources.
 #[derive(Debug, Clone)]
 pub struct Loaded {
     /// The settings.
@@ -199,8 +199,8 @@ fn refuse_what_protects_in_vain(settings: &Overrides) -> Result<(), StartError> 
     Ok(())
 }
 
-/// A line for all settings that a later release will obey, and one for those that have nothing to change here: stock
-/// files are full of both.
+/// One warning for all settings that a later release will obey, and one for those without a meaning here. Stock files
+/// are full of both.
 fn without_effect(settings: &Overrides) -> impl Iterator<Item = String> {
     let line = |words: &str, wanted: fn(Effect) -> bool| {
         let effect = |name: &str| match tables::broker(name) {

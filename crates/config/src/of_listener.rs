@@ -6,7 +6,7 @@ pub(crate) const PREFIX: &str = "listener.name.";
 
 /// The name of the port for metrics and probes in such settings.
 const HTTP: &str = "http";
-/// What can stand between a listener's name and a key of SASL.
+/// The mechanism names that can come between a listener's name and a SASL key.
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
 impl BrokerConfig {

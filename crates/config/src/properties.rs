@@ -20,8 +20,8 @@ pub fn parse(file: &str, text: &str) -> Result<Overrides, StartError> {
     Ok(found)
 }
 
-/// Writes `value` so that [`parse`], and Java, read it back. What is not ASCII is escaped: Java's tools read Latin-1. So are
-/// blanks at the begin and at the end, which would be lost.
+/// Writes `value` so that [`parse`], and Java, read it back. Characters beyond ASCII are escaped, because Java's tools
+/// read Latin-1. So are leading and trailing blanks, which would be lost.
 pub fn escape(value: &str) -> String {
     let (begin, end) = (value.len() - value.trim_start().len(), value.trim_end().len());
     let mut out = String::with_capacity(value.len());
@@ -40,7 +40,7 @@ pub fn escape(value: &str) -> String {
 }
 
 /// Reads the value of a variable as Kafka does after its image has written it into a properties file; nothing if a `\u`
-/// lacks its four digits. A line end without a backslash stays, where it would tear the value in a file.
+/// lacks its four digits. A line end without a backslash is kept, although it would split the value in a file.
 pub(crate) fn unescape_variable(value: &str) -> Option<String> {
     let (mut joined, mut continues) = (String::new(), false);
     for line in value.split_inclusive('\n') {
@@ -59,7 +59,7 @@ pub(crate) fn loses_backslash(value: &str) -> bool {
     escaped.any(|rest| rest.starts_with(|sign| !is_escape(sign)))
 }
 
-/// The value without the blanks that follow it, but for an escaped one.
+/// The value without the blanks that follow it, except for an escaped one.
 fn trim_end(value: &str) -> &str {
     let trimmed = value.trim_end();
     let kept = if ends_escaped(trimmed) { value[trimmed.len()..].chars().next() } else { None };

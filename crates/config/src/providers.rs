@@ -1,4 +1,4 @@
-//! `config.providers`: values that lie outside of the settings and are named in them as `${provider:path:key}`.
+//! `config.providers`: external values, to which settings refer as `${provider:path:key}`.
 //!
 //! The three providers that come with Kafka are known by their classes. What they read comes through [`Outside`].
 
@@ -18,7 +18,7 @@ pub trait Outside {
     fn variable(&self, name: &str) -> Option<String>;
     /// The bytes of a regular file; the error is a sentence that names it.
     fn read(&self, file: &Path) -> Result<Vec<u8>, String>;
-    /// The path without symbolic links, if there is something.
+    /// The path without symbolic links, if it exists.
     fn real_path(&self, path: &Path) -> Option<PathBuf>;
 }
 
@@ -150,7 +150,7 @@ fn replace(
     Ok((resolved, missing))
 }
 
-/// What `provider:path:key` names. The inner error says why there is nothing.
+/// Resolves `provider:path:key`. The inner error says why there is no value.
 fn look_up(
     variable: &str,
     providers: &Providers,

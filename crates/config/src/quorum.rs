@@ -23,7 +23,7 @@ pub struct Voter {
 /// How a node finds the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quorum {
-    /// The voters of a new cluster, in ascending order of their ids. Empty if they are to be found out.
+    /// The voters of a new cluster, in ascending order of their ids. Empty if they must be discovered.
     pub voters: Vec<Voter>,
     /// Addresses of nodes to ask, as host:port.
     pub bootstrap_servers: Vec<String>,
@@ -108,7 +108,7 @@ pub fn split_address(text: &str) -> Option<(String, u16)> {
     Some((host.to_owned(), port.parse().ok()?))
 }
 
-/// The address as it is dialled: an IPv6 host stands in brackets.
+/// The address as it is dialled: an IPv6 host is in brackets.
 pub fn join_address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

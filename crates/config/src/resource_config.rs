@@ -44,7 +44,7 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
-    /// The group's overrides on top of the broker's settings. A stored override that no longer parses is passed over, and
+    /// The group's overrides on top of the broker's settings. A stored override that no longer parses is ignored, and
     /// one outside the broker's bounds counts as the nearest bound.
     pub fn resolve(overrides: &Overrides, broker: &BrokerConfig) -> Self {
         let mut overrides = overrides.clone();
@@ -185,7 +185,7 @@ pub struct ClientMetricsConfig {
 }
 
 impl ClientMetricsConfig {
-    /// The subscription's settings over their defaults. A stored override that no longer parses is passed over.
+    /// The subscription's settings over their defaults. A stored override that no longer parses is ignored.
     pub fn resolve(overrides: &Overrides, broker: &BrokerConfig) -> Self {
         Self { values: resolve(CLIENT_METRICS, overrides, broker) }
     }
@@ -200,7 +200,7 @@ impl ClientMetricsConfig {
     }
 }
 
-/// Every name known and every value acceptable; names first, as Kafka answers.
+/// Checks that every name is known and every value acceptable. Names are checked first, as in Kafka.
 pub(crate) fn validate_rows(
     rows: &[Setting],
     overrides: &Overrides,

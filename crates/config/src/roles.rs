@@ -1,4 +1,4 @@
-//! `process.roles`: whether a node keeps partitions, votes on metadata, or both.
+//! `process.roles`: whether a node hosts partitions, votes on metadata, or both.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::{BrokerConfig, StartError};
 /// The roles of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Roles {
-    /// Keeps partitions and serves clients.
+    /// Hosts partitions and serves clients.
     pub broker: bool,
     /// May vote on metadata and lead the quorum.
     pub controller: bool,
@@ -45,8 +45,8 @@ impl Roles {
         )))
     }
 
-    /// Applies Kafka's checks and error messages to nodes with one role. Nodes with both are judged by their listeners,
-    /// and by [`Roles::check_new_node`].
+    /// Applies Kafka's checks and error messages to nodes with one role. Nodes with both are checked through their
+    /// listeners, and by [`Roles::check_new_node`].
     pub(crate) fn check(
         self,
         config: &BrokerConfig,

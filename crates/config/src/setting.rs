@@ -12,7 +12,7 @@ pub enum Effect {
     /// Accepted so that existing files work; there is nothing here for it to change, for the reason given.
     Accepted(&'static str),
     /// Any value but the default stops the start, for the reason given: the setting protects data, and a broker that
-    /// passed it over would leave them unprotected.
+    /// ignored it would leave the data unprotected.
     Refused(&'static str),
 }
 
@@ -29,7 +29,7 @@ pub enum Scope {
     Resource(&'static [Synonym]),
 }
 
-/// A broker setting that stands in for an unset one.
+/// A broker setting that applies when this one is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
     /// Its name.
@@ -166,7 +166,7 @@ macro_rules! default_text {
 
 pub(crate) use {default_text, settings};
 
-/// Words of the tables, so that a row fits on few lines.
+/// The names that the tables use, so that a row fits on few lines.
 pub(crate) mod words {
     pub(crate) use crate::Check::{
         Any, AtLeast, Between, BrokerIds, GzipLevel, HostNumbers, Members, NotEmpty, OneOf, OneOfAnyCase,

@@ -3,7 +3,7 @@
 /// How two bytes are a unit of UTF-16.
 pub type Unit = fn([u8; 2]) -> u16;
 
-/// Length of the byte-order mark with which `bytes` begin, and how to read them on if it is that of UTF-16.
+/// The length of the byte-order mark at the start of `bytes`, and the byte order if it is that of UTF-16.
 pub fn byte_order_mark(bytes: &[u8]) -> (usize, Option<Unit>) {
     match bytes {
         [0xef, 0xbb, 0xbf, ..] => (3, None),
@@ -15,9 +15,9 @@ pub fn byte_order_mark(bytes: &[u8]) -> (usize, Option<Unit>) {
 
 /// The characters of a file.
 ///
-/// A byte-order mark tells UTF-8 and UTF-16 and is dropped. Without one, a zero byte in the first pair tells UTF-16.
-/// What is not UTF-8 is Latin-1, as Java reads properties; no byte is invalid there, so that a comment in any other
-/// encoding does no harm.
+/// A byte-order mark identifies UTF-8 or UTF-16, and is dropped. Without one, a zero byte in the first pair means
+/// UTF-16. Any other text that is not UTF-8 is read as Latin-1, as Java reads properties. No byte is invalid in
+/// Latin-1, so a comment in another encoding does no harm.
 pub fn decode(bytes: Vec<u8>) -> String {
     match (byte_order_mark(&bytes), bytes.as_slice()) {
         ((mark, Some(unit)), _) => utf16(&bytes[mark..], unit),

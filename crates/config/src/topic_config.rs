@@ -43,7 +43,7 @@ pub enum CompressionType {
 impl TopicConfig {
     /// The topic's overrides on top of the broker's settings.
     ///
-    /// Cannot fail: a stored override that no longer parses (written by another release) is passed over.
+    /// Cannot fail: a stored override that no longer parses (written by another release) is ignored.
     pub fn resolve(overrides: &Overrides, broker: &BrokerConfig) -> Self {
         Self { values: resolve(TOPIC, overrides, broker) }
     }

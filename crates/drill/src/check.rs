@@ -1,4 +1,4 @@
-//! `milena check`: judges a history that some client has written.
+//! `milena check`: checks a history that some client has written.
 
 use std::path::PathBuf;
 

@@ -87,7 +87,7 @@ fn committers_group(topic: &str) -> String {
     format!("{topic}-committer")
 }
 
-/// Asks for the committer's offset until the signal.
+/// Fetches the committer's offset repeatedly until the signal.
 pub async fn ask_committed(
     client: Client,
     shape: Shape,
@@ -102,7 +102,7 @@ pub async fn ask_committed(
     }
 }
 
-/// Asks once for the committer's offset and takes note of the answer.
+/// Fetches the committer's offset once, and records the response.
 pub async fn fetch_committed(client: &Client, topic: &str, recorder: &Recorder) -> Result<(), Error> {
     let group = committers_group(topic);
     let asked =

@@ -30,7 +30,7 @@ pub enum Fault {
     /// kill -9 of a broker, and everything that it had not synced to its disk is gone. Needs root: each broker's
     /// disk is an ext4 image whose mount is aborted; the broker restarts under another boot id.
     PowerLossOne,
-    /// No byte is left on a broker's disk, and later there is room again. Needs root: disks are small tmpfs mounts.
+    /// No byte is left on a broker's disk, and later space is freed again. Needs root: disks are small tmpfs mounts.
     DiskFull,
     /// Every write and sync of a broker hangs. Needs root: each broker's disk is an ext4 image that is frozen.
     SlowDisk,

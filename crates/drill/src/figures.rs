@@ -20,10 +20,11 @@ pub struct PartitionSeen {
     pub index: i32,
     /// Whether the victim led it; a dead follower holds up acknowledgements too, until it is out of the ISR.
     pub led_by_victim: bool,
-    /// The longest gap between two acknowledgements that the producer saw after the fault, less the normal gap.
-    /// None if nothing was acknowledged any more.
+    /// The longest gap between two acknowledgements that the producer saw after the fault, minus the normal gap. `None`
+    /// if no further record was acknowledged.
     pub client_us: Option<Micros>,
-    /// From the fault to the first record that a probe got acknowledged; none if it was not probed or never was.
+    /// The time from the fault to the first acknowledged record of a probe; `None` if the partition was not probed or
+    /// never acknowledged one.
     pub server_us: Option<Micros>,
     /// Worst latency of the records sent in each hundredth of a second: (time, latency).
     #[serde(skip)]
@@ -48,14 +49,14 @@ pub struct Transactions {
     pub committed: u64,
     /// Aborted on request, or abandoned before a commit was requested.
     pub aborted: u64,
-    /// A commit was asked for, and the answer is not known.
+    /// The commit was requested, and the result is unknown.
     pub unknown: u64,
     /// Duration of the longest, from its first `send` to its end, in microseconds.
     pub longest_us: Micros,
 }
 
 impl Transactions {
-    /// Those of a history; none if there were none.
+    /// Counts the transactions of a history; `None` if it has none.
     pub fn of(history: &History) -> Option<Self> {
         let mut began: BTreeMap<u64, Micros> = BTreeMap::new();
         let mut all = Self::default();

@@ -1,4 +1,4 @@
-//! Where the brokers of a drill live: directories, and for some faults mounts or network namespaces of their own.
+//! The environment of a drill's brokers: directories, and for some faults mounts or network namespaces of their own.
 //! Everything is taken down again when the value is dropped.
 
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::cut::{Cut, Firewall};
 use crate::fault::Ground;
 use crate::system::run;
 
-/// Size of each broker's ext4 image. Sparse: only what is written takes room.
+/// Size of each broker's ext4 image. Sparse: only what is written takes space.
 const IMAGE_BYTES: u64 = 1 << 30;
 /// Size of each broker's tmpfs.
 const SMALL_DISK: &str = "size=256m";

@@ -89,7 +89,7 @@ impl Harm<'_, '_> {
         }
     }
 
-    /// SIGTERM, start, and wait until all is well, one broker after the other.
+    /// Restarts one broker after the other with SIGTERM, and waits each time until all replicas are in sync.
     pub async fn roll(&mut self, topic: &str, ids: &[i32]) -> Outcome {
         for id in ids {
             self.note(format!("SIGTERM of broker {id}"));

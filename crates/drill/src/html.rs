@@ -89,7 +89,7 @@ fn table(body: &mut String, what: &str, rows: &[(&str, Option<Spread>)]) {
     body.push_str("</table>");
 }
 
-/// Where a duration stands on the logarithmic scale of `most`, from the bottom.
+/// The height of a duration on a logarithmic scale up to `most`.
 fn height(micros: Micros, most: Micros) -> f64 {
     let (least, most) = (100f64.ln(), (most.max(1_000) as f64).ln());
     ((micros.max(100) as f64).ln() - least) / (most - least) * HEIGHT

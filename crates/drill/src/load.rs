@@ -98,7 +98,7 @@ impl Load {
         Ok(load)
     }
 
-    /// Stops sending, waits for what is under way at most `patience`, and stops everything else.
+    /// Stops sending, waits up to `timeout` for the records in flight, and stops everything else.
     pub async fn stop(mut self, patience: Duration) {
         self.writing.send_replace(false);
         while self.writers.join_next().await.is_some() {}

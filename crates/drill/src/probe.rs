@@ -1,4 +1,4 @@
-//! The server's side of unavailability: from the fault to the first record that can be acknowledged.
+//! Measures unavailability at the server: the time from the fault to the first record that can be acknowledged.
 //!
 //! Kafka's clients wait 100 ms between two tries, which would hide a fast failover. A probe asks a broker directly
 //! every few milliseconds, over a connection of its own that was opened before the fault.
@@ -70,8 +70,8 @@ fn options(patience: Duration) -> ClientOptions {
 }
 
 impl Probe {
-    /// Opens the connection. [`TRY`] suits a probe that is to find out when the partition is back, [`ZOMBIE_PATIENCE`]
-    /// one that is to wait for whatever a zombie says when it wakes up.
+    /// Opens the connection. The time-out is [`TRY`] for a probe that detects when the partition is back, and
+    /// [`ZOMBIE_TIMEOUT`] for one that waits for a paused leader to resume and answer.
     pub async fn open(
         access: &Access,
         broker: i32,
@@ -97,7 +97,7 @@ impl Probe {
         Ok(Self { client, broker, topic, partitions, producer, recorder: recorder.clone() })
     }
 
-    /// Tries until the broker has acknowledged a record of every partition; says when each was.
+    /// Retries until the broker has acknowledged a record of every partition, and reports the time of each.
     pub async fn first_acks(mut self, found: mpsc::Sender<(i32, Micros)>) {
         let began = Instant::now();
         for number in 1.. {
@@ -122,7 +122,7 @@ impl Probe {
         let mut under_way = JoinSet::new();
         for number in 1.. {
             let probe = this.clone();
-            // Answers are awaited side by side: behind a paused broker they come all at once.
+            // Answers are awaited concurrently, because a paused broker sends them all at once.
             under_way.spawn(async move { probe.attempt(number).await });
             while under_way.try_join_next().is_some() {}
             sleep(POKE).await;

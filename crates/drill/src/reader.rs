@@ -16,13 +16,13 @@ const READERS: [u32; 2] = [1, 2];
 /// Longest that a poll waits.
 pub const POLL: Duration = Duration::from_millis(100);
 
-/// How readers read: nothing is passed over silently.
+/// The options of the readers. They skip no record silently.
 pub fn reading(isolation: Isolation) -> ConsumerOptions {
     let read_committed = isolation == Isolation::Committed;
     ConsumerOptions { reset: OffsetReset::None, max_wait: POLL, read_committed, ..ConsumerOptions::default() }
 }
 
-/// Reads every partition from its start, and begins anew where it was when something fails.
+/// Reads every partition from its start, and resumes at its position after a failure.
 pub async fn read(client: Client, shape: Shape, isolation: Isolation, recorder: Arc<Recorder>) {
     let number = READERS[usize::from(isolation == Isolation::Committed)];
     let mut positions: Vec<i64> = vec![0; shape.partitions as usize];

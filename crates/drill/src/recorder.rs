@@ -41,7 +41,7 @@ impl Recorder {
         *errors.entry(client.to_owned()).or_default().entry(name.to_owned()).or_default() += count;
     }
 
-    /// What was collected; the recorder begins anew.
+    /// Returns what was collected, and clears the recorder.
     pub fn take(&self) -> (History, BTreeMap<String, BTreeMap<String, u64>>) {
         let events = std::mem::take(&mut *self.events.lock().unwrap());
         (History { events }, std::mem::take(&mut *self.errors.lock().unwrap()))

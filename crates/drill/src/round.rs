@@ -29,7 +29,7 @@ use crate::{committer, seen, stage};
 /// Minimum time and number of ticks that the load runs before the fault, to establish a baseline.
 const WARM_UP: Duration = Duration::from_millis(1_000);
 const WARM_UP_TICKS: u32 = 4;
-/// The load runs so long after everything is well again.
+/// The load runs for this long after the cluster has recovered.
 const COOL_DOWN: Duration = Duration::from_millis(500);
 /// Longest wait for a change of metadata once all partitions acknowledge writes again.
 const CHANGE: Duration = Duration::from_secs(10);

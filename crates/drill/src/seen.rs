@@ -1,4 +1,4 @@
-//! What the cluster says of itself: brokers, controller, leaders, in-sync replicas.
+//! Reads the cluster's metadata: brokers, controller, leaders, in-sync replicas.
 
 use std::time::{Duration, Instant};
 

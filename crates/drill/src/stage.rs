@@ -89,7 +89,7 @@ pub async fn open_probes(
     let (mut probes, mut pokes) = (Vec::new(), Vec::new());
     let Some(victim) = victim else { return Ok((probes, pokes)) };
     let mut number = PROBES;
-    // Cut off from one follower only, it goes on leading without that one.
+    // A leader that is cut off from only one follower stays the leader.
     let goes_on = plan.fault == Fault::Partition && plan.cut == Cut::Link;
     for id in ids {
         let may_lead = |it: &Partition| it.leader == Some(*id) || it.leader == Some(victim);

@@ -50,7 +50,7 @@ fn process(pid: u32) -> Outcome<Pid> {
         .ok_or_else(|| Failure::new(format!("{pid} is no process id")))
 }
 
-/// Waits for `holds`, looking every few milliseconds; returns whether it came to hold.
+/// Polls `holds` every few milliseconds. Returns whether it became true in time.
 pub async fn wait_until(patience: Duration, mut holds: impl FnMut() -> bool) -> bool {
     let end = Instant::now() + patience;
     loop {

@@ -1,6 +1,6 @@
 //! A producer in transactions, beside the load: each writes to some partitions and is committed, every eighth is
-//! aborted. It speaks as Kafka's clients do since KIP-890: partitions become part of a transaction by being written
-//! to, and each end gives the next epoch.
+//! aborted. It uses the protocol of KIP-890: partitions become part of a transaction by being written to, and each end
+//! gives the next epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +25,11 @@ pub const TRANSACTOR: u32 = 2;
 const PARTITIONS: i32 = 3;
 /// Records to each of them, one after the other.
 const RECORDS: i32 = 2;
-/// One of so many transactions is aborted.
+/// One in this many transactions is aborted.
 const ABORTED: u64 = 8;
 /// Pause between two tries, and between two transactions.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Longest that a record is tried for; its transaction is given up then.
+/// How long a record is retried. Its transaction is given up after that.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The versions of KIP-890: without AddPartitionsToTxn, and topics by name.
 const PRODUCE: i16 = 12;

@@ -1,4 +1,4 @@
-//! The load's producer: one record per partition and tick, each waited for.
+//! The load's producer: one record per partition and tick. It awaits the result of each.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::shape::Shape;
 
 /// Number of the load's producer in the history; probes have others.
 pub const PRODUCER: u32 = 1;
-/// Sends whose outcome may be waited for, for each partition.
+/// The maximum number of sends per partition whose result is outstanding.
 pub const MAX_WAITING: usize = 1 << 20;
-/// Pause after a record that was not taken.
+/// Pause after a record that the producer refused.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
-/// A record that was sent and is waited for.
+/// A record that awaits its result.
 pub struct Sent {
     began: Micros,
     number: u64,
@@ -27,7 +27,7 @@ pub struct Sent {
     delivery: Delivery,
 }
 
-/// Sends to one partition, and passes on what is to be waited for.
+/// Sends to one partition, and passes each record on to the task that awaits its result.
 pub async fn write(
     producer: Arc<Producer>,
     shape: Shape,
@@ -55,7 +55,7 @@ pub async fn write(
                 // The settler lives as long as this channel.
                 let _ = sent.send(Sent { began, number, value, delivery }).await;
             }
-            // It was not taken: nothing was sent.
+            // The producer has refused the record, so nothing was sent.
             Err(error) => {
                 recorder.errors("producer", error.name(), 1);
                 sleep(REFUSED_PAUSE).await;
@@ -64,7 +64,7 @@ pub async fn write(
     }
 }
 
-/// Awaits the results of one partition's sends, until `patient` turns false.
+/// Awaits the results of one partition's sends, until `is_waiting` turns false.
 pub async fn settle(
     recorder: Arc<Recorder>,
     partition: String,
@@ -82,7 +82,7 @@ pub async fn settle(
                 offset: (it.offset >= 0).then_some(it.offset),
                 broker: (it.broker >= 0).then_some(it.broker),
             },
-            // Earlier tries may have been appended, whatever the last one said.
+            // Earlier attempts may have been appended, whatever the last one returned.
             Err(error) => Outcome::Unknown { why: error.name().into() },
         };
         let ended = recorder.now();

@@ -10,7 +10,7 @@ use crate::stored::command::Kind;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Command(pub(crate) Kind);
 
-/// The bytes are no command of a version that this broker knows.
+/// The bytes are not a command that this broker knows.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum DecodeError {
     /// Not protobuf, cut short, or with fields that this release does not know.

@@ -1,4 +1,4 @@
-//! What a coordinator wants done, and the answers it gives. Reply fields are those of Kafka's responses.
+//! The effects and responses of a coordinator. The fields of a reply are those of Kafka's response.
 
 use crate::GroupType;
 use crate::classic::messages::{JoinRefused, Joined, LeftMember, Synced};
@@ -16,7 +16,7 @@ pub enum Effect {
     Propose(ProposalId, Command),
     /// Answer this request.
     Reply(RequestId, Reply),
-    /// Tell operators of a committed change of this group.
+    /// Report a committed change of this group to operators.
     Report(String, GroupChange),
 }
 
@@ -34,7 +34,7 @@ pub enum GroupChange {
         /// The latest reason for it.
         cause: &'static str,
     },
-    /// A member was removed that had not asked for it.
+    /// The coordinator has removed a member after a time-out.
     MemberExpired {
         /// Its member id.
         member_id: String,

@@ -1,4 +1,4 @@
-//! What happens to a coordinator: requests, outcomes of its proposals, time.
+//! The inputs of a coordinator: requests, outcomes of its proposals, and time.
 //!
 //! Requests carry named facts instead of API versions; the broker decodes them once.
 
@@ -13,10 +13,9 @@ use crate::topic::TopicId;
 /// The two clocks at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Monotonic, milliseconds from any fixed start: time-outs go by it, so that a set wall clock expires
-    /// nobody.
+    /// Milliseconds from any fixed start. Time-outs use this clock, so that setting the wall clock expires no member.
     pub monotonic_ms: u64,
-    /// Milliseconds since 1970: what is written as commit time.
+    /// Milliseconds since 1970. Commit times use this clock.
     pub unix_ms: i64,
 }
 
@@ -48,7 +47,7 @@ pub enum Event {
     ShareHeartbeat(RequestId, Box<ShareHeartbeat>),
     /// AlterShareGroupOffsets or DeleteShareGroupOffsets.
     ChangeShareOffsets(RequestId, ChangeShareOffsets),
-    /// The cluster's metadata is this from now on. A new coordinator knows no topic until it gets the first.
+    /// The cluster's metadata has changed. A new coordinator knows no topic until it gets its first catalog.
     CatalogChanged(SharedCatalog),
     /// LeaveGroup.
     Leave(RequestId, Leave),
@@ -61,34 +60,33 @@ pub enum Event {
     /// These topics are gone from the cluster's metadata; their offsets go too. At most a few thousand at
     /// once.
     TopicsDeleted(Vec<TopicId>),
-    /// The proposal was committed and applied. The `groups` given with it have it applied.
+    /// The proposal was committed and applied. The `groups` of this step include it.
     Committed {
         /// As in [`Effect::Propose`](crate::Effect::Propose).
         proposal: ProposalId,
         /// What `apply` returned.
         answer: Answer,
     },
-    /// The proposal was not committed, or nobody knows.
+    /// The proposal was not committed, or its outcome is unknown.
     ProposalFailed {
         /// As in [`Effect::Propose`](crate::Effect::Propose).
         proposal: ProposalId,
         /// Which error the waiting clients get.
         failure: Failure,
     },
-    /// The connection of these requests is closed: no reply is wanted. A join that could only have told a
-    /// new member its id takes the member along. Commits stay in their queue, as in Kafka: it keeps their
-    /// order, so none can overtake the client's next attempt.
+    /// The connection of these requests has closed, so they get no reply. A new member that has not learned its id yet
+    /// is removed. Commits stay in their queue, as in Kafka, so that none can overtake the client's next attempt.
     Disconnected(Vec<RequestId>),
     /// A deadline has passed.
     Tick,
 }
 
-/// Why a proposal came to nothing.
+/// Why a proposal has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// This broker leads no longer.
+    /// This broker is no longer the leader.
     LeadershipLost,
-    /// It is longer than the log takes, and always will be; nothing was written.
+    /// The entry exceeds the size limit of the log. Nothing was written, and a retry fails too.
     TooLarge,
     /// It took too long, or the log refused it; it may still be applied.
     Indeterminate,

@@ -1,4 +1,4 @@
-//! Who may speak for a group: the same rules over the live members and over the applied ones.
+//! Fencing of members and commits. The same rules apply to the live members and to the applied ones.
 
 use milena_bugs::{Bug, is_on};
 
@@ -11,13 +11,13 @@ pub(crate) trait MemberLookup {
     fn has_member(&self, member_id: &str) -> bool;
     /// The member id that holds the group instance id.
     fn static_member(&self, instance_id: &str) -> Option<&str>;
-    /// Whether this member holds this instance id; a shortcut past [`MemberLookup::static_member`].
+    /// Whether this member holds this instance id. It may be faster than [`MemberLookup::static_member`].
     fn holds(&self, member_id: &str, instance_id: &str) -> bool {
         self.static_member(instance_id) == Some(member_id)
     }
 }
 
-/// UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID, if the claim does not fit the roster (KIP-345).
+/// Returns UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID if the ids do not match a member (KIP-345).
 pub(crate) fn check_member(
     members: &impl MemberLookup,
     member_id: &str,
@@ -35,7 +35,7 @@ pub(crate) fn check_member(
     if members.has_member(member_id) { Ok(()) } else { Err(Refusal::UnknownMemberId) }
 }
 
-/// Who commits offsets.
+/// The identity under which a client commits offsets.
 pub(crate) struct Committer<'a> {
     pub member_id: &'a str,
     pub instance_id: Option<&'a str>,
@@ -49,8 +49,8 @@ impl Committer<'_> {
     }
 }
 
-/// Whether an existing group takes offsets from this claim into a transaction (T12). Unlike a plain commit,
-/// from a client that names nobody, as versions before 3 must, and while the assignment is not yet known.
+/// Checks a transactional commit for an existing group. Unlike a plain commit, it is accepted without a member id,
+/// which versions before 3 cannot send, and while the assignment is not known yet.
 pub(crate) fn check_txn_commit(
     members: &impl MemberLookup,
     state: ClassicState,
@@ -67,7 +67,7 @@ pub(crate) fn check_txn_commit(
     if committer.generation == generation { Ok(()) } else { Err(Refusal::IllegalGeneration) }
 }
 
-/// Whether an existing group takes offsets from this claim.
+/// Checks a plain commit for an existing group.
 pub(crate) fn check_commit(
     members: &impl MemberLookup,
     state: ClassicState,
@@ -75,8 +75,8 @@ pub(crate) fn check_commit(
     committer: &Committer<'_>,
 ) -> Result<(), Refusal> {
     if committer.generation < 0 && state == ClassicState::Empty {
-        // An administrator, or a consumer that assigns its partitions itself. On a group with members this
-        // would overwrite what its owners committed.
+        // The committer is an administrator, or a consumer that assigns its partitions itself. In a group with members
+        // it would overwrite their offsets.
         return Ok(());
     }
     if !committer.names_member() {

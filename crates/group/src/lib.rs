@@ -10,17 +10,17 @@
 //! Each type of group has a folder with its part of both halves: `classic`, `consumer` and `share`. `epochs` holds what
 //! the last two have in common, and `offsets` the committed offsets of all types. `groups/kinds.rs` tells the types apart.
 //!
-//! What a failover may forget is what Kafka forgets: a rebalance that had not formed its generation. Members,
-//! generation and assignment of the last generation stay, so clients need not rejoin.
+//! A failover loses what it loses in Kafka: a rebalance that had not formed its generation. The members and the
+//! assignment of the last generation stay, so clients need not rejoin.
 //!
 //! Invariants:
 //!
-//! - A generation is in the log before any member hears of it, so no generation number is used twice.
-//! - A partition of a consumer group has at most one owner, and is in the log as its own before that member hears of it.
-//! - A commit is fenced when it is *applied*: what was valid when proposed may not be when it lands.
+//! - A generation is in the log before any member learns of it, so no generation number is used twice.
+//! - A partition of a consumer group has at most one owner. The log names the owner before that member learns of it.
+//! - A commit is fenced when it is *applied*, because it may have become invalid since it was proposed.
 //! - Every membership command names the revision it builds on; on another revision it changes nothing.
-//! - At most one membership proposal of a group is in flight; what arrives meanwhile waits its turn.
-//! - Each request is answered at most once, and within its time-outs always, unless its connection is gone.
+//! - At most one membership proposal of a group is in flight; other changes wait for its outcome.
+//! - Each request is answered at most once. It is answered within its time-outs unless its connection has closed.
 #![warn(missing_docs)]
 
 mod assign;

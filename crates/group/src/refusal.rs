@@ -13,9 +13,9 @@ pub enum Refusal {
     /// INCONSISTENT_GROUP_PROTOCOL (23): no protocol, none in common with the other members, or another type.
     #[error("protocol type or protocols do not fit the group")]
     InconsistentGroupProtocol,
-    /// GROUP_MAX_SIZE_REACHED (81): `group.max.size` members are there already, or what they say or are
-    /// assigned does not fit into one entry of the log. Kafka calls the latter, a group's record above
-    /// `message.max.bytes`, UNKNOWN_SERVER_ERROR, which tells nobody what to do.
+    /// GROUP_MAX_SIZE_REACHED (81): the group has `group.max.size` members, or their metadata or assignments exceed the
+    /// size of a log entry. For a record above `message.max.bytes` Kafka answers UNKNOWN_SERVER_ERROR, which does not
+    /// help the user.
     #[error("group has reached its maximum size")]
     GroupMaxSizeReached,
     /// MEMBER_ID_REQUIRED (79): join again with the member id in this answer (KIP-394).
@@ -27,7 +27,7 @@ pub enum Refusal {
     /// FENCED_INSTANCE_ID (82): a newer process uses this group instance id (KIP-345).
     #[error("group instance id is held by another member")]
     FencedInstanceId,
-    /// ILLEGAL_GENERATION (22): the member speaks of another generation than the present one.
+    /// ILLEGAL_GENERATION (22): the member's generation is not the current one.
     #[error("generation is not the present one")]
     IllegalGeneration,
     /// REBALANCE_IN_PROGRESS (27): join again.

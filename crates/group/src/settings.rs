@@ -1,4 +1,4 @@
-//! What of the broker's configuration the coordinator goes by.
+//! The broker's settings that the coordinator uses.
 
 use crate::assign::Assignor;
 
@@ -9,7 +9,7 @@ pub struct Settings {
     pub min_session_timeout_ms: i32,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for company.
+    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: most members of one group.
     pub max_group_size: usize,
@@ -30,19 +30,19 @@ pub struct Settings {
     /// How long a join of a member that the group has not seen before may wait. Kafka has it fixed at five
     /// minutes.
     pub new_member_join_timeout_ms: u64,
-    /// Most requests waiting for an answer, over all groups; ours.
+    /// Most requests waiting for an answer, over all groups. Kafka has no such limit.
     pub max_waiting_requests: usize,
-    /// Most member ids given out and not yet used, over all groups; ours.
+    /// Most member ids given out and not yet used, over all groups. Kafka has no such limit.
     pub max_pending_members: usize,
-    /// Most bytes in one entry of the log for the members of a group, for their assignments, or for one
-    /// OffsetCommit; ours. The names of the group and what frames it all come on top.
+    /// Most bytes in one entry of the log for the members of a group, for their assignments, or for one OffsetCommit.
+    /// The group's names and the framing are not counted. This is not a setting of Kafka.
     pub max_entry_bytes: usize,
-    /// Most bytes of offset commits that wait for the log; ours.
+    /// Most bytes of offset commits that wait for the log. Kafka has no such limit.
     pub max_queued_commit_bytes: usize,
     /// Most OffsetCommit requests in one entry of the log.
     pub max_batch_commits: usize,
-    /// Most batches of commits without an outcome. Beyond it they wait, and grow. A change of membership that
-    /// must not overtake them sends them on all the same.
+    /// Most batches of commits in flight. Further commits wait, so their batch grows. A change of membership sends them
+    /// regardless, because it must not overtake them.
     pub max_batches_in_flight: usize,
     /// Most bytes of a batch of commits, unless it is a single one.
     pub max_batch_bytes: usize,
@@ -95,9 +95,9 @@ impl Migration {
 pub struct GroupTimings {
     /// `consumer.session.timeout.ms`.
     pub session_timeout_ms: i32,
-    /// `consumer.heartbeat.interval.ms`: the longest interval that a member is told.
+    /// `consumer.heartbeat.interval.ms`: the longest interval that a member gets.
     pub heartbeat_interval_ms: i32,
-    /// Whether an operator has chosen that interval. Members at rest are then told no shorter one.
+    /// Whether an operator has set that interval. Members with a stable assignment then never get a shorter one.
     pub is_interval_set: bool,
     /// `consumer.assignment.interval.ms`: shortest time between two targets.
     pub assignment_interval_ms: i32,

@@ -1,4 +1,4 @@
-//! The stored form, generated from `proto/group.proto`, and its crossings to the types of this crate.
+//! The stored messages, generated from `proto/group.proto`.
 #![allow(missing_docs, clippy::all)]
 
 include!("generated/milena.group.v1.rs");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// A topic for ever, also when another of the same name follows (KIP-516). Offsets belong to it, not to the
+/// The id of a topic. A later topic of the same name has another id (KIP-516). Offsets belong to the id, not to the
 /// name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct TopicId(pub [u8; 16]);
@@ -10,7 +10,7 @@ pub struct TopicId(pub [u8; 16]);
 /// Partitions, each as its topic and index.
 pub type PartitionSet = BTreeSet<(TopicId, i32)>;
 
-/// Gathers neighbours of the same topic, as messages and records list them.
+/// Groups consecutive items of the same topic, as messages and records list them.
 pub fn by_topic<T>(items: impl IntoIterator<Item = (TopicId, T)>) -> Vec<(TopicId, Vec<T>)> {
     let mut topics: Vec<(TopicId, Vec<T>)> = Vec::new();
     for (topic, item) in items {

@@ -24,7 +24,7 @@ pub struct TooEarly {
 /// Records that take effect together: one entry of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
-    /// [`crate::Image::index`] of the image that the records were decided on.
+    /// The [`crate::Image::index`] of the image that the records were decided on.
     pub decided_at: u64,
     /// The changes, in order.
     pub records: Vec<Record>,

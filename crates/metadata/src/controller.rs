@@ -1,4 +1,4 @@
-//! The record of a node that votes on metadata and keeps no partitions.
+//! The record of a node that votes on metadata and hosts no partitions.
 
 use milena_wire::Uuid;
 

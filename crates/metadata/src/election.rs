@@ -1,8 +1,8 @@
-//! From one record of a partition to the next: ISR, eligible leaders, leader, epochs (KIP-966, KIP-455).
+//! Computes the next record of a partition: ISR, eligible leaders, leader, epochs (KIP-966, KIP-455).
 //!
-//! Not implemented: choosing among several replicas after an unclean stop of all of them by their log ends (balanced
-//! recovery, `unclean.recovery.strategy`), which KIP-966 plans and Kafka 4.3 has no setting for. With ISR and ELR empty
-//! only the last known leader is elected automatically; an operator's unclean election takes any live replica.
+//! Not implemented: balanced recovery (`unclean.recovery.strategy`), which compares the log ends of the replicas after
+//! all of them stopped uncleanly. KIP-966 plans it, and Kafka 4.3 has no setting for it. With ISR and ELR empty, only
+//! the last known leader is elected automatically; an operator's unclean election takes any live replica.
 
 use milena_bugs::{Bug, is_on};
 use milena_records::LeaderEpoch;
@@ -21,7 +21,7 @@ pub enum Election {
     Unclean,
 }
 
-/// A change to one partition. Set what shall be different, then [`Self::build`].
+/// A change to one partition. Set the fields that change, then call [`Self::build`].
 pub struct PartitionChange<'a> {
     /// The record before.
     pub before: &'a Partition,
@@ -71,7 +71,7 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// The record after, with its epochs; nothing if nothing changes.
+    /// The new record, with its epochs; `None` if nothing changes.
     pub fn build(mut self) -> Option<Partition> {
         self.complete_reassignment();
         let elr = self.eligible();

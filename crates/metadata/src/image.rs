@@ -56,7 +56,7 @@ impl Topic {
         (0..).zip(self.partitions.iter())
     }
 
-    /// Replicas of its first partition, which stand for the topic's replication factor.
+    /// The number of replicas of its first partition, which counts as the topic's replication factor.
     pub fn replication_factor(&self) -> usize {
         self.partitions.front().map_or(0, |partition| match partition.moving {
             // Clients do not expect the additional replica of a move that they did not ask for.

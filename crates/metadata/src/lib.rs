@@ -1,9 +1,9 @@
 //! The cluster's metadata as a replicated state machine: brokers, topics, partitions, settings, features.
 //!
 //! A request is decided on an [`Image`] ([`decide`]), which yields [`Record`]s and an answer and changes nothing. The
-//! records travel through the quorum as one [`Command`], and [`State::apply`] puts them into the next image, the same on
-//! every broker. [`Delta`] tells a broker what is new. A command that was decided on another state does nothing, so a
-//! decision never rests on what is no longer true.
+//! records travel through the quorum as one [`Command`], and [`State::apply`] puts them into the next image, the same
+//! on every broker. [`Delta`] tells a broker what is new. A command that was decided on another state does nothing, so
+//! a stale decision never takes effect.
 //!
 //! Absent on purpose: I/O, clocks, randomness of its own, knowledge of which node is the controller.
 

@@ -5,11 +5,11 @@
 pub enum MoveCause {
     /// An operator wants the broker empty.
     Drain = 1,
-    /// The broker has been fenced for long.
+    /// The broker has been fenced for a long time.
     Dead = 2,
     /// The broker's disk is filling up.
     Disk = 3,
-    /// A broker takes its share.
+    /// A new or returned broker receives its share.
     Fill = 4,
     /// Two replicas share a rack although another rack has none.
     Rack = 5,

@@ -17,7 +17,7 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
 }
 
-/// Why a name cannot be a topic's, in Kafka's words; nothing if it can.
+/// Why a name is not valid for a topic, in Kafka's words; `None` if it is valid.
 pub fn fault(name: &str) -> Option<String> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match name {

@@ -5,7 +5,7 @@ use milena_wire::Uuid;
 
 use crate::{BrokerId, MoveCause, PartitionEpoch};
 
-/// Stands for the directory of a replica that its broker has lost: Kafka's `DirectoryId.LOST`.
+/// Marks the directory of a replica that its broker has lost: Kafka's `DirectoryId.LOST`.
 pub const LOST_DIRECTORY: Uuid = {
     let mut id = [0; 16];
     id[15] = 2;
@@ -20,10 +20,10 @@ pub const LOST_DIRECTORY: Uuid = {
 pub struct Partition {
     /// Assigned brokers; the first is the preferred leader.
     pub replicas: Vec<BrokerId>,
-    /// Brokers that hold everything below the high watermark and count for it.
+    /// The in-sync replicas. They hold everything below the high watermark, which advances only with all of them.
     pub isr: Vec<BrokerId>,
-    /// Brokers outside the ISR that still hold everything below the high watermark, as that cannot have moved since
-    /// they left: eligible leader replicas.
+    /// The eligible leader replicas. They are outside the ISR but hold everything below the high watermark, which
+    /// cannot have moved since they left.
     pub elr: Vec<BrokerId>,
     /// While there is no leader: the last leader, followed by the replicas that were in sync with it.
     pub last_known_elr: Vec<BrokerId>,
@@ -72,7 +72,7 @@ impl Partition {
         }
     }
 
-    /// Fewest in-sync replicas that make a batch safe: never more than there are replicas.
+    /// The minimum ISR size in force. It is never above the number of replicas.
     pub fn effective_min_isr(&self) -> usize {
         usize::try_from(self.min_insync_replicas).unwrap_or(0).min(self.replicas.len())
     }

@@ -84,8 +84,8 @@ impl State {
     /// Applies the command at `index` of the log. A command decided on another state does nothing.
     ///
     /// # Errors
-    /// If the command cannot be read, or raises the cluster to a level that this release does not know. Nothing was
-    /// changed then. Nodes of a later release apply it, so this one must not go on without it.
+    /// If the command cannot be read, or raises the cluster to a level that this release does not know. Nothing has
+    /// changed then. Nodes of a later release apply it, so this one must not continue without it.
     pub fn apply(
         &mut self,
         index: u64,

@@ -11,10 +11,10 @@ pub(crate) mod proto {
     include!("generated/milena.metadata.v1.rs");
 }
 
-/// Bytes that are no command or no stored record of this release.
+/// Bytes that are not a command or a stored record of this release.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// The bytes are no message of the expected kind, or one with unknown fields.
+    /// The bytes are not a message of the expected kind, or have unknown fields.
     #[error("{0}")]
     Message(#[from] NotWhole),
     /// A part that must be there is missing or out of range.

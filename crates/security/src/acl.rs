@@ -32,7 +32,7 @@ pub struct Acl {
     pub resource: ResourcePattern,
     /// The principal that it applies to; `User:*` matches all.
     pub principal: Principal,
-    /// Where the client must be.
+    /// The host from which the client must connect.
     pub host: Host,
     /// What is allowed or denied.
     pub operation: Operation,

@@ -1,4 +1,4 @@
-//! The set of all entries, indexed so that those about one client and resource are found without walking the others.
+//! The set of all entries, indexed so that a lookup for one client and resource does not scan the others.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -18,7 +18,7 @@ pub struct Acls {
     patterns: [OrdMap<Arc<str>, usize>; ResourceType::ALL.len() * PatternType::ALL.len()],
 }
 
-/// Place of the map for these patterns.
+/// The index of the map for these patterns.
 fn place(kind: ResourceType, pattern: PatternType) -> usize {
     let at = |code: i8, first: i8| (code - first) as usize;
     at(kind.code(), ResourceType::ALL[0].code()) * PatternType::ALL.len()
@@ -41,14 +41,14 @@ impl Acls {
         self.principals.values().flat_map(|acls| acls.iter())
     }
 
-    /// The entries that a filter chooses, ordered by resource, as responses group them.
+    /// The entries that a filter matches, ordered by resource, as responses group them.
     pub fn find(&self, filter: &AclFilter) -> Vec<&Acl> {
         let mut found: Vec<_> = self.iter().filter(|acl| filter.matches(acl)).collect();
         found.sort_unstable();
         found
     }
 
-    /// Whether this very entry is in the set.
+    /// Whether exactly this entry is in the set.
     pub fn contains(&self, acl: &Acl) -> bool {
         self.of(acl.principal.as_str()).0.binary_search(acl).is_ok()
     }
@@ -101,7 +101,7 @@ impl Acls {
 pub(crate) struct Entries<'a>(&'a [Acl]);
 
 impl<'a> Entries<'a> {
-    /// Those with this very pattern.
+    /// The entries with exactly this pattern.
     pub(crate) fn with_pattern(self, kind: ResourceType, pattern: PatternType, name: &str) -> &'a [Acl] {
         let order = |acl: &Acl| order(acl, kind, pattern, name);
         let from = &self.0[self.0.partition_point(|acl| order(acl).is_lt())..];
@@ -109,7 +109,7 @@ impl<'a> Entries<'a> {
         &from[..count]
     }
 
-    /// Those with a prefix with which the name begins, longest first.
+    /// The entries whose prefix matches the name, longest first.
     pub(crate) fn with_prefix_of<'n>(
         self,
         kind: ResourceType,
@@ -130,7 +130,7 @@ impl<'a> Entries<'a> {
         prefixes(name, last).flatten()
     }
 
-    /// Those whose patterns apply to a resource: its name, `*`, and its prefixes.
+    /// The entries whose patterns apply to a resource: its name, `*`, and its prefixes.
     pub(crate) fn for_resource<'n>(
         self,
         kind: ResourceType,
@@ -141,7 +141,7 @@ impl<'a> Entries<'a> {
         literal.iter().chain(all).chain(self.with_prefix_of(kind, name))
     }
 
-    /// Those for resources of this kind.
+    /// The entries for resources of this kind.
     pub(crate) fn of_kind(self, kind: ResourceType) -> &'a [Acl] {
         let from = self.0.partition_point(|acl| acl.resource.kind < kind);
         let to = self.0.partition_point(|acl| acl.resource.kind <= kind);

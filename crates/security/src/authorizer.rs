@@ -121,7 +121,8 @@ impl Authorizer {
         if let Some(acl) = denied(PatternType::Literal, WILDCARD) {
             return Rule::MatchingAcl(acl);
         }
-        // An entry that allows counts unless one that denies covers all of its pattern: the same, or a shorter prefix.
+        // An ALLOW entry counts unless a DENY entry covers its whole pattern: with the same pattern, or a shorter
+        // prefix.
         let counts = |acl: &&Acl| {
             let name = &*acl.resource.name;
             acl.permission == Permission::Allow
@@ -156,7 +157,7 @@ fn is_wildcard(acl: &Acl) -> bool {
     acl.resource.pattern == PatternType::Literal && &*acl.resource.name == WILDCARD
 }
 
-/// Whether an entry for the client's principal and the resource speaks about this operation from this host.
+/// Whether an entry for the client's principal and the resource applies to this operation from this host.
 fn applies(acl: &Acl, host: IpAddr, operation: Operation) -> bool {
     let named = match acl.permission {
         Permission::Allow => acl.operation.implies(operation),

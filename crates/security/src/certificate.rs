@@ -17,7 +17,7 @@ static SPLITTER: LazyLock<Regex> =
 static PARSER: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&format!("^(?:{RULE})")).expect("the pattern is valid"));
 
-/// Rules that make a name of a certificate's subject.
+/// Rules that derive a name from a certificate's subject.
 #[derive(Debug, Clone)]
 pub struct MappingRules(Vec<Rule>);
 
@@ -38,7 +38,7 @@ enum Rule {
     /// The subject as it is.
     Default,
     Replace {
-        /// Has to match the whole subject.
+        /// The pattern, which must match the whole subject.
         pattern: Pattern,
         replacement: Vec<Piece>,
         case: Case,
@@ -69,8 +69,8 @@ impl MappingRules {
 
     /// The name of the client with this subject, written as RFC 2253 has it: `CN=app,OU=dev,O=Acme`.
     ///
-    /// Nothing if no rule fits: the client must not get in. An empty name counts as none, because all subjects that a rule
-    /// makes nothing of would share it.
+    /// `None` if no rule matches: the client must be refused. An empty name counts as none, because all subjects that a
+    /// rule maps to nothing would share it.
     pub fn name(&self, subject: &str) -> Option<String> {
         // A rule that is too complex for the subject ends the search: a later one could give another name.
         let name = self.0.iter().find_map(|rule| rule.apply(subject).transpose())?;
@@ -145,8 +145,8 @@ fn replace_all(pattern: &Pattern, subject: &[char], replacement: &[Piece]) -> Re
 
 /// Reads a replacement, in which `$1` and `${name}` stand for groups.
 ///
-/// A number that is no group stays as it is, as in Kafka. That is refused if nothing else refers to a group: all clients
-/// would get the same name.
+/// A number that is not a group stays as it is, as in Kafka. That is refused if nothing else refers to a group: all
+/// clients would get the same name.
 fn pieces(replacement: &str, pattern: &Pattern) -> Result<Vec<Piece>, String> {
     let (mut pieces, mut signs, mut misses_group) = (Vec::new(), replacement.chars(), false);
     while let Some(sign) = signs.next() {
@@ -228,7 +228,7 @@ mod tests {
             (r"RULE:^CN=(\p{Alnum}+).*$/$01/", "CN=svc,O=x", Some("svc")),
             ("RULE:^CN=(?!admin)([^,]+).*$/$1/", "CN=svc,O=x", Some("svc")),
             ("RULE:^CN=(?!admin)([^,]+).*$/$1/", "CN=admin,O=x", None),
-            // One name for several clients is possible on purpose.
+            // Several clients may get the same name. That is intended.
             ("RULE:^CN=(a|b)$/brokers/", "CN=b", Some("brokers")),
             ("RULE:^CN=([a-z]*).*$/$1/,DEFAULT", "CN=Über", None),
             (r"RULE:(a+)+\1b/x/,DEFAULT", &"a".repeat(200), None),

@@ -13,7 +13,7 @@ use thiserror::Error;
 pub struct UnknownName {
     /// What was to be named, such as `Operation`.
     pub what: &'static str,
-    /// The text that names none.
+    /// The unknown name.
     pub name: String,
 }
 
@@ -113,7 +113,7 @@ codes! {
     PatternType:
     /// The resource of this name, or all if the name is `*`.
     Literal = 3 "LITERAL",
-    /// All resources whose names begin so.
+    /// All resources whose names begin with this prefix.
     Prefixed = 4 "PREFIXED",
 }
 
@@ -149,7 +149,7 @@ impl Operation {
 
     /// Whether the permission for this operation includes `asked`.
     ///
-    /// Only ALLOW entries include more than they name: DENY for `Read` leaves `Describe` as it was.
+    /// Only ALLOW entries imply other operations: DENY for `Read` does not deny `Describe`.
     pub const fn implies(self, asked: Self) -> bool {
         use Operation::*;
         match asked {

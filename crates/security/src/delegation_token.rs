@@ -8,10 +8,10 @@ use base64::prelude::BASE64_STANDARD;
 
 use crate::{MIN_ITERATIONS, Principal, ScramCredential, ScramHash, Secret};
 
-/// What is known of a token. It cannot be used to log in. Times are in milliseconds since 1970.
+/// The public part of a token. It cannot be used to log in. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// Its name, which is no secret.
+    /// Its id, which is not secret.
     pub id: String,
     /// The principal that the token's holder acts as.
     pub owner: Principal,
@@ -42,7 +42,7 @@ impl DelegationToken {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
-    /// Whether `principal` is its owner, a renewer or its requester. These see it without a further permission.
+    /// Whether `principal` is its owner, a renewer or its requester. They may describe it without a further permission.
     pub fn concerns(&self, principal: &Principal) -> bool {
         self.is_of(principal) || self.requester == *principal
     }

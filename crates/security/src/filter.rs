@@ -1,10 +1,10 @@
-//! The filters with which DescribeAcls and DeleteAcls choose entries.
+//! The filters with which DescribeAcls and DeleteAcls select entries.
 
 use thiserror::Error;
 
 use crate::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-/// Chooses entries; a field that is `None` fits all. The default chooses every entry.
+/// Selects entries; a field that is `None` matches all. The default selects every entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFilter {
     /// Kind of the resource.
@@ -71,7 +71,7 @@ pub enum InvalidFilter {
     Entry,
 }
 
-/// The code that fits all values.
+/// The code that matches all values.
 const ANY: i8 = 1;
 
 /// Reads a code that may also be "any".
@@ -102,7 +102,7 @@ impl AclFilter {
         })
     }
 
-    /// Whether the filter chooses the entry.
+    /// Whether the filter matches the entry.
     pub fn matches(&self, acl: &Acl) -> bool {
         fn fits<T: PartialEq + ?Sized>(wanted: Option<&T>, found: &T) -> bool {
             wanted.is_none_or(|wanted| wanted == found)

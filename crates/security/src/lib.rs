@@ -1,4 +1,4 @@
-//! Decides who a client is and what it may do.
+//! Authentication and authorization of clients.
 //!
 //! [`Acls`] holds the entries of Kafka's access control lists, and [`Authorizer`] decides by them.
 //! [`Login`] checks a client's SASL tokens, [`ClientLogin`] makes them.

@@ -13,7 +13,7 @@ use crate::{DelegationToken, Principal, Secret, TokenFault, TokenUser, UnknownNa
 /// A way to log in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mechanism {
-    /// User and password as they are.
+    /// User and password in plain text.
     Plain,
     /// Proofs that user and server know the password.
     Scram(ScramHash),
@@ -52,7 +52,7 @@ impl FromStr for Mechanism {
     }
 }
 
-/// What a server knows about its users.
+/// The users that a server knows.
 pub trait Accounts {
     /// The password of a user of PLAIN, from the JAAS text.
     fn password(&self, user: &str) -> Option<Secret>;
@@ -67,7 +67,7 @@ pub trait Accounts {
 
     /// Whether users of SCRAM may log in with PLAIN, too.
     ///
-    /// Only for encrypted connections. A login then takes milliseconds: drive it where it delays no other client.
+    /// Only for encrypted connections. A login then takes milliseconds: run it where it delays no other client.
     fn plain_for_scram_users(&self) -> bool {
         false
     }
@@ -86,7 +86,7 @@ pub trait Accounts {
     }
 }
 
-/// What follows from a client's token.
+/// The result of checking a client's token.
 #[derive(PartialEq, Eq)]
 pub enum Step {
     /// The answer; the client sends another token.
@@ -163,7 +163,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// What Kafka tells the client.
+    /// The message that Kafka sends to the client.
     fn message(&self, mechanism: Mechanism) -> String {
         let text = match (self, mechanism) {
             (Self::OtherAuthorizationId, _) => {
@@ -225,7 +225,7 @@ impl Login {
         Self { mechanism, state: State::Started { random }, user: None, token: None, credential: None }
     }
 
-    /// Judges the client's next token.
+    /// Checks the client's next token.
     pub fn step(&mut self, token: &[u8], accounts: &dyn Accounts) -> Step {
         let judged = match (std::mem::replace(&mut self.state, State::Over), self.mechanism) {
             (State::Started { .. }, Mechanism::Plain) => {

@@ -1,7 +1,7 @@
 //! Secrets by which nodes of a cluster recognise each other.
 //!
 //! Each end of an encrypted connection proves that it knows a secret, without sending it. A proof covers bytes that
-//! only the two ends of this connection know, so that it is worth nothing on another one: a relay attack fails.
+//! only the two ends of this connection know, so it is useless on another connection, and a relay attack fails.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -13,7 +13,7 @@ use crate::Secret;
 
 /// Bytes that only the two ends of a connection know.
 pub type KeyingMaterial = [u8; 32];
-/// What an end sends in place of its secret.
+/// The proof that one end sends instead of its secret.
 pub type Code = [u8; 32];
 
 /// Rounds that make it slow to guess a short secret. They cost each node some milliseconds once.
@@ -38,7 +38,7 @@ struct Key {
 pub struct Proof {
     /// Name of the secret.
     pub name: String,
-    /// What proves that the sender knows it.
+    /// The code that proves that the sender knows the secret.
     pub code: Code,
 }
 
@@ -66,7 +66,7 @@ impl NodeSecrets {
         own.map(|key| Proof { name: key.name.clone(), code: key.code(OPENS, material, node) }).collect()
     }
 
-    /// Judges the proofs of a node that claims to be `node`. Returns the position of the first that is right, and the
+    /// Checks the proofs of a node that claims to be `node`. Returns the position of the first valid proof, and the
     /// answer, which proves that this node knows the same secret.
     pub fn judge(&self, material: &KeyingMaterial, node: u64, proofs: &[Proof]) -> Option<(usize, Code)> {
         proofs.iter().enumerate().find_map(|(at, proof)| {
@@ -82,7 +82,7 @@ impl NodeSecrets {
     }
 }
 
-/// Purposes of a code, so that the answer cannot be a repetition of the question.
+/// The purpose is part of a code, so that a peer cannot answer by repeating the proof that it received.
 const OPENS: &[u8] = b"milena node opens";
 const ANSWERS: &[u8] = b"milena node answers";
 

@@ -11,7 +11,7 @@ use thiserror::Error;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
 
-/// A text that names no principal.
+/// A text that is not a principal.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("expected a string in format principalType:principalName but got {0}")]
 pub struct InvalidPrincipal(pub String);
@@ -35,7 +35,7 @@ impl Principal {
         &self.0
     }
 
-    /// The type: `User`, but for principals of other products.
+    /// The type: `User`, except for principals of other products.
     pub fn kind(&self) -> &str {
         self.split().0
     }

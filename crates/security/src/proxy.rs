@@ -1,4 +1,4 @@
-//! Tells an HTTP request of a program on this machine from one that a proxy on this machine passes on.
+//! Distinguishes an HTTP request of a local program from one that a local proxy forwards.
 
 use std::net::IpAddr;
 

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 pub struct Secret(Arc<Zeroizing<Vec<u8>>>);
 
 impl Secret {
-    /// The bytes themselves. What is made of them is a secret too.
+    /// The bytes themselves. Anything derived from them is a secret too.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }

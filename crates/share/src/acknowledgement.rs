@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::Refusal;
 
-/// What a member says about records that it holds.
+/// The type of an acknowledgement: what a member wants done with records that it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// There is no record at this offset.
@@ -35,7 +35,7 @@ impl Verdict {
     }
 }
 
-/// One verdict on neighbouring offsets.
+/// One acknowledgement type for consecutive offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acknowledgement {
     /// Not empty.

@@ -9,7 +9,7 @@ use crate::{Cause, GivenUp};
 
 /// Most bytes of a decompressed batch. The records of a larger one are not copied.
 const MAX_DECOMPRESSED: usize = 256 << 20;
-/// More than the lengths and deltas of a record, or of one header, take.
+/// An upper bound for the lengths and deltas of a record, or of one header.
 const FRAMING: usize = 32;
 
 /// How the dead letters of one share partition are written.
@@ -41,8 +41,8 @@ pub struct DeadLetters {
 }
 
 impl DeadLetterFormat<'_> {
-    /// The dead letters for as many of `given_up`, which ascend, as are in `log` and fit into one batch. `log` was read
-    /// from the first of them.
+    /// Makes the dead letters for the first records of `given_up`, as many as are in `log` and fit into one batch.
+    /// `given_up` is in ascending order, and `log` was read from its first offset.
     pub fn batch(&self, given_up: &[GivenUp], log: &Bytes) -> DeadLetters {
         self.build(given_up, log, false)
     }
@@ -155,7 +155,7 @@ fn header<'a>(key: &'a str, value: &'a str) -> RecordHeader<'a> {
     RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) }
 }
 
-/// At least the bytes of the record in a batch.
+/// An upper bound for the size of the record in a batch.
 fn size((key, value, headers): &Letter<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let of_headers: usize = headers.iter().map(|it| FRAMING + it.key.len() + length(it.value)).sum();

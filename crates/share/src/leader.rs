@@ -15,8 +15,9 @@ pub struct LeaderState {
 }
 
 impl LeaderState {
-    /// From the answer to a take-over. `end_of_epoch` tells where a leader epoch ends in the partition's log: after an
-    /// unclean election that is below offsets that the group has finished, and the records that follow are new.
+    /// Creates the state from the response to a take-over. `end_of_epoch` returns the end offset of a leader epoch in
+    /// the partition's log. After an unclean election it may be below offsets that the group has finished; the records
+    /// after it are new.
     pub fn new(state: &PartitionState, end_of_epoch: impl FnOnce(i32) -> Option<i64>) -> Self {
         let mut window = state.window();
         if let Some(end) =

@@ -1,8 +1,8 @@
 //! The share sessions of one broker. A session remembers the partitions that a member fetches, numbers its requests, and
 //! ends with the connection that opened it.
 //!
-//! The first partition of a fetch may use up its limits, so the partitions of a session stand in a queue: one that has
-//! delivered records goes to the back. Of n partitions, one with records is passed over by at most n - 1 fetches.
+//! The first partition of a fetch may use up its limits, so the partitions of a session form a queue: one that has
+//! delivered records goes to the back. Of n partitions, one with records is skipped by at most n - 1 fetches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ struct Session {
 /// The lowest comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct QueuePosition {
-    /// The session's turns when the partition was added, or last went to the back.
+    /// The value of `turns` when the partition was added, or last moved to the back.
     turn: u64,
     /// Orders partitions that were added together, differently each time: some members fetch only once in a session.
     shuffle: u64,

@@ -11,7 +11,7 @@ use prost::Message;
 use crate::message::{Answer, Command, PartitionState, Progress, Remove, TakeOver, TakenOver, Write};
 use crate::{SharePartitionId, Window};
 
-/// A function of the log alone.
+/// The progress of all share partitions. It depends only on the log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShareStates {
     partitions: BTreeMap<SharePartitionId, PartitionState>,
@@ -29,7 +29,7 @@ pub enum UnreadableState {
 }
 
 impl ShareStates {
-    /// Applies the committed command at log position `index`. What does not fit the state changes nothing.
+    /// Applies the committed command at log position `index`. A command that does not fit the state changes nothing.
     pub fn apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Answer {
         let written = command.writes.iter().map(|it| self.write(it, changes).is_some()).collect();
         let taken_over =

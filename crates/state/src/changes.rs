@@ -1,4 +1,4 @@
-//! What commands change in the stored form of a state.
+//! The changes that commands make to the stored key-value pairs of a state.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Collects nothing: for states that are restored, or only looked ahead at.
+    /// Collects nothing. For a state that is being restored, or a copy that previews a command.
     pub fn ignored() -> Self {
         Self { are_ignored: true, ..Self::default() }
     }
@@ -49,7 +49,7 @@ impl Changes {
         self.bytes
     }
 
-    /// Returns the changes and leaves none.
+    /// Returns the changes and clears the list.
     pub fn take(&mut self) -> Vec<Change> {
         self.bytes = 0;
         std::mem::take(&mut self.list)

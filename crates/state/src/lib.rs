@@ -1,8 +1,8 @@
 //! The form that all replicated state has: metadata, groups and transactions.
 //!
-//! A *record* says what one part of a state is from now on. A committed command comes to records, the same on every node;
-//! [`Replicated::replay`] makes them true, in memory and in the store, and nothing else changes a state. The store and
-//! snapshots are lists of the records that still hold, each under its key. Restoring a state is replaying them.
+//! A *record* holds the new value of one part of a state. Every node derives the same records from a committed command.
+//! [`Replicated::replay`] applies them in memory and in the store; nothing else changes a state. The store and
+//! snapshots hold the latest record of each key, so replaying them restores the state.
 
 mod changes;
 
@@ -12,15 +12,15 @@ use bytes::Bytes;
 
 /// A state that is a function of a Raft log. No I/O, no clock, no random source.
 pub trait Replicated: Default {
-    /// What one part of the state is from now on.
+    /// The new value of one part of the state.
     type Record;
     /// Why a stored record cannot be read.
     type Error;
 
-    /// Makes a record true, and adds the pair that holds it to `changes`.
+    /// Applies a record, and adds the pair that stores it to `changes`.
     fn replay(&mut self, record: Self::Record, changes: &mut Changes);
 
-    /// The records that a stored pair stands for.
+    /// Decodes the records of a stored pair.
     ///
     /// # Errors
     /// If neither this release nor an earlier one wrote it.
@@ -29,8 +29,8 @@ pub trait Replicated: Default {
     /// Replays stored pairs, in ascending order of keys.
     ///
     /// # Errors
-    /// If a pair cannot be read. The others are replayed all the same, but a node that went on without one would differ
-    /// from the others for good.
+    /// If a pair cannot be read. The other pairs are still replayed, but the node must stop: without that pair it would
+    /// differ from the other nodes permanently.
     fn replay_stored(&mut self, pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<(), Self::Error> {
         let mut first_error = Ok(());
         for (key, value) in pairs {

@@ -32,7 +32,7 @@ pub struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    /// Connects; fails at once if nobody listens.
+    /// Connects; fails at once if no broker listens.
     pub async fn open(&self) -> Outcome<Client> {
         let options = ClientOptions {
             connect_timeout: self.timeout,

@@ -15,7 +15,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether the line speaks of this group; one that names none speaks of all.
+    /// Whether the line applies to this group. A line without a group applies to all.
     pub fn is_of(&self, group: &str) -> bool {
         self.group.as_deref().is_none_or(|it| it == group)
     }
@@ -31,7 +31,7 @@ impl Entry {
     }
 }
 
-/// Reads the lines; `Err` is the number of one that makes no sense, the first being 1.
+/// Reads the lines. `Err` is the number of the first invalid one, counted from 1.
 pub fn parse(text: &str) -> Result<Vec<Entry>, u64> {
     let with = |separator: u8| -> Result<Vec<Entry>, u64> {
         let mut reader = csv::ReaderBuilder::new();
@@ -53,7 +53,7 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, u64> {
         }
         Ok(entries)
     };
-    // To a wrong separator the first line is one cell. The separator that gets furthest is the file's.
+    // With a wrong separator the first line is a single cell. The error is that of the separator that gets furthest.
     let mut refused = 0;
     for separator in [b',', b';', b'\t'] {
         match with(separator) {

@@ -1,4 +1,4 @@
-//! What the process is given from outside: text files and the environment, in whatever encoding they come.
+//! The inputs of the process: text files and the environment, in any encoding.
 
 use std::ffi::OsString;
 use std::io;

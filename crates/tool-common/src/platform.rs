@@ -29,7 +29,7 @@ pub fn own_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok(program) } else { program.canonicalize() }
 }
 
-/// Whether standard output is a pipe that nobody reads any more. A tool that only waits would not notice.
+/// Whether standard output is a pipe whose reader has closed it. A tool that only waits would not notice.
 pub fn reader_is_gone() -> bool {
     // macOS reports nothing unless an event is asked for.
     let (asked, gone) =
@@ -40,7 +40,7 @@ pub fn reader_is_gone() -> bool {
     rustix::event::poll(&mut polled, Some(&no_wait)).is_ok() && polled[0].revents().contains(gone)
 }
 
-/// The other processes that run this program. Finds none but on Linux.
+/// The other processes that run this program. It finds them only on Linux.
 pub fn processes_of_this_program() -> impl Iterator<Item = u32> {
     let program = own_program().map(installed).unwrap_or_default();
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |folder| {

@@ -1,4 +1,4 @@
-//! A counter on the terminal while work is long.
+//! A counter on the terminal, for work that takes long.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;

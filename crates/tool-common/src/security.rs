@@ -32,7 +32,7 @@ pub struct SecurityArgs {
 }
 
 impl SecurityArgs {
-    /// Reads the files. Flags win over what the properties file says of the same.
+    /// Reads the files. Flags override the properties file.
     pub fn read(&self) -> Outcome<Security> {
         let mut properties = match &self.command_config {
             Some(path) => load(path)?,

@@ -43,7 +43,7 @@ struct Environment {
 fn names(ask: impl AsyncFnOnce(Client) -> Vec<String>) -> Vec<CompletionCandidate> {
     let names = block_on(async {
         let asked = async {
-            // No flags: the environment says which cluster, and as whom to log in.
+            // There are no flags, so the environment gives the cluster and the login.
             let connection = Environment::try_parse_from(["milena"]).ok()?.connection;
             Some(ask(connection.open().await.ok()?).await)
         };

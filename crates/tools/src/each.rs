@@ -1,4 +1,4 @@
-//! Doing one thing to several: each result is told, and one failure is a failure of the command.
+//! Applies one action to several items. Each result is printed, and any failure makes the command fail.
 
 use std::io::Write;
 
@@ -17,14 +17,14 @@ impl Each {
         Each { failures: 0 }
     }
 
-    /// Tells that something was done.
+    /// Prints that an item is done.
     pub fn done(&mut self, message: &str) -> Outcome {
         let mut out = output::stdout();
         writeln!(out, "{message}")?;
         Ok(out.flush()?)
     }
 
-    /// Tells that something failed; the others go on.
+    /// Prints the failure of an item. The command continues with the others.
     pub fn failed(&mut self, failure: Failure) {
         self.failures += 1;
         // The exit code follows from the count, in `outcome`.

@@ -1,4 +1,4 @@
-//! `milena explain`: why a partition is where it is, and what would become of it.
+//! `milena explain`: why a partition is in its state, and what the loss of a broker would do to it.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -85,7 +85,7 @@ impl PartitionArgs {
         let at = TopicPartition::new(self.topic.as_str(), self.partition);
         let moving = topics::reassignments(&client).await?.remove(&at);
         let needed = min_isr.get(&self.topic).copied().unwrap_or(1);
-        // Who may not ask about the quorum is told the rest.
+        // A user without permission to describe the quorum still gets the rest of the explanation.
         let quorum = cluster::quorum(&client).await.ok().flatten();
         let facts = Facts::new(&partition, &members, quorum, needed, moving);
         let report = Report {

@@ -73,7 +73,7 @@ impl HealthArgs {
     }
 
     async fn check_ready(&self) -> Outcome<String> {
-        // What is open everywhere is reached at home.
+        // A listener on all interfaces is reached through loopback.
         let address = self.http_listener.replace("0.0.0.0", "127.0.0.1").replace("[::]", "[::1]");
         let failed = |error: std::io::Error| Failure::new(format!("http://{address}/readyz: {error}"));
         let answer = get(&address, "/readyz", self.timeout).await.map_err(failed)?;

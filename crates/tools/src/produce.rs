@@ -19,7 +19,7 @@ use crate::arguments::key_value;
 use crate::candidates;
 use crate::each::Each;
 
-/// Failed records that are told one by one; the rest is counted.
+/// This many failed records are printed one by one. The rest are only counted.
 const TOLD: usize = 10;
 
 /// Write records, one a line of standard input.
@@ -52,7 +52,7 @@ pub struct ProduceArgs {
     /// Codec of the batches.
     #[arg(short = 'z', long, value_enum, default_value_t)]
     compression: Codec,
-    /// Whose acknowledgement to wait for.
+    /// The acknowledgement to wait for.
     #[arg(long, value_enum, default_value_t)]
     acks: AcksArg,
     /// Longest that a record waits for others to share its batch.
@@ -92,13 +92,13 @@ enum Codec {
 /// `--acks`
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 enum AcksArg {
-    /// Nobody's.
+    /// No acknowledgement.
     #[value(name = "0")]
     None,
     /// The leader's.
     #[value(name = "1")]
     Leader,
-    /// That of all in-sync replicas.
+    /// The acknowledgement of all in-sync replicas.
     #[default]
     #[value(alias = "-1")]
     All,
@@ -124,7 +124,7 @@ impl ProduceArgs {
             compression,
             linger: self.linger,
             batch_size: 256 * 1024,
-            // Whether a record is too large is for the broker to say.
+            // The broker decides whether a record is too large.
             max_request_size: 64 << 20,
             buffer_memory: 128 << 20,
             delivery_timeout: self.connection.timeout,
@@ -239,7 +239,7 @@ impl ProduceArgs {
     }
 }
 
-/// Records on their way, and what became of those before.
+/// The unacknowledged records, and the results of the earlier ones.
 struct Work {
     sending: Sending,
     each: Each,

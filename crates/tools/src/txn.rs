@@ -198,7 +198,7 @@ impl AbortArgs {
         let client = self.connection.open().await?;
         let mut each = Each::new();
         for id in &self.ids {
-            // Ending by force would bring an unknown id into being.
+            // Ending the transaction by force would create an unknown id.
             let ended = match transactions::describe(&client, id).await {
                 Ok(_) => transactions::force_terminate(&client, id).await,
                 Err(error) => Err(error),

@@ -108,7 +108,7 @@ pub struct EndTransaction {
     pub commit: bool,
     /// v5 and up: the end bumps the epoch.
     pub bumps: bool,
-    /// Where [`Transactions::needs_producer_id`](crate::Transactions::needs_producer_id) asks for one.
+    /// Set if [`Transactions::needs_producer_id`](crate::Transactions::needs_producer_id) returns true.
     pub fresh_producer_id: Option<i64>,
 }
 
@@ -149,7 +149,7 @@ pub struct Idle {
     pub update_time_ms: i64,
 }
 
-/// The bytes are no command of a version that this broker knows.
+/// The bytes are not a command that this broker knows.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum DecodeError {
     /// Not protobuf, cut short, or with fields that this release does not know.
@@ -158,13 +158,13 @@ pub enum DecodeError {
     /// A kind of command that a newer broker wrote.
     #[error("transaction command of an unknown kind")]
     UnknownKind,
-    /// A producer id and epoch is missing or out of range.
+    /// A producer id or epoch is missing or out of range.
     #[error("transaction command without a valid producer id and epoch")]
     Producer,
 }
 
 impl Command {
-    /// Bytes for the Raft log, without the leading zero that tells them from a group's.
+    /// Bytes for the Raft log, without the leading zero that distinguishes them from a group command.
     pub fn encode(&self) -> Vec<u8> {
         stored::Command { kind: Some(self.to_stored()) }.encode_to_vec()
     }

@@ -20,16 +20,16 @@
 //!
 //! A transaction whose records carry producer epoch `e` ends with markers that carry
 //!
-//! | who ends it | marker's epoch | `transaction_version` |
+//! | ended by | marker's epoch | `transaction_version` |
 //! |---|---|---|
 //! | EndTxn v5 and up (KIP-890, `transaction.version` 2) | `e + 1` | 2 |
 //! | EndTxn before v5 | `e` | 0 |
 //! | the coordinator: time-out, or InitProducerId on an ongoing transaction | `e + 1` | 2 |
 //!
-//! The producer goes on at the marker's epoch, except when that is 32767, the last there is: then it goes on
-//! under a new producer id at epoch 0, while the markers still carry the old id at 32767. So an open transaction
-//! of a producer at epoch `e` is closed by a marker of version 0 with an epoch `>= e`, and by one of version 2
-//! with an epoch `> e`; anything lower belongs to a transaction that is over (KIP-1228).
+//! The producer continues at the marker's epoch. If that is 32767, the last one, it continues under a new producer id
+//! at epoch 0, while the markers still carry the old id at 32767. So an open transaction at epoch `e` is closed by a
+//! marker of version 0 with an epoch `>= e`, or by one of version 2 with an epoch `> e`. A lower epoch belongs to a
+//! transaction that has ended (KIP-1228).
 //!
 //! # Invariants
 //!

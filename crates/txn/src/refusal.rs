@@ -6,7 +6,7 @@ pub enum Refusal {
     /// INVALID_PRODUCER_ID_MAPPING (49): unknown transactional id, or not this producer's.
     #[error("producer id is not that of the transactional id")]
     InvalidProducerIdMapping,
-    /// PRODUCER_FENCED (90), to older clients INVALID_PRODUCER_EPOCH (47): not the present epoch.
+    /// PRODUCER_FENCED (90), or INVALID_PRODUCER_EPOCH (47) for older clients: the epoch is not the current one.
     #[error("producer epoch is not that of the transactional id")]
     ProducerFenced,
     /// CONCURRENT_TRANSACTIONS (51): the previous transaction still lacks markers; ask again.

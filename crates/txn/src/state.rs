@@ -28,7 +28,7 @@ pub enum State {
 }
 
 impl State {
-    /// All of them, as filters of ListTransactions may name them.
+    /// All states. A filter of ListTransactions may name any of them.
     pub const ALL: [Self; 8] = [
         Self::Empty,
         Self::Ongoing,
@@ -77,7 +77,7 @@ impl State {
         if commit { Self::PrepareCommit } else { Self::PrepareAbort }
     }
 
-    /// Where a prepared transaction goes when its last marker is written.
+    /// The state of a prepared transaction after its last marker is written.
     pub(crate) fn completed(self) -> Self {
         match self {
             Self::PrepareCommit => Self::CompleteCommit,
@@ -109,10 +109,11 @@ impl State {
     }
 }
 
-/// How a transaction ends, as markers tell partitions (`TransactionVersion` of WriteTxnMarkers v2, KIP-1228).
+/// The protocol by which a transaction ends, as its markers carry it (`TransactionVersion` of WriteTxnMarkers v2,
+/// KIP-1228).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TransactionVersion {
-    /// The epoch stays: the marker has that of the records.
+    /// The epoch is not bumped: the marker has the epoch of the records.
     V0,
     /// The epoch was bumped first: the marker's is greater than that of the records (KIP-890).
     V2,

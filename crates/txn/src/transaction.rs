@@ -21,7 +21,7 @@ impl ProducerIdAndEpoch {
     /// The last epoch that a client may hold; one more is left for fencing it.
     pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
-    /// Whether no epoch follows that a client may hold.
+    /// Whether this is the last epoch that a client may hold.
     pub(crate) fn is_exhausted(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
@@ -39,18 +39,18 @@ impl ProducerIdAndEpoch {
     }
 }
 
-/// A set of partitions, by topic id. The name is the topic's when it was added.
+/// A set of partitions, by topic id. Each topic keeps the name that it had when it was added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Partitions(BTreeMap<TopicId, (String, BTreeSet<i32>)>);
 
 impl Partitions {
-    /// Adds one; whether it is new.
+    /// Adds a partition. Returns whether it is new.
     pub fn insert(&mut self, topic_id: TopicId, topic: &str, partition: i32) -> bool {
         let (_, partitions) = self.0.entry(topic_id).or_insert_with(|| (topic.to_owned(), BTreeSet::new()));
         partitions.insert(partition)
     }
 
-    /// Removes one; whether it was there.
+    /// Removes a partition. Returns whether it was in the set.
     pub fn remove(&mut self, topic_id: TopicId, partition: i32) -> bool {
         let Some((_, partitions)) = self.0.get_mut(&topic_id) else { return false };
         let removed = partitions.remove(&partition);
@@ -60,12 +60,12 @@ impl Partitions {
         removed
     }
 
-    /// Removes all of a topic; whether there were any.
+    /// Removes all partitions of a topic. Returns whether there were any.
     pub fn remove_topic(&mut self, topic_id: TopicId) -> bool {
         self.0.remove(&topic_id).is_some()
     }
 
-    /// Whether it is one of them.
+    /// Whether the partition is in the set.
     pub fn contains(&self, topic_id: TopicId, partition: i32) -> bool {
         self.0.get(&topic_id).is_some_and(|(_, partitions)| partitions.contains(&partition))
     }
@@ -129,7 +129,7 @@ impl<'a> FromIterator<(TopicId, &'a str, i32)> for Partitions {
     }
 }
 
-/// What is known of one transactional id.
+/// The state of one transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     pub(crate) producer: ProducerIdAndEpoch,
@@ -147,7 +147,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// The producer; while markers are missing, with the epoch that these carry.
+    /// The producer. While markers are missing, it has the epoch of those markers.
     pub fn producer(&self) -> ProducerIdAndEpoch {
         self.producer
     }
@@ -172,7 +172,7 @@ impl Transaction {
         self.update_time_ms
     }
 
-    /// Log index of the entry that began the last transaction; names it for ever.
+    /// Log index of the entry that began the last transaction. It identifies that transaction.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
@@ -202,7 +202,8 @@ impl Transaction {
         open.then(|| self.start_time_ms.unwrap_or_default().saturating_add(self.timeout_ms.into()))
     }
 
-    /// Whether a client may act on this transaction now. Fails with error 49, 90, or 51 while markers are missing.
+    /// Whether a client may act on this transaction now. Fails with INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, or
+    /// CONCURRENT_TRANSACTIONS while markers are missing.
     pub(crate) fn check(&self, claim: ProducerIdAndEpoch) -> Result<(), Refusal> {
         if self.state.is_prepared() && (claim == self.successor() || claim == self.producer) {
             return Err(Refusal::ConcurrentTransactions);

@@ -1,4 +1,4 @@
-//! The API table: which keys exist, which versions are decoded, which are told to clients.
+//! The API table: which keys exist, which versions are decoded, which are advertised to clients.
 //!
 //! `ApiKey` and its rows are generated from the headers of `schema/*.kafka`; everything that
 //! depends on an API's versions derives from those rows.
@@ -55,7 +55,7 @@ impl ApiKey {
 
     /// Header version of a response of `version`: 1 if it is flexible, else 0.
     ///
-    /// Always 0 for ApiVersions: its reader does not know yet what the sender speaks (KIP-511).
+    /// Always 0 for ApiVersions, because the client does not know the broker's versions yet (KIP-511).
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self != ApiKey::ApiVersions && version >= self.row().flexible_from)
     }

@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use crate::ApiKey;
 
-/// The table of `docs/protocol.md`: one row per API with the versions told to clients, the
-/// versions decoded, and the first flexible version.
+/// The table of `docs/protocol.md`: one row per API with the versions advertised to clients, the versions decoded, and
+/// the first flexible version.
 pub fn protocol_table() -> String {
     let mut page = String::from(
         "| Key | API | Advertised | Decoded | Flexible from |\n| --: | --- | --- | --- | --- |\n",

@@ -1,8 +1,8 @@
-//! Why bytes are not a message, or a message cannot become bytes.
+//! The errors of decoding and encoding messages.
 
 use crate::ApiKey;
 
-/// Bytes that are not the message they should be. `at` counts from the start of the frame's body.
+/// The bytes are not a valid message. `at` counts from the start of the frame's body.
 ///
 /// Kafka closes the connection on any of these.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -60,7 +60,7 @@ pub enum DecodeError {
 /// A message that the chosen version cannot carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// A string, byte field or array longer than its length prefix can say.
+    /// A string, byte field or array longer than its length prefix allows.
     #[error("{length} bytes or elements are more than a length prefix of at most {limit} can say")]
     TooLong {
         /// Length in bytes or elements.

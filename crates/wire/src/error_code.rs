@@ -7,7 +7,7 @@ use std::fmt;
 
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:ident $class:ident $message:literal;)*) => {
-        /// What a response's `error_code` says. The numbers are Kafka's and never change.
+        /// The `error_code` of a response. The numbers are Kafka's and never change.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ErrorCode {

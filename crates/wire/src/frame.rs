@@ -9,7 +9,7 @@ use crate::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Response
 /// Bytes of the size that opens every frame; the size does not count itself.
 pub const SIZE_LENGTH: usize = 4;
 
-/// What stands before every request body. Versions 1 and 2 differ in tagged fields only.
+/// The header before every request body. Versions 1 and 2 differ in tagged fields only.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RequestHeader {
     /// API key as sent; it need not be one that is known.
@@ -25,8 +25,8 @@ pub struct RequestHeader {
 impl RequestHeader {
     /// Reads a header, leaving `r` at the body.
     ///
-    /// The header of an unknown API, or of a version too new to know, is read as well as can be:
-    /// the answer to an unsupported ApiVersions needs its correlation id.
+    /// The header of an unknown API, or of a version too new to know, is read as far as possible: the answer to an
+    /// unsupported ApiVersions needs its correlation id.
     pub fn decode(r: &mut Reader) -> Result<Self, DecodeError> {
         let header = RequestHeader {
             api_key: r.i16()?,
@@ -123,7 +123,7 @@ pub fn frame(
 
 /// Reads a response body after its header. `r` starts after the frame's size.
 ///
-/// Whether the correlation id is the expected one is for the caller to judge.
+/// The caller checks the correlation id.
 pub fn decode_response<R: Request>(r: &mut Reader, version: i16) -> Result<(i32, R::Response), DecodeError> {
     let correlation_id = get_response_header(r, R::KEY, version)?;
     Ok((correlation_id, R::Response::decode(r, version)?))

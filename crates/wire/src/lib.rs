@@ -32,12 +32,12 @@ pub use text::Text;
 pub use uuid::{ParseUuidError, Uuid};
 pub use writer::Writer;
 
-/// What `build/` makes of `schema/*.kafka`. A struct may have a single tagged field.
+/// The code that `build/` generates from `schema/*.kafka`. A struct may have a single tagged field.
 #[allow(missing_docs, unused_variables, clippy::single_match)]
 mod generated {
     use crate::{DecodeError, EncodeError, Message, Reader, Writer, api::Api};
 
-    /// What every module below uses some of.
+    /// The imports of the generated modules.
     #[allow(unused_imports)]
     mod prelude {
         pub(super) use bytes::Bytes;

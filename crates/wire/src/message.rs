@@ -1,4 +1,4 @@
-//! What every generated message can do.
+//! The traits that every generated message implements.
 
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Writer};
 
@@ -15,7 +15,7 @@ pub trait Message: Sized {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 }
 
-/// A request, and what answers it.
+/// A request, with the type of its response.
 pub trait Request: Message {
     /// The API it belongs to.
     const KEY: ApiKey;
@@ -31,7 +31,7 @@ pub trait Response: Message {
     /// Tells the client how long to wait before its next request (KIP-219). Some responses have no field for it.
     fn throttle(&mut self, _ms: i32) {}
 
-    /// How long the client is told to wait, in milliseconds.
+    /// How long the client must wait, in milliseconds.
     fn throttle_time(&self) -> i32 {
         0
     }
@@ -42,7 +42,7 @@ pub trait Response: Message {
 
 /// The body of a message or of a struct inside one; the version is already checked.
 pub(crate) trait Struct: Sized {
-    /// Fewest bytes that one value takes in any version; bounds what an array may allocate.
+    /// The minimum size of one value in any version. It bounds what an array may allocate.
     const MIN_SIZE: usize;
 
     fn get(r: &mut Reader, v: i16) -> Result<Self, DecodeError>;

@@ -130,8 +130,8 @@ impl Reader {
         Err(DecodeError::VarintTooLong { at: self.at })
     }
 
-    /// A length that counts up to the bytes left, or null. Fixed-width prefixes say null with -1,
-    /// flexible versions with 0 (and n + 1 otherwise).
+    /// Reads a length that is at most the number of bytes left, or null. A fixed-width prefix encodes null as -1. A
+    /// flexible version encodes null as 0, and a length n as n + 1.
     fn length(&mut self, flexible: bool, fixed: impl Fn(&mut Self) -> Result<i64>) -> Result<Option<usize>> {
         let length = if flexible { i64::from(self.varuint()?) - 1 } else { fixed(self)? };
         match usize::try_from(length) {
@@ -173,7 +173,7 @@ impl Reader {
         self.not_null(bytes)
     }
 
-    /// Record batches: bytes by another name, null allowed.
+    /// Record batches, encoded as nullable bytes.
     pub fn records(&mut self, flexible: bool) -> Result<Option<Records>> {
         Ok(self.nullable_bytes(flexible)?.map(Records::from))
     }
@@ -217,8 +217,8 @@ impl Reader {
 
     /// The tagged fields that end every struct of a flexible version.
     ///
-    /// `field` gets each tag with a reader over exactly its bytes; what it leaves, such as a tag
-    /// it does not know, is skipped.
+    /// Calls `field` with each tag and a reader over exactly its bytes. Bytes that it does not read, such as those of
+    /// an unknown tag, are skipped.
     pub fn tagged_fields(&mut self, mut field: impl FnMut(u32, &mut Reader) -> Result<()>) -> Result<()> {
         for _ in 0..self.varuint()? {
             let tag = self.varuint()?;

@@ -25,7 +25,7 @@ impl Default for Parts {
 }
 
 impl Records {
-    /// No bytes. Fetch answers say "nothing new" with this, never with null.
+    /// No bytes. A Fetch response without new records has this, never null.
     pub fn empty() -> Self {
         Records::default()
     }

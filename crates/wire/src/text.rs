@@ -1,4 +1,4 @@
-//! A string as it lies in a frame.
+//! A string that shares the bytes of its frame.
 
 use std::{borrow::Borrow, fmt, ops::Deref};
 
@@ -7,8 +7,8 @@ use bytestring::ByteString;
 
 /// UTF-8 text that shares the bytes it was decoded from; a clone costs a reference count.
 ///
-/// A `Text` keeps the whole frame it came from alive. What is stored for longer than a request
-/// should be stored [`detached`](Text::detached).
+/// A `Text` keeps the whole frame it came from alive. A text that outlives its request should be
+/// [`detached`](Text::detached).
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Text(ByteString);
 
@@ -16,7 +16,7 @@ impl Text {
     /// The empty text.
     pub const EMPTY: Text = Text(ByteString::new());
 
-    /// A text of the program's own, without allocation.
+    /// A static text, without allocation.
     pub const fn from_static(text: &'static str) -> Self {
         Text(ByteString::from_static(text))
     }
@@ -31,7 +31,7 @@ impl Text {
         self.0.as_bytes()
     }
 
-    /// A copy with bytes of its own, which lets go of the frame.
+    /// A copy with bytes of its own, which does not keep the frame alive.
     #[must_use]
     pub fn detached(&self) -> Self {
         Text::from(self.as_str())

@@ -193,7 +193,7 @@ impl Writer {
         }
     }
 
-    /// Record batches, each part chained or copied as its length asks.
+    /// Record batches, each part chained or copied depending on its length.
     pub fn records(&mut self, records: &Option<Records>, flexible: bool) {
         let Some(records) = records else { return self.null(flexible, LONG) };
         self.length(records.len(), flexible, LONG);

@@ -8,7 +8,7 @@ use super::findings::Diagnosis;
 use crate::conditions;
 use crate::topics::{PartitionDescription, TopicDescription};
 
-/// Settings with which clients would be treated differently after a change of the leader.
+/// Settings that must be equal on all brokers. Otherwise clients are treated differently after a change of leader.
 const SAME_EVERYWHERE: [&str; 13] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
@@ -24,13 +24,13 @@ const SAME_EVERYWHERE: [&str; 13] = [
     "offsets.retention.minutes",
     "unclean.leader.election.enable",
 ];
-/// Brokers from which on a cluster should survive the loss of one.
+/// A cluster with at least this many brokers should survive the loss of one.
 const REDUNDANT: usize = 3;
-/// Times in an hour that one broker finds another one dead; restarts explain fewer.
+/// How often in an hour one broker must find another one dead for a finding. Restarts explain fewer cases.
 const DEATHS: usize = 3;
-/// Slow requests of a broker in an hour; one pause causes fewer events.
+/// How many slow requests of a broker in an hour make a finding. A single pause causes fewer.
 const SLOW_REQUESTS: usize = 30;
-/// Topics or partitions that a finding names.
+/// The maximum number of topics or partitions that a finding names.
 const NAMED: usize = 5;
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {

@@ -1,4 +1,4 @@
-//! Asks a cluster for everything that the checks need. A question that fails is noted, and the others are still asked.
+//! Asks a cluster for everything that the checks need. A failed request is noted, and the others are still sent.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Examination {
     pub members: Members,
     /// Why some of them are fenced.
     pub fenced: Fenced,
-    /// The metadata quorum, if the brokers tell.
+    /// The metadata quorum, if the brokers report it.
     pub quorum: Option<Quorum>,
     /// Brokers that are not reached at their advertised address, with the error.
     pub misadvertised: BTreeMap<i32, String>,
@@ -38,7 +38,7 @@ pub struct Examination {
     pub hosts: BTreeMap<i32, ExaminedHost>,
     /// Events of disks, fencing and slow requests of the last hour.
     pub events: Vec<TimelineEvent>,
-    /// What could not be asked, and why.
+    /// The requests that failed, with their errors.
     pub unchecked: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ impl Examination {
         Ok(Self::ask(client, cluster::members(client).await?, None).await)
     }
 
-    /// The same, quickly: only of the brokers that are `live`, and of topics only the settings that the checks read.
+    /// A quick examination: it asks only the `live` brokers, and only for the topic settings that the checks read.
     pub async fn brief(client: &Client, members: Members, live: &[i32]) -> Self {
         Self::ask(client, members, Some(live)).await
     }
@@ -153,7 +153,7 @@ impl Examination {
     }
 }
 
-/// The value of one among some settings.
+/// The value of the named setting.
 pub(super) fn value_of<'a>(entries: Option<&'a Vec<Entry>>, name: &str) -> Option<&'a str> {
     entries?.iter().find(|it| it.name == name)?.value.as_deref()
 }

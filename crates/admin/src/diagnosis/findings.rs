@@ -34,7 +34,7 @@ impl Area {
 pub struct Diagnosis {
     /// What is wrong.
     pub findings: Vec<FailedCheck>,
-    /// What could not be asked, and why.
+    /// The requests that failed, with their errors.
     pub unchecked: Vec<String>,
 }
 

@@ -7,11 +7,11 @@ use super::findings::Area::{Disk, Host, Network};
 use super::findings::Diagnosis;
 use crate::{counted, time};
 
-/// Fewest open files that leave room for connections beside the segments.
+/// The minimum limit of open files that leaves enough for connections beside the segments.
 const OPEN_FILES: u64 = 4_096;
-/// Share of a limit from which on it is nearly reached.
+/// From this percentage on, a limit counts as nearly reached.
 const NEARLY_PERCENT: u64 = 90;
-/// Swapped memory beyond some pages that are never used.
+/// Swapped memory counts only above this size, because some pages are never used.
 const SWAPPED_BYTES: u64 = 16 << 20;
 const CLOCK_DIFFERENCE_MS: i64 = 1_000;
 const STANDSTILL_MS: u64 = 5_000;
@@ -114,7 +114,7 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
     out.add(Disk, "file-system", format!("{name} is on {kind} and {danger}"), "log.dirs=DIR on XFS or ext4");
 }
 
-/// A disk that has room again, perhaps only because the balancer has taken replicas off it.
+/// A disk that has free space again, perhaps only because the balancer has taken replicas off it.
 fn was_full(found: &Examination, id: i32, host: &HostReport, out: &mut Diagnosis) {
     let is_about_it = |it: &&TimelineEvent| it.node == id && it.message == DISK_FULL_EVENT;
     let has_room = host.dirs.iter().all(|dir| dir.level == 0);

@@ -1,7 +1,7 @@
 //! A record as one line of JSON: what `milena consume -f json` prints and `milena produce -f json` reads.
 //!
-//! Text stays text. Bytes that are not UTF-8 stand in Base64 under the same name with `_base64`
-//! after it, so that every record comes back exactly as it was.
+//! Text stays text. Bytes that are not UTF-8 are written in Base64, in a field with the suffix `_base64`, so that every
+//! record comes back exactly as it was.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -13,7 +13,7 @@ pub struct Consumed<'a> {
     pub partition: i32,
     /// Leader epoch of its batch.
     pub leader_epoch: i32,
-    /// Whose clock its timestamp is.
+    /// Whether the producer or the broker has set its timestamp.
     pub timestamp_type: TimestampType,
     /// In a share group, how often it has been delivered, this time included.
     pub delivery_count: Option<i16>,

@@ -9,7 +9,7 @@ use crate::policy::DISK_MARGIN;
 
 /// How long a replica that was moved is not moved again for disk space.
 const REST_MS: i64 = 6 * 3_600_000;
-/// A replica that takes a smaller part of the disk is not worth a move.
+/// A replica that takes less than this fraction of the disk is not worth a move.
 const SMALLEST_RELIEF: f64 = 1e-5;
 
 impl Planner<'_> {
@@ -65,7 +65,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The partition whose size is closest to `excess`, a part of the disk, and its receiver.
+    /// The partition whose size is closest to `excess`, which is a fraction of the disk, and the broker that should
+    /// receive it.
     fn best_relief(&self, from: usize, excess: f64, limit: f64) -> Option<(usize, usize)> {
         let giver = &self.layout.brokers[from];
         let disk_bytes = giver.history.disk.filter(|_| excess > 0.0)?.size;

@@ -11,7 +11,7 @@ use super::{MAX_MOVES, Planner, TOPIC_WEIGHT};
 use crate::Wait;
 use crate::layout::{BrokerState, COUNT, SIZE, TRAFFIC, Weight};
 
-/// Giver and receiver must differ by this part of a share, beyond the replica itself.
+/// The loads of source and destination must differ by this fraction of a share, beyond the replica itself.
 const SMALLEST_GAP: f64 = 0.01;
 /// The same for brokers that have equally many replicas of the topic.
 const EXCHANGE_GAP: f64 = 0.1;
@@ -37,7 +37,7 @@ impl Planner<'_> {
                 _ => {}
             }
         }
-        // In turns, so that the first receiver does not get all the best replicas.
+        // The receivers take turns, so that the first one does not get all the best replicas.
         let mut turns: VecDeque<_> = filling.iter().map(|to| (*to, Vec::new())).collect();
         while self.plan.moves.len() < MAX_MOVES
             && let Some((to, mut shortlist)) = turns.pop_front()
@@ -104,7 +104,7 @@ impl Planner<'_> {
                 giver.of_topic[partition.topic_at].checked_sub(receiver.of_topic[partition.topic_at]);
             let least_gain = match surplus {
                 Some(1..) => SMALLEST_GAP,
-                // The topic becomes less even, but the giver can take a smaller replica in exchange.
+                // The topic becomes less even, but the source can take a smaller replica in exchange.
                 Some(0) if giver.now.state == BrokerState::Filling => EXCHANGE_GAP,
                 _ => f64::INFINITY,
             };

@@ -7,17 +7,18 @@ use super::{MAX_MOVES, Planner};
 use crate::Wait;
 use crate::layout::{PlannedPartition, TRAFFIC};
 
-/// Giver and receiver must differ by this part of the average, beyond the leadership itself.
+/// The loads of source and destination must differ by this fraction of the average, beyond the leadership itself.
 const SMALLEST_GAP: f64 = 0.03;
 
 /// What differs between the two causes for which leaderships move.
 struct LeaderGoal<'a> {
     cause: MoveCause,
-    /// Importance of the number of leaderships, beside 1 for their traffic.
+    /// The weight of the number of leaderships. Their traffic has the weight 1.
     count_weight: f64,
     /// A leadership that was moved at this time or later stays.
     rests_since_ms: i64,
-    /// Whether the first broker may give to the second; the number is the giver's traffic as a multiple of the average.
+    /// Whether a leadership may move from the first broker to the second. The number is the first one's traffic as a
+    /// multiple of the average.
     allows: &'a dyn Fn(usize, usize, f64) -> bool,
 }
 
@@ -105,7 +106,7 @@ impl Planner<'_> {
         led
     }
 
-    /// Partition, giver and receiver of the move that lowers the sum of the squared loads most.
+    /// The partition, source and destination of the move that lowers the sum of the squared loads most.
     fn best_leadership(
         &self,
         goal: &LeaderGoal<'_>,

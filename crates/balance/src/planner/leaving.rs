@@ -44,8 +44,8 @@ impl Planner<'_> {
         is_emptying
     }
 
-    /// Partition and broker of each. Partitions with few in-sync replicas come first, then large ones: small ones at
-    /// the end fill the gaps.
+    /// Returns the partition and broker of each. Partitions with few in-sync replicas come first, then large ones, so
+    /// that small ones fill the gaps at the end.
     fn leaving_replicas(&self) -> Vec<(usize, usize)> {
         let mut replicas = Vec::new();
         for (at, partition) in self.layout.partitions.iter().enumerate() {

@@ -17,11 +17,11 @@ use crate::{History, Move, Plan, Policy, Wait};
 const MAX_FETCHED: usize = 2;
 /// Large copies that one broker sends at a time.
 const MAX_SENT: usize = 4;
-/// Copies at a time that are small enough to end within a round together.
+/// The limit for concurrent copies that are small enough to finish together within a round.
 const MAX_SMALL: usize = 32;
 /// Most moves for even load in one plan; each makes clients refresh their metadata.
 const MAX_MOVES: usize = 200;
-/// Importance of spreading each topic, beside 1 each for the number, size and traffic of replicas.
+/// The weight of spreading each topic. The number, size and traffic of replicas each have the weight 1.
 const TOPIC_WEIGHT: f64 = 0.25;
 
 /// The steps to take now.
@@ -62,7 +62,7 @@ impl<'a> Planner<'a> {
             return self.plan;
         }
         self.follow_running_moves();
-        // The layout counts a cancelled move as complete, so it is no basis for more.
+        // The layout counts a cancelled move as complete, so no further move can be planned on it.
         let cancels = self.plan.moves.iter().any(|it| it.step == MoveStep::Cancel);
         if !self.policy.is_enabled || ((self.policy.is_paused || cancels) && !self.is_forecast) {
             return self.plan;
@@ -125,8 +125,8 @@ impl<'a> Planner<'a> {
         down.map(wait).collect()
     }
 
-    /// So many brokers fail together only for a common reason. They are likely to return, and copies of all their data
-    /// would overload the others.
+    /// Detects that many brokers are down at once, which points to a common cause. They are likely to return, and
+    /// copies of all their data would overload the others.
     fn outage(&self) -> Option<Wait> {
         let is_down = |state| matches!(state, BrokerState::Down | BrokerState::Dead);
         let down = self.plan.brokers.iter().filter(|it| is_down(it.state) && it.replicas > 0).count();
@@ -148,7 +148,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Moves a replica, unless its leader or the receiver has enough copies to make.
+    /// Moves a replica, unless its leader or the receiver has reached its limit of concurrent copies.
     fn start_copy(&mut self, at: usize, (from, to): (usize, usize), cause: MoveCause, why: String) -> bool {
         let partition = &self.layout.partitions[at];
         let Some(leader) = partition.record.leader.map(|id| self.layout.position(id)) else { return false };

@@ -1,4 +1,4 @@
-//! `milena NOUN VERB`: the tree of commands, a file for each noun.
+//! The top-level parser of `milena NOUN VERB`. The commands themselves are in the crates `tools` and `drill`.
 
 mod security;
 

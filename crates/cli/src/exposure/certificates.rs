@@ -8,7 +8,7 @@ use super::finding::Finding;
 use super::node::{Held, Node};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Days before the end of a certificate from which on it is worth a warning, as in the broker's log.
+/// A certificate gets a warning this many days before it expires, as in the broker's log.
 const SOON: u32 = 30;
 const RENEW: &str = "write a renewed one to the same file; the broker uses it without a restart";
 

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// How grave a finding is, the gravest first.
+/// The severity of a finding, the most severe first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {

@@ -11,7 +11,7 @@ use super::{certificates, passwords};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// All findings, the gravest first.
+/// All findings, the most severe first.
 pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     let ports = Port::all(node.config, node.node_port);
     let mut found = Vec::new();
@@ -27,7 +27,7 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     found
 }
 
-/// The port for other nodes lets everyone in.
+/// Reports a port for other nodes that admits every connection.
 fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "nodes")?;
     if port.local || port.stranger != Stranger::Everything {
@@ -50,7 +50,7 @@ fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
     })
 }
 
-/// Clients without a login may do too much, or those with one.
+/// Reports listeners at which clients may do too much, with or without a login.
 fn strangers(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let open = |wanted: Stranger| {
         let found = ports.iter().filter(|port| {
@@ -87,7 +87,7 @@ fn strangers(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
         .then(|| Finding::warning("every user can do everything: there is no authorizer").add(AUTHORIZER))
 }
 
-/// Listeners whose logins and data can be read on the way.
+/// Listeners whose logins and data can be read in transit.
 fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
     let ports = Port::for_clients(config);
     let listeners = config.listeners().bind.iter().zip(ports);
@@ -114,7 +114,7 @@ fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
     listeners.filter(|(it, port)| !port.local && in_clear(it)).map(|(it, _)| finding(it)).collect()
 }
 
-/// Listeners whose keys for tokens can be replaced on the way.
+/// Listeners whose keys for tokens can be replaced in transit.
 fn keys_in_clear(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
     config.listeners().bind.iter().filter_map(|listener| {
         let problem = format!(
@@ -127,7 +127,7 @@ fn keys_in_clear(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Metrics that everyone can read, or passwords for them.
+/// Reports metrics that are public, or whose passwords are not encrypted.
 fn metrics(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "http" && !port.local)?;
     let address = &port.address;

@@ -1,8 +1,8 @@
-//! Who can reach the ports of a node, and what a stranger could do there.
+//! The exposure of a node: from where its ports can be reached, and what a client without a login can do there.
 //!
-//! [`Port::all`] lists the ports that settings open, [`findings`] what is wrong with them, the gravest first. Files are read by
-//! others: [`Node`] has their content. Only the broker knows what was altered while the cluster runs, and which access control
-//! lists there are.
+//! [`Port::all`] lists the ports that the settings open, and [`findings`] their weaknesses, the most severe first. The
+//! caller reads the files into a [`Node`]. Only the broker knows the ACLs, and the settings that were altered at run
+//! time.
 
 mod certificates;
 mod finding;

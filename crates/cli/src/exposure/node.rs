@@ -7,7 +7,7 @@ use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 use milena_tls::Certificate;
 
-/// A node by its settings and files.
+/// A node's settings and the content of its files.
 pub struct Node<'a> {
     /// The settings.
     pub config: &'a BrokerConfig,
@@ -32,6 +32,6 @@ pub struct Held {
     pub listener: String,
     /// What the certificate says.
     pub certificate: Certificate,
-    /// Hosts that clients are told to connect to, and for which it is not valid.
+    /// The advertised hosts for which it is not valid.
     pub lacks: Vec<String>,
 }

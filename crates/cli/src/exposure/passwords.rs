@@ -1,4 +1,4 @@
-//! Finds passwords that stand in documentation and examples, and that strangers try first.
+//! Finds passwords from documentation and examples, which attackers try first.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ fn users(node: &Node<'_>) -> Vec<Found> {
     found
 }
 
-/// The users of a login module who have such a password, each with the options that contain it.
+/// The users of a login module that have such a password, each with the options that contain it.
 fn examples(module: &JaasModule) -> BTreeMap<String, Vec<&str>> {
     let mut found = BTreeMap::<_, Vec<&str>>::new();
     for (option, password) in &module.options {

@@ -1,4 +1,4 @@
-//! The ports that a node opens, and who is let in.
+//! The ports that a node opens, and the clients that each admits.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use milena_config::quorum::{join_address, split_address};
 use milena_security::{Principal, super_users};
 use serde::Serialize;
 
-/// What a client can do that has neither a login nor a trusted certificate.
+/// What a client can do without a login and without a trusted certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stranger {
@@ -55,7 +55,7 @@ pub struct Port {
     pub local: bool,
     /// Whether all connections are encrypted.
     pub encrypted: bool,
-    /// Who is let in, and as whom.
+    /// The clients that it admits, and their principal.
     pub admits: &'static str,
     /// What all others can do.
     pub stranger: Stranger,
@@ -140,7 +140,7 @@ pub fn is_anonymous_super(config: &BrokerConfig) -> bool {
     super_users(config.super_users()).is_ok_and(|(users, _)| users.contains(&Principal::anonymous()))
 }
 
-/// Who is let in by a listener, and whether that is everyone.
+/// Describes the clients that a listener admits, and returns whether it admits all.
 fn admits(config: &BrokerConfig, listener: &Listener) -> (&'static str, bool) {
     let certificates = config.of_listener(&listener.name, "ssl.client.auth");
     let certificates = certificates.map_or("none", |(_, value)| value.trim()).to_ascii_lowercase();

@@ -1,5 +1,5 @@
-//! Asks the node that runs on this machine whether its port for other nodes lets a stranger in. A setting that was altered
-//! in the running cluster may have opened it.
+//! Asks the node that runs on this machine whether its port for other nodes admits a connection without proof. A
+//! setting that was altered in the running cluster may have opened it.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
@@ -15,7 +15,7 @@ const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Type of the frame that a server begins with.
 const SETTINGS: u8 = 4;
 
-/// The port as the settings make it, or as open if the running node serves a connection without proof.
+/// The state of the port according to the settings, or open if the running node serves a connection without proof.
 pub fn in_force(config: &BrokerConfig, expected: NodePort) -> NodePort {
     let is_open = || own_addresses(config).iter().any(|address| serves_strangers(address).unwrap_or(false));
     match expected {
@@ -25,7 +25,7 @@ pub fn in_force(config: &BrokerConfig, expected: NodePort) -> NodePort {
     }
 }
 
-/// Where the port is on this machine. The settings may be those of another one, which is not asked.
+/// The addresses of the port on this machine. The settings may describe another machine, which is not contacted.
 fn own_addresses(config: &BrokerConfig) -> Vec<SocketAddr> {
     let Some((host, port)) = &config.quorum().listen else { return Vec::new() };
     let addresses = (if is_any(host) { "localhost" } else { host.as_str() }, *port).to_socket_addrs();

@@ -16,14 +16,14 @@ use crate::serve::ServeArgs;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct BrokerProcess {
     pub pid: u32,
-    /// Its file is named from this process's directory.
+    /// Its flags. The path of its file is resolved against its working directory.
     pub flags: SettingsArgs,
     /// The arguments of the container's start script, if that has started it.
     pub script_arguments: Option<Vec<String>>,
 }
 
 impl BrokerProcess {
-    /// Those that run this program, and that this user may look at.
+    /// The brokers that run this program and that this user may inspect.
     pub fn all() -> impl Iterator<Item = Self> {
         platform::processes_of_this_program().filter_map(|pid| {
             let mut broker = Self { pid, ..Self::of(&platform::command_line(pid))? };
@@ -34,7 +34,8 @@ impl BrokerProcess {
         })
     }
 
-    /// Loads its settings as its start would now. Moves this process into its directory, for relative paths in them.
+    /// Loads its settings as a start would now. Changes into its working directory, because they may contain relative
+    /// paths.
     pub fn load(self) -> Result<Loaded, String> {
         let pid = self.pid;
         let unreadable =

@@ -112,7 +112,7 @@ impl Tool {
         TOOLS.iter().find(|tool| tool.name == name).copied()
     }
 
-    /// The tool that stands in for a class of Apache's, of whatever package: it changed with releases.
+    /// The tool that replaces a class of Apache's. The package is ignored, because it has changed between releases.
     fn of_class(class: &str) -> Option<Tool> {
         let name = command_line::simple_name(class)?;
         TOOLS.iter().find(|tool| tool.class == name).copied()
@@ -131,7 +131,7 @@ impl Tool {
         }
     }
 
-    /// Names of all tools, of those that run here or of the others.
+    /// The names of the tools that run here if `run` is true, and otherwise of those that are not offered.
     pub fn names(run: bool) -> impl Iterator<Item = &'static str> {
         TOOLS.iter().filter(move |tool| matches!(tool.main, Main::Runs(_)) == run).map(|tool| tool.name)
     }

@@ -47,7 +47,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Reads the arguments after the tool's name; `None` if they make no sense.
+    /// Reads the arguments after the tool's name; `None` if they are invalid.
     pub fn parse(arguments: &[String]) -> Option<Self> {
         let mut rest = arguments.iter();
         let mut call = Call { daemon: false, file: String::new(), overrides: Vec::new() };

@@ -38,7 +38,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
     code
 }
 
-/// Which brokers are to be stopped; all, if nothing is said.
+/// The brokers to stop; all, if no flag is given.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Wanted {
     role: Option<String>,

@@ -19,7 +19,7 @@ const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
 
 impl Membership {
-    /// Commits `offsets` as of this member and generation.
+    /// Commits `offsets` with this member id and generation.
     pub(super) async fn commit(
         &self,
         client: &Client,
@@ -106,8 +106,8 @@ impl Membership {
     }
 }
 
-/// The first error code of an answer to OffsetFetch, in the form of versions up to 7 or in that of later ones; 0 if all is
-/// well.
+/// The first error code of an answer to OffsetFetch, in the form of versions up to 7 or in that of later ones; 0 if
+/// there is none.
 pub fn offset_fetch_code(answer: &OffsetFetchResponse) -> i16 {
     let old = answer.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
     let new = answer.groups.iter().flat_map(|group| {

@@ -21,7 +21,7 @@ pub struct Fetched {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// End of what consumers could read when the answer was made; -1 in a share group.
+    /// The partition's high watermark at the time of the response; -1 in a share group.
     pub high_watermark: i64,
     /// In a share group, how often these records have been delivered, this time included.
     pub delivery_count: Option<i16>,
@@ -65,7 +65,7 @@ pub(crate) fn unreadable(topic: &str, partition: i32, offset: Offset, error: &im
     Error::BadRecords { topic: topic.into(), partition, offset: offset.0, reason: error.to_string() }
 }
 
-/// Cuts `bytes` into batches from `position` on; returns what the application sees and where to go on.
+/// Splits `bytes` into batches from `position` on. Returns the batches for the application, and the next position.
 pub(crate) fn take_apart(
     topic: &Arc<str>,
     partition: i32,

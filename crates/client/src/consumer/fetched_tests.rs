@@ -2,7 +2,7 @@ use milena_records::{BatchBuilder, Compression, LeaderEpoch, ProducerEpoch};
 
 use super::*;
 
-/// A log of batches, as the broker would answer it from its start.
+/// A log of batches, as the broker would return it from its start.
 #[derive(Default)]
 struct Log {
     bytes: Vec<u8>,

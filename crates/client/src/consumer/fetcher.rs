@@ -1,5 +1,5 @@
-//! Positions in partitions, and the fetches that move them: one under way per broker, the next one started
-//! before the last one's records are handed out.
+//! The positions in partitions, and the fetches that advance them. Each broker has one fetch in flight, and the next
+//! one starts before the last one's records are handed out.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Fetcher {
     /// Moves a partition's position. Returns whether the partition is assigned.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> bool {
         let wanted = match spec {
-            // An offset is a position already: a commit that follows at once has to know it.
+            // An offset needs no lookup, and a commit that follows at once must include it.
             OffsetSpec::At(offset) => Position::At(offset),
             spec => Position::Wanted(spec),
         };
@@ -80,7 +80,7 @@ impl Fetcher {
         self.positions.iter().filter_map(known).collect()
     }
 
-    /// The next records of any partition; none when there are none until `deadline`.
+    /// The next records of any partition; none if no record arrives before `deadline`.
     ///
     /// May be dropped at any time without losing records.
     pub(crate) async fn next(&mut self, deadline: Instant) -> Result<Vec<Fetched>, Error> {

@@ -1,4 +1,4 @@
-//! Topics that a member of a group looks for by itself, as Kafka's consumer does with a regular expression.
+//! Finds the topics that match a subscription, as Kafka's consumer does with a regular expression.
 
 use std::time::Duration;
 

@@ -42,7 +42,7 @@ pub(crate) struct Membership {
 #[derive(Default)]
 pub(crate) struct Signal {
     due: AtomicBool,
-    /// The group went on without this member: what it commits now would be refused.
+    /// Whether the group has removed this member. Its commits would be refused.
     lost: AtomicBool,
     notify: Notify,
 }
@@ -81,7 +81,7 @@ impl Membership {
         Self { client, options, topics, member_id: String::new(), generation: -1, signal, heartbeats: None }
     }
 
-    /// Reads these topics from the next rebalance on, and asks for one if they are others than before.
+    /// Reads these topics from the next rebalance on, and requests a rebalance if they have changed.
     pub(crate) fn subscribe(&mut self, topics: Subscription) {
         if self.topics != topics {
             self.topics = topics;
@@ -248,7 +248,7 @@ impl Drop for Membership {
     }
 }
 
-/// Tells the coordinator that the member lives, until it must join again.
+/// Sends heartbeats until the member must join again.
 async fn heartbeats(client: Client, options: GroupOptions, request: HeartbeatRequest, signal: Arc<Signal>) {
     let target = Target::Group(&options.group_id);
     let mut heard = Instant::now();

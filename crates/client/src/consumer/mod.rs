@@ -34,7 +34,7 @@ pub struct Consumer {
     fetcher: Fetcher,
     membership: Option<Membership>,
     following: Option<Following>,
-    /// Cleared while a rebalance is under way, so that one that was given up half-way is begun again.
+    /// Cleared while a rebalance is under way, so that an interrupted one starts again.
     settled: bool,
     committed_at: Instant,
 }
@@ -62,8 +62,8 @@ impl Consumer {
         Self::new(client, options, Some(membership))
     }
 
-    /// Reads the topics that match as a member of a group, also those that are created later: it looks for them in a
-    /// [`Consumer::poll`], `every` so often.
+    /// Reads the matching topics as a member of a group, including those that are created later. [`Consumer::poll`]
+    /// searches for them at the interval `every`.
     pub fn subscribe_matching(
         client: &Client,
         options: ConsumerOptions,
@@ -89,10 +89,10 @@ impl Consumer {
         }
     }
 
-    /// The next records, batch by batch; none when none came within `patience`.
+    /// The next records, batch by batch; none if no record arrives within `timeout`.
     ///
-    /// As a member of a group this also joins and rejoins it, which may take as long as a rebalance takes;
-    /// `patience` counts from then.
+    /// As a member of a group this also joins and rejoins it, which may take as long as a rebalance takes; `timeout`
+    /// counts from its end.
     pub async fn poll(&mut self, patience: Duration) -> Result<Vec<Fetched>, Error> {
         let mut deadline = Instant::now() + patience;
         loop {
@@ -111,7 +111,7 @@ impl Consumer {
         }
     }
 
-    /// What is read now: given partitions, or the member's share.
+    /// The partitions that are read now: the given ones, or the member's assignment.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.fetcher.partitions().cloned().collect()
     }
@@ -170,7 +170,7 @@ impl Consumer {
         }
     }
 
-    /// Joins again with other topics if others match now.
+    /// Rejoins if the set of matching topics has changed.
     async fn look_for_topics(&mut self) -> Result<(), Error> {
         if let (Some(following), Some(membership)) = (&mut self.following, &mut self.membership)
             && let Some(topics) = following.look(&self.client).await?

@@ -1,4 +1,4 @@
-//! Turning "from the start" or "since ten o'clock" into offsets: ListOffsets, to the leader of each partition.
+//! Resolves positions such as "earliest" or a timestamp to offsets, with ListOffsets to the leader of each partition.
 
 use std::collections::BTreeMap;
 

@@ -20,19 +20,19 @@ pub enum OffsetSpec {
 /// What to do where there is no position, or where it is out of range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// Go on at the start of the log.
+    /// Continue at the start of the log.
     Earliest,
-    /// Go on at its end.
+    /// Continue at the end of the log.
     #[default]
     Latest,
-    /// Go on at the first record that is no older than this (KIP-1106).
+    /// Continue at the first record that is no older than this (KIP-1106).
     ByDuration(Duration),
     /// Fail.
     None,
 }
 
 impl OffsetReset {
-    /// Where to go on without a valid position; `None` to fail.
+    /// Where to continue without a valid position; `None` to fail.
     pub fn start(self) -> Option<OffsetSpec> {
         match self {
             Self::Earliest => Some(OffsetSpec::Earliest),
@@ -53,9 +53,9 @@ pub struct ConsumerOptions {
     pub min_bytes: usize,
     /// Longest that it waits for them.
     pub max_wait: Duration,
-    /// Most bytes in one answer, but for a first batch that is larger.
+    /// Most bytes in one answer, unless the first batch is larger.
     pub max_bytes: usize,
-    /// Most bytes of one partition in one answer, but for a first batch that is larger.
+    /// Most bytes of one partition in one answer, unless the first batch is larger.
     pub partition_max_bytes: usize,
     /// Leaves out records of aborted transactions and does not read past open ones.
     pub read_committed: bool,
@@ -89,7 +89,7 @@ pub struct GroupOptions {
     pub group_id: String,
     /// Name of a static member, which keeps its partitions over a restart (KIP-345).
     pub instance_id: Option<String>,
-    /// Time without a heartbeat after which the group goes on without this member.
+    /// Time without a heartbeat after which the group removes this member.
     pub session_timeout: Duration,
     /// Time between two heartbeats.
     pub heartbeat_interval: Duration,

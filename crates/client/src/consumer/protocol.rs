@@ -1,5 +1,5 @@
-//! What members of a classic group tell each other through the broker: subscriptions, and the range
-//! assignor's assignments. Version 0 of Kafka's consumer protocol, which every client reads.
+//! The messages that members of a classic group exchange through the broker: subscriptions, and the range assignor's
+//! assignments. Version 0 of Kafka's consumer protocol, which every client reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(crate) fn encode_assignment(assignment: &Assignment) -> Bytes {
     out.into()
 }
 
-/// Reads an assignment; no bytes at all are an empty one.
+/// Reads an assignment; zero bytes mean an empty one.
 pub(crate) fn decode_assignment(mut bytes: Bytes) -> Option<Assignment> {
     if bytes.is_empty() {
         return Some(Assignment::new());

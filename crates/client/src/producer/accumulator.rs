@@ -1,6 +1,7 @@
-//! Records on their way to a batch, and batches on their way to a broker. No I/O: time is an argument.
+//! Collects records into batches, and batches into requests. No I/O: time is an argument.
 //!
-//! Each partition has a [`Lane`] of batches; this decides what goes out, in which request, and when to look again.
+//! Each partition has a [`Lane`] of batches. The accumulator decides which batches are sent, in which request, and when
+//! to check again.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -129,7 +130,7 @@ impl Accumulator {
         Ok((delivery, look))
     }
 
-    /// Takes out what can be sent now. `leader` tells the broker of a partition.
+    /// Takes out what can be sent now. `leader` returns the leader of a partition.
     pub(crate) fn drain(
         &mut self,
         now: Instant,
@@ -187,13 +188,13 @@ impl Accumulator {
         self.in_flight.values().all(|count| *count == 0)
     }
 
-    /// A batch came back acknowledged or failed for good.
+    /// A batch was acknowledged, or has failed permanently.
     pub(crate) fn batch_done(&mut self, topic: &str, partition: i32, batch: &Batch) {
         self.lane(topic, partition).in_flight -= 1;
         self.incomplete.remove(&batch.number);
     }
 
-    /// A batch came back and is to be sent again at `not_before`.
+    /// A batch has failed, and is sent again at `not_before`.
     pub(crate) fn batch_failed(&mut self, topic: &str, partition: i32, batch: Batch, not_before: Instant) {
         let lane = self.lane(topic, partition);
         lane.in_flight -= 1;
@@ -207,13 +208,13 @@ impl Accumulator {
         lane.in_flight > 1 || lane.failed.first_key_value().is_some_and(|(number, _)| *number < batch.number)
     }
 
-    /// Forgets a batch that left its lane otherwise.
+    /// Forgets a batch that was removed from its lane in another way.
     pub(crate) fn forget(&mut self, batch: &Batch) {
         self.incomplete.remove(&batch.number);
     }
 
-    /// Starts all sequences anew under a new producer id. Returns the batches whose fate under the old id is not
-    /// known: sent again they might be there twice.
+    /// Starts all sequences anew under a new producer id. Returns the batches whose outcome under the old id is
+    /// unknown: a retry could duplicate them.
     pub(crate) fn restart_sequences(&mut self) -> Vec<Batch> {
         self.needs_producer_id = false;
         let mut doubtful = Vec::new();
@@ -227,7 +228,7 @@ impl Accumulator {
         doubtful
     }
 
-    /// Everything that is not in flight, for a producer that ends.
+    /// Removes all batches that are not in flight, when the producer ends.
     pub(crate) fn take_all(&mut self) -> Vec<Batch> {
         let mut all = Vec::new();
         for lane in self.topics.values_mut().flat_map(|it| &mut it.lanes) {
@@ -241,7 +242,7 @@ impl Accumulator {
         all
     }
 
-    /// Sends all there is without lingering; returns the number to ask [`Accumulator::is_flushed`] with.
+    /// Sends all batches without lingering. Returns the number to pass to [`Accumulator::is_flushed`].
     pub(crate) fn flush(&mut self) -> u64 {
         self.flush_until = self.next_number - 1;
         self.flush_until

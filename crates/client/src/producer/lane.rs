@@ -1,7 +1,7 @@
 //! The batches of one partition: one open, full ones behind it in order, some in flight, and those that failed
 //! and are to be sent again.
 //!
-//! A lane with failed batches sends nothing new until all that is in flight has come back; then it sends the failed
+//! A lane with failed batches sends nothing new until all its requests in flight are answered; then it sends the failed
 //! ones first, in their old order. So retries of an idempotent producer reach the broker in sequence.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,7 +36,7 @@ impl Lane {
         }
     }
 
-    /// Puts failed batches back in front once all that was in flight is back.
+    /// Moves the failed batches to the front once no batch is in flight.
     pub(super) fn retry(&mut self, now: Instant, round: &mut Round) {
         if self.failed.is_empty() || self.in_flight > 0 {
             return;

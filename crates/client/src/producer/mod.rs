@@ -28,7 +28,7 @@ pub use outcome::{Delivered, Delivery};
 pub use partitioner::partition_for_key;
 pub use record::ProducerRecord;
 
-/// Sends records. Dropping it gives up what was not sent; see [`Producer::flush`].
+/// Sends records. Dropping it discards the records that were not sent; see [`Producer::flush`].
 pub struct Producer {
     shared: Arc<Shared>,
     sender: JoinHandle<()>,
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     options: ProducerOptions,
     transactional: Option<Transactional>,
     accumulator: Mutex<Accumulator>,
-    /// Bytes that records may still take.
+    /// The memory that is still free for records, in bytes.
     memory: Semaphore,
     /// Wakes the sender.
     look: Notify,
@@ -140,7 +140,7 @@ impl Producer {
         self.shared.refusals.lock().unwrap().clone()
     }
 
-    /// Takes `size` bytes of the memory; the batch gives them back when it is settled.
+    /// Reserves `size` bytes of memory. The batch releases them when it is settled.
     async fn reserve(&self, size: usize) -> Result<(), Error> {
         let shared = &self.shared;
         let permits = u32::try_from(size).expect("a record is far below 4 GiB");

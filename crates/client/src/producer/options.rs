@@ -11,7 +11,7 @@ pub enum Acks {
     None,
     /// The leader's.
     Leader,
-    /// That of all in-sync replicas.
+    /// The acknowledgement of all in-sync replicas.
     #[default]
     All,
 }

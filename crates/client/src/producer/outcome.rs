@@ -6,12 +6,12 @@ use tokio::sync::Notify;
 
 use crate::Error;
 
-/// Where a record is now.
+/// The partition and offset at which a record was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
     /// Partition it was appended to.
     pub partition: i32,
-    /// Its offset, or -1 with acks=0, when the broker does not tell.
+    /// Its offset, or -1 with acks=0, which has no response.
     pub offset: i64,
     /// The broker that acknowledged it, or -1 without an acknowledgement.
     pub broker: i32,
@@ -47,7 +47,7 @@ impl Delivery {
         self.partition
     }
 
-    /// Waits until the broker has acknowledged the record, or it failed for good.
+    /// Waits until the broker has acknowledged the record, or it has failed permanently.
     pub async fn wait(&self) -> Result<Delivered, Error> {
         loop {
             let done = self.outcome.done.notified();

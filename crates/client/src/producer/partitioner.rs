@@ -46,7 +46,8 @@ impl Sticky {
         Self { current: -1, bytes: usize::MAX, state: seed | 1 }
     }
 
-    /// The partition for a record of `size` bytes; `led` tells those that have a leader when a new one is due.
+    /// The partition for a record of `size` bytes. `led` returns the partitions with a leader; it is called when a new
+    /// partition is due.
     ///
     /// Returns `None` if there is none.
     pub(crate) fn choose(
@@ -65,7 +66,7 @@ impl Sticky {
         Some(self.current)
     }
 
-    /// xorshift64: spreading load needs no better.
+    /// xorshift64, which is random enough to spread load.
     fn random(&mut self) -> u64 {
         self.state ^= self.state << 13;
         self.state ^= self.state >> 7;

@@ -46,9 +46,9 @@ pub(crate) struct Batch {
     pub(crate) outcome: Arc<Outcome>,
     /// Sequence number of its first record, once it was first sent.
     pub(crate) sequence: Option<i32>,
-    /// Memory that it holds, by [`ProducerRecord::size`].
+    /// The memory that it holds, as computed by [`ProducerRecord::size`].
     pub(crate) memory: usize,
-    /// Place among all batches of the producer.
+    /// Its sequence number among all batches of the producer.
     pub(super) number: u64,
     pub(super) created: Instant,
     /// The error of the last attempt.

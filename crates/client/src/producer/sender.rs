@@ -21,8 +21,8 @@ use super::record::{Batch, Content};
 use super::transaction;
 use crate::{Client, Error, Target};
 
-/// The last version of Produce that names topics by name; with ids, a re-created topic would take records
-/// that were meant for the old one only after a look-up here.
+/// The last version of Produce that names topics by name. Later versions use ids, which this client would have to look
+/// up again after a topic is re-created.
 const PRODUCE_BY_NAME: i16 = 12;
 
 /// The last version of Produce for which the client adds partitions to the transaction beforehand (KIP-890).
@@ -135,7 +135,7 @@ fn start_requests(
     }
 }
 
-/// A request's place among those to the same broker.
+/// Orders a request among those to the same broker.
 struct Turn {
     /// Ends when the request before was sent.
     before: Option<oneshot::Receiver<()>>,
@@ -143,8 +143,8 @@ struct Turn {
     next: oneshot::Sender<()>,
 }
 
-/// Builds the batches that were not built yet, and sends them in one request. Requests are built side by side,
-/// but each is sent in its turn.
+/// Builds the batches that were not built yet, and sends them in one request. Requests are built concurrently, but sent
+/// in order.
 async fn send(
     client: Client,
     options: ProducerOptions,
@@ -265,7 +265,7 @@ impl Shared {
         let mut accumulator = self.accumulator.lock().unwrap();
         let again = match &result {
             Ok(_) => false,
-            // An earlier batch of the partition is still to come, and this one is only early.
+            // This batch has overtaken an earlier one of its partition, which is still to be sent.
             Err(error) if error.code() == Some(ErrorCode::OutOfOrderSequenceNumber) => {
                 batch.sequence.is_some() && accumulator.has_earlier(topic, partition, &batch)
             }
@@ -299,8 +299,8 @@ impl Shared {
     }
 }
 
-/// After a batch was lost for good, the broker would take its successors for out of order: they go out under
-/// a new producer id, once nothing is in flight under the old one.
+/// After a batch has failed permanently, the broker would refuse its successors as out of order. They are sent under a
+/// new producer id, once nothing is in flight under the old one.
 async fn renew_identity(shared: &Shared, identity: &mut Option<Identity>) -> Result<(), Error> {
     let due = {
         let accumulator = shared.accumulator.lock().unwrap();

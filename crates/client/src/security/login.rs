@@ -68,7 +68,7 @@ pub(crate) async fn log_in(
         lifetime_ms = answer.session_lifetime_ms;
         next = exchange.step(&answer.auth_bytes).map_err(|fault| failed(fault.into()))?;
     }
-    // Another connection may have been first; any mechanism that was accepted will do.
+    // Another connection may have logged in first. Any accepted mechanism will do.
     let _ = login.accepted.set(mechanism);
     Ok(u64::try_from(lifetime_ms).ok().filter(|it| *it > 0).map(Duration::from_millis))
 }

@@ -8,7 +8,7 @@ use milena_security::{Mechanism, Secret};
 use super::fault::known;
 use super::{Login, Proof, Security, TokenSource};
 
-/// Settings that do not say how to connect.
+/// Security settings that are invalid or incomplete.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSecurity {
     /// Not a protocol.
@@ -44,13 +44,13 @@ pub enum InvalidSecurity {
     /// An option is missing.
     #[error("sasl.jaas.config: the option {0} is missing or empty")]
     NoOption(&'static str),
-    /// Nothing says where the token for OAUTHBEARER comes from.
+    /// No setting gives a source for the OAUTHBEARER token.
     #[error(
         "sasl.oauthbearer.token.endpoint.url is not set; it says where the token comes from: file:///PATH, or https://HOST/PATH \
          with clientId and clientSecret in sasl.jaas.config"
     )]
     NoToken,
-    /// The token cannot come from there.
+    /// The address of the token is not usable.
     #[error("sasl.oauthbearer.token.endpoint.url: {0}")]
     TokenAddress(#[from] milena_fetch::InvalidAddress),
     /// A setting that is neither on nor off.
@@ -68,8 +68,7 @@ pub enum InvalidSecurity {
 }
 
 impl Security {
-    /// Reads `security.protocol`, `sasl.*` and `ssl.*` as Kafka's Java clients do. Names that mean nothing here are passed
-    /// over.
+    /// Reads `security.protocol`, `sasl.*` and `ssl.*` as Kafka's Java clients do. Other settings are ignored.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Self, InvalidSecurity> {
         Self::from_properties_or(properties, |_| Ok(None))
     }

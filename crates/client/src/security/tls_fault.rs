@@ -33,10 +33,10 @@ pub enum TlsFault {
          and certificate"
     )]
     ClientCertificate(String),
-    /// The broker offers nothing that both sides have, or has another reason.
+    /// The two sides have no protocol or cipher in common, or the broker refuses for another reason.
     #[error("the broker refuses the connection: {0}")]
     Refused(String),
-    /// The other end speaks something else.
+    /// The other end does not speak TLS.
     #[error(
         "the port does not speak TLS; set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use another port"
     )]

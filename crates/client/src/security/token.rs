@@ -23,7 +23,7 @@ const REUSED_FOR: Duration = Duration::from_secs(30);
 pub(super) struct TokenSource {
     address: String,
     document: Document,
-    /// Header and form of the request, which have the secret. A file needs none.
+    /// Header and form of the request. They contain the secret. A file needs none.
     request: Option<(Secret, String)>,
     /// The options `extension_NAME` of the login module.
     pub extensions: Vec<TokenExtension>,
@@ -31,7 +31,8 @@ pub(super) struct TokenSource {
 }
 
 impl TokenSource {
-    /// Reads the settings of Kafka's Java clients. What is not in the text of `sasl.jaas.config` is in settings of its own.
+    /// Reads the settings of Kafka's Java clients. Values that are not in `sasl.jaas.config` come from separate
+    /// settings.
     pub fn new<'a>(
         value: &impl Fn(&str) -> Option<&'a str>,
         module: Option<&JaasModule>,
@@ -104,7 +105,7 @@ fn extensions(module: &JaasModule) -> Result<Vec<TokenExtension>, InvalidSecurit
     given.map(read).collect()
 }
 
-/// A token that can be sent. Other characters would end it in the middle of the message.
+/// Checks that a token can be sent. Other characters would end it in the middle of the message.
 fn usable(token: &str) -> Option<Secret> {
     let token = token.trim();
     (!token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic())).then(|| token.into())

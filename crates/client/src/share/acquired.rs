@@ -13,7 +13,7 @@ use crate::{ConsumerOptions, Error, Fetched};
 /// The type that acknowledges an offset without a record: one that was compacted away, or a transaction marker.
 const GAP: i8 = 0;
 
-/// What becomes of a record. The numbers are those of the protocol.
+/// The acknowledgement of a record. The numbers are those of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledgement {
     /// It was processed.

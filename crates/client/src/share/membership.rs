@@ -88,7 +88,7 @@ fn is_no_member(code: i16) -> bool {
     )
 }
 
-/// Runs until a heartbeat fails for good.
+/// Runs until a heartbeat fails permanently.
 async fn send_heartbeats(
     client: &Client,
     mut request: ShareGroupHeartbeatRequest,

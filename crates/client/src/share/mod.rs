@@ -1,4 +1,4 @@
-//! Reading records as a member of a share group (KIP-932). Left to others: renewal of locks.
+//! Reading records as a member of a share group (KIP-932). Locks are not renewed.
 
 mod acquired;
 mod membership;
@@ -97,7 +97,7 @@ impl ShareConsumer {
         self.options.is_strict = true;
     }
 
-    /// The next acquired records; none when none came within `patience`.
+    /// The next acquired records; none if no record arrives within `timeout`.
     ///
     /// Sends the acknowledgements of the previous poll's records, and releases the records that have none. May be
     /// dropped at any time without losing records.
@@ -125,7 +125,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Notes what becomes of the record at `offset` in `batch`, which the last poll returned.
+    /// Sets the acknowledgement of the record at `offset` in `batch`, which the last poll returned.
     pub fn acknowledge(&mut self, batch: &Fetched, offset: i64, acknowledgement: Acknowledgement) {
         for acquired in self.sessions.values_mut().flat_map(ShareSession::held) {
             if acquired.topic == batch.topic && acquired.partition == batch.partition {
@@ -134,7 +134,7 @@ impl ShareConsumer {
         }
     }
 
-    /// Notes what becomes of the last poll's records that have no acknowledgement yet.
+    /// Sets the acknowledgement of the last poll's records that have no acknowledgement yet.
     pub fn acknowledge_rest(&mut self, acknowledgement: Acknowledgement) {
         self.sessions
             .values_mut()
@@ -226,7 +226,7 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// A failed acknowledgement is no error here: the group delivers its records again.
+    /// A failed acknowledgement is not an error here: the group delivers its records again.
     fn take_in(&mut self, broker: i32, reply: Result<Reply, Error>) -> Result<Vec<Fetched>, Error> {
         let session = self.sessions.entry(broker).or_default();
         let (partitions, mut must_retry) = match session.answered(reply) {

@@ -3,7 +3,7 @@
 use crate::setting::{settings, words::*};
 
 settings! { BrokerConfig part 4 GROUPS:
-    /// Partitions of `__consumer_offsets`; a group's partition is told to tools, its data lies in the quorum.
+    /// Partitions of `__consumer_offsets`; a group's partition is reported to tools, its data lies in the quorum.
     offsets_topic_num_partitions: "offsets.topic.num.partitions", Int = 50, AtLeast(1), ReadOnly, Now;
     /// Replicas of `__consumer_offsets`; the default shrinks to the number of brokers.
     offsets_topic_replication_factor: "offsets.topic.replication.factor", Short = 3, AtLeast(1), ReadOnly, Now;
@@ -56,7 +56,7 @@ settings! { BrokerConfig part 4 GROUPS:
     group_consumer_max_size: "group.consumer.max.size", Int = 2147483647, AtLeast(1), ReadOnly, Now;
     /// Assignors offered to consumer groups (new protocol); the first is the default.
     group_consumer_assignors: "group.consumer.assignors", List = "uniform,range", Any, ReadOnly, Now;
-    /// Which ways between classic and new protocol a living group may go.
+    /// The directions in which a group with members may change between the classic and the new protocol.
     group_consumer_migration_policy: "group.consumer.migration.policy", Text = "bidirectional",
         OneOfAnyCase(&["disabled", "downgrade", "upgrade", "bidirectional"]), ReadOnly, Now;
     /// How often regular expressions of subscriptions are matched again.

@@ -1,4 +1,4 @@
-//! Who a broker is, and how the brokers agree on metadata.
+//! The identity of a broker, and how the brokers agree on metadata.
 
 use crate::setting::{settings, words::*};
 
@@ -10,7 +10,7 @@ settings! { BrokerConfig part 0 IDENTITY:
     /// Roles of this node. With `controller` alone it votes on metadata and keeps no partitions, with `broker` alone it
     /// never votes on metadata; such brokers keep groups and offsets among themselves.
     process_roles: "process.roles", List = "broker,controller", Members(&["broker", "controller"]), ReadOnly, Now;
-    /// Names of the listeners that Kafka's controllers talk on. They are left out of what clients are told.
+    /// Names of the listeners that Kafka's controllers talk on. They are not advertised to clients.
     controller_listener_names: "controller.listener.names", List = "", Any, ReadOnly, Now;
     /// The first voters, as id@host:port; the same list on each of them. They form the cluster; later changes are made
     /// with `milena cluster add-voter` and `remove-voter`.
@@ -37,7 +37,7 @@ settings! { BrokerConfig part 0 IDENTITY:
         Accepted("the quorum times its elections itself");
     /// Let a new controller join the voters by itself.
     controller_quorum_auto_join_enable: "controller.quorum.auto.join.enable", Boolean = false, Any, ReadOnly, Later;
-    /// How often brokers tell each other that they live, an eighth of the session at most. Unset, every 25 ms.
+    /// How often brokers send heartbeats to each other; at most an eighth of the session. Unset, every 25 ms.
     broker_heartbeat_interval_ms: "broker.heartbeat.interval.ms", Int = 2000, AtLeast(1), ReadOnly, Now;
     /// Silence after which a broker is fenced. Unset, it follows what is usual between these machines, from 0.2 to 3 s. Set
     /// it, on all nodes, where machines pause for longer, as during snapshots or live migration. A process that ends is
@@ -47,7 +47,7 @@ settings! { BrokerConfig part 0 IDENTITY:
     initial_broker_registration_timeout_ms: "initial.broker.registration.timeout.ms", Int = 60_000, AtLeast(1), ReadOnly, Now;
     /// Rack or zone of this broker; replicas are spread over racks.
     broker_rack: "broker.rack", MaybeText = null, Any, ReadOnly, Now;
-    /// Directory of the metadata log, which a broker cannot lose and go on; by default the first data directory.
+    /// Directory of the metadata log. A broker stops if it fails. By default the first data directory.
     metadata_log_dir: "metadata.log.dir", MaybeText = null, Any, ReadOnly, Now;
     /// Segment size of Kafka's metadata log.
     metadata_log_segment_bytes: "metadata.log.segment.bytes", Int = 1_073_741_824, AtLeast(8_388_608), ReadOnly,

@@ -48,7 +48,7 @@ settings! { BrokerConfig part 2 LOGS:
     log_retention_bytes: "log.retention.bytes", Long = "-1", Any, ClusterWide, Now;
     /// How often retention is applied.
     log_retention_check_interval_ms: "log.retention.check.interval.ms", Long = 300_000, AtLeast(1), ReadOnly, Now;
-    /// What happens to old data, for topics that do not say: `delete`, `compact`, both, or nothing.
+    /// What happens to old data, for topics without a setting of their own: `delete`, `compact`, both, or nothing.
     log_cleanup_policy: "log.cleanup.policy", List = "delete", Members(&["compact", "delete"]), ClusterWide, Now;
     /// Largest size of a segment's offset index.
     log_index_size_max_bytes: "log.index.size.max.bytes", Int = 10_485_760, AtLeast(4), ClusterWide, Now;
@@ -68,7 +68,7 @@ settings! { BrokerConfig part 2 LOGS:
     log_segment_delete_delay_ms: "log.segment.delete.delay.ms", Long = 60_000, AtLeast(0), ClusterWide, Now;
     /// Reserve a segment's whole size on disk when it is created.
     log_preallocate: "log.preallocate", Boolean = false, Any, ClusterWide, Now;
-    /// Who stamps a record's time, for topics that do not say.
+    /// Whether the producer or the broker sets a record's timestamp, for topics without a setting of their own.
     log_message_timestamp_type: "log.message.timestamp.type", Text = "CreateTime",
         OneOf(&["CreateTime", "LogAppendTime"]), ClusterWide, Now;
     /// How far behind the broker's clock a record's timestamp may lie.
@@ -77,7 +77,7 @@ settings! { BrokerConfig part 2 LOGS:
     log_message_timestamp_after_max_ms: "log.message.timestamp.after.max.ms", Long = 3_600_000, AtLeast(0), ClusterWide, Now;
     /// How long background work waits after the start.
     log_initial_task_delay_ms: "log.initial.task.delay.ms", Long = 30_000, AtLeast(0), ReadOnly, Now;
-    /// How long a broker may keep the failure of a directory to itself before it stops.
+    /// How long a broker may take to report a failed directory before it stops.
     log_dir_failure_timeout_ms: "log.dir.failure.timeout.ms", Long = 30_000, AtLeast(1), ReadOnly, Now;
     /// Threads per data directory that load logs at start.
     num_recovery_threads_per_data_dir: "num.recovery.threads.per.data.dir", Int = 2, AtLeast(1), ClusterWide, Later;

@@ -28,11 +28,11 @@ settings! { BrokerConfig part 9 MILENA:
     /// broker hands over its leaderships and is fenced until the disk works again. Shorter standstills only delay answers;
     /// disks of healthy machines have them for seconds.
     disk_stall_timeout_ms: "milena.disk.stall.timeout.ms", Long = 20_000, AtLeast(1_000), ReadOnly, Now;
-    /// What is done at the start about a log with bytes that no unfinished write explains: `refetch` sets it aside and
-    /// copies it from its leader, if another broker leads it and this one is not among those whose copies count, and
-    /// leaves the partition offline here otherwise; `refuse` always does the latter; `cut` loses everything from the
-    /// damage on. With `refetch` a log of which only unflushed records are missing after a loss of power ends before them,
-    /// if it is the only copy or another broker leads.
+    /// What a start does with a log that is damaged beyond an unfinished write. `refetch` sets it aside and copies it
+    /// from its leader, if another broker leads it and this broker's copy does not count for acknowledgements;
+    /// otherwise the partition stays offline here. `refuse` always leaves it offline. `cut` loses everything from the
+    /// damage on. With `refetch`, a log that has lost only unflushed records in a power failure is truncated before
+    /// them, if it is the only copy or another broker leads.
     log_damage: "milena.log.damage", Text = "refetch", OneOf(&["refetch", "refuse", "cut"]), ReadOnly, Now;
     /// Whether the controller moves replicas and leaderships: to new brokers, and away from brokers that are drained,
     /// dead, short of disk space or much busier than others. Turn it off if another program balances the cluster.
@@ -62,8 +62,8 @@ settings! { BrokerConfig part 9 MILENA:
     /// Bytes a second that a broker can send, and receive. The balancer's copies take at most half of what clients and
     /// replication leave. Unset, it is 1 Gbit/s, or one and a half times the broker's highest traffic if that is more.
     balance_bandwidth_bytes: "milena.balance.bandwidth.bytes", MaybeLong = null, AtLeast(1024), ClusterWide, Now;
-    /// Address for other brokers, as host:port, where `listeners` names none for controllers. A node to which no other
-    /// is configured opens none unless this is set.
+    /// Address for other brokers, as host:port, where `listeners` names none for controllers. A node without other
+    /// configured nodes opens no such port unless this is set.
     peer_listener: "milena.peer.listener", Text = "0.0.0.0:9093", Any, ReadOnly, Now;
     /// Whether connections between nodes are encrypted and both ends prove that they belong to the cluster: `off`, `allow`
     /// (others may, this one does not ask for it), `prefer` (wherever the other one can), or `require`. `auto` is `off`
@@ -83,9 +83,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// program that can change this traffic can log in as any user.
     oauthbearer_allow_http: "milena.oauthbearer.allow.http", Boolean = false, Any, ReadOnly, Now;
     /// Address for `/livez`, `/readyz` and `/metrics`, as host:port; empty for none. Unset, a broker that finds the
-    /// address taken goes on without.
+    /// address taken runs without it.
     http_listener: "milena.http.listener", Text = "127.0.0.1:9644", Any, ReadOnly, Now;
-    /// Who may see metrics and the reasons of probes: `none` shows them to all, `basic` to users of the cluster who may
+    /// Access to metrics and the reasons of probes: `none` shows them to all, `basic` to users of the cluster who may
     /// describe it. Unset, it is `none` without an authorizer; with one only this machine may see them.
     http_auth: "milena.http.auth", MaybeText = null, OneOf(&["none", "basic"]), ReadOnly, Now;
     /// Whether metrics and probes are encrypted: `SSL` or `PLAINTEXT`. Key and certificate are those of
@@ -93,8 +93,8 @@ settings! { BrokerConfig part 9 MILENA:
     http_security: "milena.http.security", Text = "PLAINTEXT", OneOfAnyCase(&["PLAINTEXT", "SSL"]), ReadOnly, Now;
     /// The console on the HTTP port: `full` has pages and actions, `read` only pages, `off` nothing.
     console: "milena.console", Text = "full", OneOf(&["full", "read", "off"]), ReadOnly, Now;
-    /// Who may read records and act in the console of a cluster without security: browsers on `loopback`, or `all`.
-    /// Others see only names and figures.
+    /// The browsers that may read records and act in the console of a cluster without security: those on `loopback`, or
+    /// `all`. Others see only names and figures.
     console_trust: "milena.console.trust", Text = "loopback", OneOf(&["loopback", "all"]), ReadOnly, Now;
     /// Host names by which browsers reach the console, besides localhost, IP addresses and the advertised hosts.
     console_hosts: "milena.console.hosts", List = "", Any, ReadOnly, Now;
@@ -110,9 +110,9 @@ settings! { BrokerConfig part 9 MILENA:
     /// A request that takes longer becomes an event, with the parts of its time. The time that Fetch waits for records,
     /// and JoinGroup and SyncGroup for other members, does not count.
     slow_request_ms: "milena.slow.request.ms", Long = 500, AtLeast(0), ReadOnly, Now;
-    /// Who raises the level that the cluster writes at once every node runs a later release: `auto` does it after
-    /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the earlier
-    /// release can be started again. Set it on every node.
+    /// How the cluster's level is raised once every node runs a later release: `auto` does it after
+    /// `milena.upgrade.finalize.after.ms`, `manual` leaves it to `milena cluster upgrade finalize`. Until then the
+    /// earlier release can be started again. Set it on every node.
     upgrade_finalize: "milena.upgrade.finalize", Text = "auto", OneOf(&["auto", "manual"]), ReadOnly, Now;
     /// For how long every node must have run the later release, all brokers unfenced, before the level is raised.
     upgrade_finalize_after_ms: "milena.upgrade.finalize.after.ms", Long = 259_200_000, AtLeast(0), ReadOnly, Now;

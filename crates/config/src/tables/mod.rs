@@ -1,4 +1,4 @@
-//! The tables. One page per subject; a setting stands on exactly one of them.
+//! The tables. One page per subject; a setting is on exactly one of them.
 
 pub mod clients;
 pub mod groups;
@@ -42,8 +42,9 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
     topic::TOPIC.iter().find(|row| row.name == name)
 }
 
-/// Settings that DescribeConfigs names only where they are set: Kafka's internal ones, those of its authorizer and of the
-/// list of remote segments, quotas of replication, and those of dead letter queues, which Kafka 4.3 would refuse.
+/// Settings that DescribeConfigs lists only if they are set. They are Kafka's internal ones, those of its authorizer
+/// and of the list of remote segments, the replication quotas, and those of dead letter queues, which Kafka 4.3 would
+/// refuse.
 pub static SHOWN_WHEN_SET: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "errors.deadletterqueue.auto.create.topics.enable",

@@ -28,7 +28,8 @@ settings! { BrokerConfig part 3 REPLICATION:
     replica_high_watermark_checkpoint_interval_ms: "replica.high.watermark.checkpoint.interval.ms", Long = 5000, AtLeast(1), ReadOnly, Now;
     /// Class that chooses the replica a consumer reads from; all but `RackAwareReplicaSelector` choose the leader.
     replica_selector_class: "replica.selector.class", MaybeText = null, Any, ReadOnly, Now;
-    /// When no in-sync replica is left, elect one that may lack records: availability bought with loss.
+    /// When no in-sync replica is left, elect one that may lack records. The partition becomes available and may lose
+    /// data.
     unclean_leader_election_enable: "unclean.leader.election.enable", Boolean = false, Any, ClusterWide, Now;
     /// How often partitions without leader are looked through for an unclean election.
     unclean_leader_election_interval_ms: "unclean.leader.election.interval.ms", Long = 300_000, AtLeast(1), ReadOnly, Later;

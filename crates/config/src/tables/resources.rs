@@ -8,7 +8,7 @@ pub mod group {
         /// Silence after which a member of a consumer group (new protocol) is removed.
         consumer_session_timeout_ms: "consumer.session.timeout.ms", Int = 45_000, AtLeast(1),
             Resource(&[same("group.consumer.session.timeout.ms")]), Now;
-        /// Heartbeat interval told to members of a consumer group (new protocol).
+        /// Heartbeat interval sent to members of a consumer group (new protocol).
         consumer_heartbeat_interval_ms: "consumer.heartbeat.interval.ms", Int = 5_000, AtLeast(1),
             Resource(&[same("group.consumer.heartbeat.interval.ms")]), Now;
         /// Shortest time between two assignments of a consumer group (new protocol).
@@ -17,7 +17,7 @@ pub mod group {
         /// Silence after which a member of a share group is removed.
         share_session_timeout_ms: "share.session.timeout.ms", Int = 45_000, AtLeast(1),
             Resource(&[same("group.share.session.timeout.ms")]), Now;
-        /// Heartbeat interval told to members of a share group.
+        /// Heartbeat interval sent to members of a share group.
         share_heartbeat_interval_ms: "share.heartbeat.interval.ms", Int = 5_000, AtLeast(1),
             Resource(&[same("group.share.heartbeat.interval.ms")]), Now;
         /// How long a share consumer holds a record before it is offered again.
@@ -47,7 +47,7 @@ pub mod group {
         /// Silence after which a member of a streams group is removed.
         streams_session_timeout_ms: "streams.session.timeout.ms", Int = 45_000, AtLeast(1),
             Resource(&[same("group.streams.session.timeout.ms")]), Later;
-        /// Heartbeat interval told to members of a streams group.
+        /// Heartbeat interval sent to members of a streams group.
         streams_heartbeat_interval_ms: "streams.heartbeat.interval.ms", Int = 5_000, AtLeast(1),
             Resource(&[same("group.streams.heartbeat.interval.ms")]), Later;
         /// Standby replicas of each stateful task of a streams group.

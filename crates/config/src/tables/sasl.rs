@@ -1,7 +1,7 @@
 //! SASL beyond the choice of mechanisms: Kerberos, OAuth bearer tokens, and a broker's own logins.
 //!
-//! Kafka's brokers log in to each other and to token servers; ours talk over `milena.peer.listener`, so that whatever
-//! describes such a login has nothing to change. How clients' tokens are checked can be set for one listener, too.
+//! Kafka's brokers log in to each other and to token servers. Milena's use `milena.peer.listener`, so the settings of
+//! such logins have no effect. The checks of clients' tokens can also be set for one listener.
 
 use crate::Effect;
 use crate::setting::{settings, words::*};

@@ -1,8 +1,8 @@
-//! Who may connect and what they may do.
+//! Authentication and authorization.
 //!
-//! Settings of TLS that are altered at run time are stored and shown, as in Kafka, but a listener keeps those of its start:
-//! with a truststore of their own, clients could give themselves access to a listener that asks for certificates. Scripts
-//! alter them to have renewed files read, which happens by itself here.
+//! TLS settings that are altered at run time are stored and shown, as in Kafka, but a listener keeps those of its
+//! start. Otherwise clients could install a truststore of their own and so get access to a listener that requires
+//! certificates. Scripts alter these settings to have renewed files read; here that happens automatically.
 
 use crate::Effect;
 use crate::setting::{settings, words::*};
@@ -68,7 +68,7 @@ settings! { BrokerConfig part 6 SECURITY:
     authorizer_class_name: "authorizer.class.name", Text = "", Any, ReadOnly, Now;
     /// Principals that may do everything, separated by semicolons.
     super_users: "super.users", Text = "", Any, ReadOnly, Now;
-    /// Allow what no rule speaks of.
+    /// Allow access to a resource for which no ACL exists.
     allow_everyone_if_no_acl_found: "allow.everyone.if.no.acl.found", Boolean = false, Any, ReadOnly, Now;
     /// Secret that delegation tokens are signed with.
     delegation_token_secret_key: "delegation.token.secret.key", Password = null, Any, ReadOnly, Now;

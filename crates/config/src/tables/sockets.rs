@@ -1,11 +1,11 @@
-//! Where a broker listens, what it tells clients to connect to, and what a connection may cost.
+//! Where a broker listens, which addresses it advertises, and what a connection may cost.
 
 use crate::setting::{settings, words::*};
 
 settings! { BrokerConfig part 1 SOCKETS:
     /// Addresses to listen on, as name://host:port. An empty host or 0.0.0.0 means every interface, port 0 any free one.
     listener_list: "listeners", List = "PLAINTEXT://:9092", Any, ReadOnly, Now;
-    /// Addresses told to clients, where they differ from `listeners`.
+    /// Addresses advertised to clients, where they differ from `listeners`.
     advertised_listener_list: "advertised.listeners", MaybeList = null, Any, ReadOnly, Now;
     /// Security protocol of each listener name.
     listener_security_protocol_map: "listener.security.protocol.map", Text =

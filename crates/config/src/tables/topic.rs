@@ -1,4 +1,4 @@
-//! Settings of a topic (notes: Kafka 4.3's full set). Each falls back to the broker setting behind it.
+//! Settings of a topic: the full set of Kafka 4.3. Each falls back to a broker setting.
 
 use crate::setting::{settings, words::*};
 
@@ -96,7 +96,8 @@ settings! { TopicConfig part 0 TOPIC:
     /// Age at which a segment is closed even if it is not full.
     segment_ms: "segment.ms", Long = 604_800_000, AtLeast(1),
         Resource(&[same("log.roll.ms"), hours("log.roll.hours")]), Now;
-    /// When no in-sync replica is left, elect one that may lack records: availability bought with loss.
+    /// When no in-sync replica is left, elect one that may lack records. The partition becomes available and may lose
+    /// data.
     unclean_leader_election_enable: "unclean.leader.election.enable", Boolean = false, Any,
         Resource(&[same("unclean.leader.election.enable")]), Now;
     /// Whether share groups may use the topic as their dead letter queue.

@@ -64,7 +64,7 @@ impl Loads<'_> {
         ranks.insert((target.len(), member));
     }
 
-    /// Offers each partition once, always one of the most loaded member. Returns whether any has moved.
+    /// Offers each partition once, always from the member with the highest load. Returns whether a partition has moved.
     fn even_out(&mut self) -> bool {
         let by_index = |target: &PartitionSet| {
             // The highest indexes of all topics go first, so that each topic is spread.

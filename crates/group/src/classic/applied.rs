@@ -1,4 +1,4 @@
-//! Generations and assignments of classic groups, as the log tells them.
+//! Applies the commands about generations and assignments of classic groups.
 
 use milena_bugs::{Bug, is_on};
 use milena_state::Changes;
@@ -123,7 +123,7 @@ impl Groups {
 }
 
 impl stored::Group {
-    /// Where the member is, or where it would go.
+    /// The index of the member, or the index at which it would be inserted.
     pub(crate) fn position(&self, member_id: &str) -> Result<usize, usize> {
         self.members.binary_search_by(|member| member.member_id.as_str().cmp(member_id))
     }
@@ -150,7 +150,7 @@ impl MemberLookup for stored::Group {
     }
 
     fn holds(&self, member_id: &str, instance_id: &str) -> bool {
-        // By the sorted ids: commits of a large static group would otherwise walk it each time.
+        // Searches the sorted ids. Otherwise each commit of a large static group would scan all members.
         let Ok(at) = self.position(member_id) else { return false };
         self.members[at].instance_id.as_deref() == Some(instance_id)
     }

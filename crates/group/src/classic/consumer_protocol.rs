@@ -8,7 +8,7 @@ const NEWEST_VERSION: i16 = 3;
 /// Partition indexes by topic name.
 pub type NamedPartitions<'a> = Vec<(&'a str, Vec<i32>)>;
 
-/// The topics in a subscription's bytes, whatever follows them; `None` if they are no subscription.
+/// The topics in a subscription's bytes, whatever follows them; `None` if the bytes are not a subscription.
 pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<&str>> {
     Reader(metadata).version_and_topics().map(|(_, topics)| topics)
 }
@@ -27,7 +27,7 @@ pub struct ClassicSubscription<'a> {
 }
 
 impl<'a> ClassicSubscription<'a> {
-    /// `None` if the bytes are no subscription.
+    /// `None` if the bytes are not a subscription.
     pub fn read(metadata: &'a [u8]) -> Option<Self> {
         let mut reader = Reader(metadata);
         let (version, topics) = reader.version_and_topics()?;

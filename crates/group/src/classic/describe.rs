@@ -38,7 +38,8 @@ pub struct DescribedMember {
 }
 
 impl Coordinator {
-    /// DescribeGroups; `None` is no classic group (state `Dead`, or GROUP_ID_NOT_FOUND from v6).
+    /// DescribeGroups. `None` if there is no such classic group: the client gets the state `Dead`, or
+    /// GROUP_ID_NOT_FOUND from v6.
     pub fn describe(&self, groups: &Groups, group: &str) -> Option<Description> {
         if let Some(live) = self.live.get(group) {
             return Some(describe(live));

@@ -1,4 +1,4 @@
-//! JoinGroup: who may join, under which id, and whether that disturbs the group.
+//! JoinGroup: whether a member may join, which id it gets, and whether the group must rebalance.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::refusal::Refusal;
 use crate::stored;
 use crate::stored::command::Kind;
 
-/// What can be said of a join without knowing its group.
+/// The checks of a JoinGroup that do not depend on its group.
 pub(crate) fn check_join(join: &Join, settings: &crate::Settings) -> Result<(), Refusal> {
     if join.group.is_empty() {
         return Err(Refusal::InvalidGroupId);
@@ -33,7 +33,7 @@ impl Step<'_> {
             self.remove_pending(group, &join.member_id);
             self.remove_member(group, &join.member_id);
             self.refuse_join(request, Refusal::GroupMaxSizeReached, "");
-            // Whoever waited for this member alone need not wait longer.
+            // The rebalance may have waited only for this member.
             self.maybe_complete_join(group);
         } else if self.exceeds_entry_size(group, &join) {
             self.refuse(request, Refusal::GroupMaxSizeReached);
@@ -48,7 +48,7 @@ impl Step<'_> {
         }
     }
 
-    /// Refuses a join with another member id in the answer than the request's.
+    /// Refuses a JoinGroup, with `member_id` in the response instead of the request's.
     pub fn refuse_join(&mut self, request: RequestId, refusal: Refusal, member_id: &str) {
         self.reply(request, Reply::Join(Err(JoinRefused { refusal, member_id: member_id.to_owned() })));
     }
@@ -62,8 +62,7 @@ impl Step<'_> {
         let is_awaiting = |it: &Member| it.awaiting_join.is_some();
         match group.state {
             ClassicState::Empty => true,
-            // Those that wait count, not those that are known: if the bound was lowered, the last to rejoin
-            // go.
+            // Only members that have rejoined count. If the limit was lowered, the last ones to rejoin are removed.
             ClassicState::PreparingRebalance => {
                 group.members.get(member_id).is_some_and(is_awaiting)
                     || group.members.values().filter(|it| is_awaiting(it)).count() < most
@@ -72,8 +71,8 @@ impl Step<'_> {
         }
     }
 
-    /// Whether the members of the next generation would take more than one entry of the log holds. As with
-    /// `group.max.size`, during a rebalance those count that are back; and static members, which stay anyway.
+    /// Whether the members of the next generation would exceed the size of a log entry. During a rebalance only the
+    /// members that have rejoined count, as for `group.max.size`, and static members, which stay anyway.
     fn exceeds_entry_size(&self, group: &LiveClassicGroup, join: &Join) -> bool {
         let is_itself = |it: &Member| {
             *it.id == *join.member_id || it.instance_id.is_some() && it.instance_id == join.instance_id
@@ -85,7 +84,7 @@ impl Step<'_> {
         };
         let others = group.members.values().filter(|it| stays(it) && !is_itself(it));
         let (client, instance) = (&join.client_id, join.instance_id.as_deref().unwrap_or_default());
-        // A new member id has one of the two names in it.
+        // A new member id contains the client id or the instance id.
         let names =
             [&join.member_id, client, instance, &join.fresh_uuid, client, instance, &join.client_host];
         let bytes = others.map(Member::stored_bytes).sum::<usize>() + member_bytes(&names, &join.protocols);
@@ -169,8 +168,8 @@ impl Step<'_> {
             knows_its_id,
             deadline: Deadline::default(),
         };
-        // Not its session time-out: it waits for us and sends no heartbeats. But a client that has given up
-        // and tried again under another id must not stay for ever.
+        // The session time-out does not apply, because the member sends no heartbeats while it waits for the response.
+        // But it needs a limit: the client may have given up and retried under another id.
         self.set_session(&group.id, &mut member, self.term.settings.new_member_join_timeout_ms);
         group.members.insert(member_id, member);
         self.rebalance_or_complete_join(group);
@@ -184,7 +183,7 @@ impl Step<'_> {
         let is_unchanged = member.protocols == join.protocols;
         let needs_rebalance = match group.state {
             ClassicState::PreparingRebalance => true,
-            // It may have missed the answer to its join.
+            // The member may have missed the response to its JoinGroup.
             ClassicState::CompletingRebalance => !is_unchanged,
             // A leader that joins asks for a new assignment, for reasons that its metadata need not show.
             ClassicState::Stable => group.is_leader(&join.member_id) || !is_unchanged,
@@ -204,7 +203,7 @@ impl Step<'_> {
         }
     }
 
-    /// Takes over what the member says now, and parks its request.
+    /// Updates the member's time-outs and protocols, and parks its request.
     fn update_member(&mut self, group: &mut LiveClassicGroup, request: RequestId, join: Join) {
         let Some(member) = group.members.get_mut(join.member_id.as_str()) else { return };
         member.rebalance_timeout_ms = join.rebalance_timeout_ms.unwrap_or(join.session_timeout_ms);
@@ -228,7 +227,7 @@ impl Step<'_> {
         let Some(former) = group.members.remove(holder) else { return };
         let timer = Timer::Member(Arc::clone(&group.id), Arc::clone(holder));
         self.term.timers.forget(former.deadline, timer);
-        // Two processes with one instance id: the newest wins, wherever the former waits.
+        // Two processes use one instance id. The newer one wins, and the waiting requests of the older one are fenced.
         if let Some(earlier) = former.awaiting_join {
             self.refuse_join(earlier, Refusal::FencedInstanceId, holder);
         }
@@ -263,7 +262,7 @@ impl Step<'_> {
             && group.select_protocol() == group.protocol_name
             && is_storable
         {
-            // The assignment still fits: nobody else needs to notice.
+            // The assignment is still valid, so the other members need no rebalance.
             let replace = stored::ReplaceMember {
                 group: group.id.to_string(),
                 revision: group.revision,
@@ -277,7 +276,7 @@ impl Step<'_> {
         if let Some(member) = group.members.get_mut(&member_id) {
             member.awaiting_join = Some(request);
         }
-        // While completing, the leader may already assign to the former id: only a new round helps.
+        // In CompletingRebalance the leader may already assign to the old member id, so a new rebalance is needed.
         self.rebalance_or_complete_join(group);
     }
 }
@@ -294,8 +293,8 @@ fn current_generation(group: &LiveClassicGroup, member_id: &str, with_members: b
     }
 }
 
-/// The answer to a static member that is back. A client that cannot be told to skip the assignment is told
-/// that another member leads, its own former id, so that it does not compute one.
+/// The response to a static member that has returned. An older client cannot be asked to skip the assignment. It gets
+/// its own former id as the leader's, so that it does not compute one.
 fn replaced(
     group: &LiveClassicGroup,
     member_id: &str,

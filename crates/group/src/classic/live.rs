@@ -1,4 +1,4 @@
-//! One group as its coordinator sees it: the applied facts, and all that is not in the log.
+//! A classic group on its coordinator: the applied record, and the state that is not in the log.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl From<ClassicState> for GroupState {
     }
 }
 
-/// A group with members, or with requests on the way.
+/// A group with members or with pending requests.
 #[derive(Debug)]
 pub(crate) struct LiveClassicGroup {
     pub id: Arc<str>,
@@ -50,12 +50,12 @@ pub(crate) struct LiveClassicGroup {
     pub pending_joins: BTreeMap<Arc<str>, Deadline>,
     /// Members of the generation that have not yet asked for their assignment.
     pub pending_syncs: BTreeSet<Arc<str>>,
-    /// Set while the first rebalance of an empty group waits for company.
+    /// Set while the first rebalance of an empty group waits for more members.
     pub initial: Option<InitialDelay>,
     /// End of the join phase, or of the wait for syncs; the two exclude each other.
     pub deadline: Deadline,
     pub in_flight: Option<InFlight>,
-    /// What waits for `in_flight`, in order of arrival.
+    /// The changes that wait for `in_flight`, in order of arrival.
     pub deferred: VecDeque<Deferred>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Member {
     pub awaiting_sync: Option<RequestId>,
     /// In no generation yet.
     pub is_new: bool,
-    /// Was told its id before it joined; otherwise only the answer to its join tells it.
+    /// Whether the member got its id before it joined. Otherwise it learns the id only from the JoinGroup response.
     pub knows_its_id: bool,
     pub deadline: Deadline,
 }
@@ -82,9 +82,9 @@ pub(crate) struct Member {
 pub(crate) struct InitialDelay {
     /// Length of the present wait.
     pub delay_ms: u64,
-    /// How much longer it may become.
+    /// The time by which the delay may still be extended.
     pub remaining_ms: u64,
-    /// Someone has joined since the present wait began.
+    /// Whether a member has joined since the current delay began.
     pub extended: bool,
 }
 
@@ -156,7 +156,7 @@ impl LiveClassicGroup {
         }
     }
 
-    /// Nothing that the applied record does not say better.
+    /// Whether the group has no state beyond its applied record.
     pub fn is_idle(&self) -> bool {
         self.state == ClassicState::Empty
             && self.members.is_empty()
@@ -173,13 +173,13 @@ impl LiveClassicGroup {
         self.pending_joins.is_empty() && self.members.values().all(|it| it.awaiting_join.is_some())
     }
 
-    /// Longest that any member needs to rejoin.
+    /// The longest rebalance time-out among the members.
     pub fn rebalance_timeout_ms(&self) -> u64 {
         let longest = self.members.values().map(|it| it.rebalance_timeout_ms).max();
         longest.map_or(0, |it| u64::try_from(it).unwrap_or(0))
     }
 
-    /// Whether a member that offers this fits.
+    /// Whether a member with this protocol type and these protocols may join.
     pub fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == ClassicState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -192,8 +192,8 @@ impl LiveClassicGroup {
         self.members.values().all(|it| it.supports(protocol))
     }
 
-    /// The protocol with most votes; each member votes for the first of its own that all have. Of
-    /// several with as many votes, the first by name.
+    /// The protocol with the most votes. Each member votes for its first protocol that all members support. On a tie
+    /// the first name wins.
     pub fn select_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         let common: BTreeSet<&str> = match self.members.values().next() {
@@ -223,7 +223,7 @@ impl LiveClassicGroup {
             .collect()
     }
 
-    /// A leader that has joined, be it another one; `false` if nobody has.
+    /// Keeps the leader if it has rejoined, and otherwise elects a member that has. Returns `false` if no member has.
     pub fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |it: &Member| it.awaiting_join.is_some();
         match self.leader.as_ref().and_then(|leader| self.members.get(leader)) {
@@ -240,14 +240,14 @@ impl LiveClassicGroup {
     }
 }
 
-/// Most bytes that fields of these lengths take as one message within a command.
+/// The maximum size of a message with fields of these lengths, within a command.
 pub(crate) fn framed_bytes(fields: impl IntoIterator<Item = usize>) -> usize {
-    /// Of each and of the message: a tag, and a length that fits into four bytes.
+    /// Each field, and the message itself, has a tag and a length that fits into four bytes.
     const FRAMING: usize = 6;
     FRAMING + fields.into_iter().map(|len| FRAMING + len).sum::<usize>()
 }
 
-/// Most bytes that a member of these names takes in a command, its assignment aside.
+/// The maximum size in a command of a member with these names, without its assignment.
 pub(crate) fn member_bytes(names: &[&str], protocols: &[Protocol]) -> usize {
     /// Both time-outs.
     const NUMBERS: usize = 22;
@@ -266,7 +266,7 @@ impl MemberLookup for LiveClassicGroup {
 }
 
 impl Member {
-    /// Most bytes that it takes in a command, its assignment aside.
+    /// The maximum size of the member in a command, without its assignment.
     pub fn stored_bytes(&self) -> usize {
         let instance = self.instance_id.as_deref().unwrap_or_default();
         member_bytes(&[&self.id, instance, &self.client_id, &self.client_host], &self.protocols)
@@ -282,7 +282,8 @@ impl Member {
         offered.map_or_else(Bytes::new, |it| it.metadata.clone())
     }
 
-    /// A member that waits for us does not heartbeat; but one that is new may have given up long ago.
+    /// A member sends no heartbeats while it waits for a response. This does not protect a new member, which may have
+    /// given up long ago.
     pub fn is_session_suspended(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

@@ -1,4 +1,4 @@
-//! Signs of life, and their end: Heartbeat, LeaveGroup, sessions that run out.
+//! Heartbeat, LeaveGroup, and the sessions of the members of classic groups.
 
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use crate::fence::check_member;
 use crate::refusal::Refusal;
 
 impl Step<'_> {
-    /// Changes nothing but the session, so it is answered at once, also while a proposal is in flight
-    ///.
+    /// A heartbeat only extends the session, so it is answered at once, even while a proposal is in flight.
     pub fn heartbeat(&mut self, group: &mut LiveClassicGroup, heartbeat: &Heartbeat) -> Result<(), Refusal> {
         check_member(group, &heartbeat.member_id, heartbeat.instance_id.as_deref())?;
         if heartbeat.generation != group.generation {
@@ -45,7 +44,7 @@ impl Step<'_> {
                 ClassicState::Empty => {}
             }
         }
-        // Who hears that the last member has left finds the group empty.
+        // The response waits for the log, so that a client finds the group empty after the last member has left.
         self.reply_when_stored(group, request, Reply::Leave(Ok(left)));
     }
 
@@ -70,7 +69,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Removes a member; if it waits for an answer it may join anew.
+    /// Removes a member. Its waiting request gets UNKNOWN_MEMBER_ID, so it may join again.
     fn evict(&mut self, group: &mut LiveClassicGroup, member_id: &str) {
         let Some(member) = self.remove_member(group, member_id) else { return };
         if let Some(request) = member.awaiting_join {
@@ -97,14 +96,14 @@ impl Step<'_> {
         }
     }
 
-    /// With the one gone that was waited for, also the first rebalance of a group need not wait longer.
+    /// If the rebalance waited only for a member that is gone, it completes at once, even during the initial delay.
     fn complete_if_all_joined(&mut self, group: &mut LiveClassicGroup) {
         if group.state == ClassicState::PreparingRebalance && group.has_all_joined() {
             self.complete_join(group);
         }
     }
 
-    /// A full session for every member: nobody knows when they were last heard.
+    /// Gives every member a full session, because the time of its last heartbeat is unknown.
     pub fn restart_sessions(&mut self, group: &mut LiveClassicGroup) {
         for member in group.members.values_mut() {
             self.extend_session(&group.id, member);
@@ -115,7 +114,7 @@ impl Step<'_> {
         }
     }
 
-    /// The member has shown life: its session ends this much later.
+    /// Restarts the member's session time-out.
     pub fn extend_session(&mut self, group: &Arc<str>, member: &mut Member) {
         let timeout_ms = u64::try_from(member.session_timeout_ms).unwrap_or(0);
         self.set_session(group, member, timeout_ms);
@@ -127,7 +126,7 @@ impl Step<'_> {
         self.term.timers.set(&mut member.deadline, at, || Timer::Member(Arc::clone(group), Arc::clone(id)));
     }
 
-    /// Takes a member out of the group, with its timer; another becomes leader if it was (first by id).
+    /// Removes a member and its timer. If it was the leader, the member with the first id becomes the leader.
     pub fn remove_member(&mut self, group: &mut LiveClassicGroup, member_id: &str) -> Option<Member> {
         group.pending_syncs.remove(member_id);
         let member = group.members.remove(member_id)?;
@@ -153,7 +152,7 @@ impl Step<'_> {
         }
     }
 
-    /// Takes back a member id that was given out; whether it was.
+    /// Withdraws a member id that was handed out and not yet used. Returns whether there was one.
     pub fn remove_pending(&mut self, group: &mut LiveClassicGroup, member_id: &str) -> bool {
         let Some((id, deadline)) = group.pending_joins.remove_entry(member_id) else { return false };
         self.term.timers.forget(deadline, Timer::Member(Arc::clone(&group.id), id));
@@ -161,8 +160,8 @@ impl Step<'_> {
         true
     }
 
-    /// The connection of a parked join is closed. The member stays, as it may come back under its id; one
-    /// that cannot know its id cannot.
+    /// The connection of a parked JoinGroup has closed. A member that knows its id stays, because it may return under
+    /// that id. Any other dynamic member is removed.
     pub fn join_abandoned(&mut self, group: &mut LiveClassicGroup, request: RequestId) {
         let abandoned = |it: &&Member| it.awaiting_join == Some(request) && !it.knows_its_id;
         let Some(member) = group.members.values().find(abandoned) else { return };

@@ -26,7 +26,7 @@ pub struct Join {
     pub client_id: String,
     /// The peer's address with a leading slash.
     pub client_host: String,
-    /// Milliseconds without a sign of life before the member is removed.
+    /// Milliseconds without a heartbeat after which the member is removed.
     pub session_timeout_ms: i32,
     /// Milliseconds that the member needs at most to rejoin; `None` in v0, which uses the session timeout.
     pub rebalance_timeout_ms: Option<i32>,
@@ -34,9 +34,9 @@ pub struct Join {
     pub protocol_type: String,
     /// In order of preference.
     pub protocols: Vec<Protocol>,
-    /// v4 and up: a dynamic member without an id is told one first (KIP-394).
+    /// v4 and up: a dynamic member without an id must ask for one first (KIP-394).
     pub requires_known_member_id: bool,
-    /// v9 and up: a returning static leader may be told to keep the assignment (KIP-814).
+    /// v9 and up: a returning static leader may be asked to keep the assignment (KIP-814).
     pub supports_skip_assignment: bool,
     /// A fresh random uuid as text; a member id made from it is `<client or instance id>-<uuid>`.
     pub fresh_uuid: String,
@@ -54,11 +54,11 @@ impl Join {
 pub struct Sync {
     /// Group id.
     pub group: String,
-    /// As JoinGroup told it.
+    /// From the JoinGroup response.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// As JoinGroup told it.
+    /// From the JoinGroup response.
     pub generation: i32,
     /// v5 and up: must be the group's.
     pub protocol_type: Option<String>,
@@ -73,11 +73,11 @@ pub struct Sync {
 pub struct Heartbeat {
     /// Group id.
     pub group: String,
-    /// As JoinGroup told it.
+    /// From the JoinGroup response.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// As JoinGroup told it.
+    /// From the JoinGroup response.
     pub generation: i32,
 }
 
@@ -86,7 +86,7 @@ pub struct Heartbeat {
 pub struct Leave {
     /// Group id.
     pub group: String,
-    /// Who leaves.
+    /// The members that leave.
     pub members: Vec<LeavingMember>,
 }
 

@@ -65,7 +65,7 @@ impl Step<'_> {
         self.propose_for(group, Purpose::Deletion(request), Kind::DeleteGroup(delete));
     }
 
-    /// The log has decided on the deletion.
+    /// Handles the outcome of a proposed deletion.
     pub fn group_deleted(
         &mut self,
         group: &mut LiveClassicGroup,
@@ -74,7 +74,7 @@ impl Step<'_> {
     ) {
         let pending: Vec<_> = group.pending_joins.keys().cloned().collect();
         let outcome = match outcome {
-            // The log never heard of it: ids were given out, no more.
+            // The group is not in the log: it has only handed out member ids.
             Err(Refusal::GroupIdNotFound) if !pending.is_empty() => Ok(()),
             other => other,
         };
@@ -107,8 +107,8 @@ impl Step<'_> {
         }
     }
 
-    /// What became of the proposal is not known, or not what was expected: the group starts again from the
-    /// log, and whoever waited asks again.
+    /// Reloads the group from the applied state after a proposal with an unknown or unexpected outcome. The waiting
+    /// requests are refused, and their clients retry.
     fn reload(&mut self, group: &mut LiveClassicGroup, in_flight: Option<InFlight>, refusal: Refusal) {
         if let Some(InFlight { purpose, replies, .. }) = in_flight {
             for (request, _) in replies {

@@ -1,4 +1,4 @@
-//! From one generation to the next.
+//! The rebalance of a classic group: how it forms its next generation.
 
 use std::sync::Arc;
 
@@ -12,12 +12,11 @@ use crate::refusal::Refusal;
 use crate::stored;
 use crate::stored::command::Kind;
 
-/// Clients may name a rebalance time-out of 0; a wait that starts over must not spin.
+/// Clients may set a rebalance time-out of 0. This minimum keeps a repeated wait from becoming a busy loop.
 const SHORTEST_WAIT_MS: u64 = 1_000;
 
 impl Step<'_> {
-    /// After a change of members: starts a rebalance, or completes the one under way if it waits for nobody
-    /// else.
+    /// Starts a rebalance after a change of members, or completes the current one if all members have joined.
     pub fn rebalance_or_complete_join(&mut self, group: &mut LiveClassicGroup) {
         match group.state {
             ClassicState::PreparingRebalance => self.maybe_complete_join(group),
@@ -27,7 +26,7 @@ impl Step<'_> {
         }
     }
 
-    /// Completes the join phase if all have joined; the first one of a group waits its time.
+    /// Completes the join phase if all members have joined. The first rebalance of a group waits for its initial delay.
     pub fn maybe_complete_join(&mut self, group: &mut LiveClassicGroup) {
         let waits_for_none = group.state == ClassicState::PreparingRebalance && group.has_all_joined();
         if waits_for_none && group.initial.is_none() {
@@ -68,7 +67,7 @@ impl Step<'_> {
         u64::try_from(self.term.settings.initial_rebalance_delay_ms).unwrap_or(0)
     }
 
-    /// Those that wait for an assignment of a generation that will not get one must rejoin.
+    /// The generation will get no assignment, so the members that wait for one must rejoin.
     fn abandon_syncs(&mut self, group: &mut LiveClassicGroup) {
         for member in group.members.values_mut() {
             member.assignment.clear();
@@ -79,7 +78,7 @@ impl Step<'_> {
         }
     }
 
-    /// The join phase has run out, or the wait for company before it.
+    /// Handles the end of the join phase, or of the initial delay before it.
     pub fn join_phase_over(&mut self, group: &mut LiveClassicGroup) {
         let longest_ms = self.initial_delay_ms();
         if let Some(initial) = group.initial
@@ -94,8 +93,7 @@ impl Step<'_> {
         self.complete_join(group);
     }
 
-    /// Forms the next generation of those that have joined. Static members stay until their session
-    /// ends.
+    /// Forms the next generation from the members that have joined. Static members stay until their session ends.
     pub fn complete_join(&mut self, group: &mut LiveClassicGroup) {
         group.deadline.stop();
         let gone: Vec<Arc<str>> = group
@@ -112,7 +110,7 @@ impl Step<'_> {
         } else if group.elect_joined_leader() {
             self.form_generation(group);
         } else {
-            // Only static members are left and none is back; their sessions decide.
+            // Only static members are left, and none has rejoined. They stay until their sessions expire.
             let timeout_ms = group.rebalance_timeout_ms().max(SHORTEST_WAIT_MS);
             self.set_group_deadline(group, timeout_ms);
         }
@@ -130,10 +128,11 @@ impl Step<'_> {
 
     fn form_generation(&mut self, group: &mut LiveClassicGroup) {
         let generation = group.generation.saturating_add(1);
-        // All members have a protocol in common: none joined that had not.
+        // All members have a protocol in common, because a member without one was refused.
         let protocol_name = group.select_protocol().unwrap_or_default();
-        // Without the assignments of the generation before: nobody is given them any more, and with them a large
-        // group would need twice the room in the log. Here they stay to be seen until the next are stored, as in Kafka.
+        // The command leaves out the assignments of the previous generation. No member gets them any more, and they
+        // would double the size of a large group in the log. DescribeGroups shows them until the next ones are stored,
+        // as in Kafka.
         let member = |it: &Member| stored::Member { assignment: Bytes::new(), ..it.to_stored() };
         let form = stored::FormGeneration {
             group: group.id.to_string(),
@@ -149,7 +148,7 @@ impl Step<'_> {
         self.propose_for(group, purpose, Kind::FormGeneration(form));
     }
 
-    /// The generation is in the log: its members may hear of it.
+    /// The generation is in the log, so its members get their JoinGroup responses.
     pub fn generation_formed(
         &mut self,
         group: &mut LiveClassicGroup,
@@ -177,7 +176,7 @@ impl Step<'_> {
         self.set_group_deadline(group, timeout_ms);
     }
 
-    /// Members that took no assignment in time are removed.
+    /// Removes the members that have not sent SyncGroup in time.
     pub fn sync_phase_over(&mut self, group: &mut LiveClassicGroup) {
         let missing = std::mem::take(&mut group.pending_syncs);
         if missing.is_empty() {
@@ -191,7 +190,7 @@ impl Step<'_> {
 }
 
 impl LiveClassicGroup {
-    /// No member is left; ids that were given out stay good.
+    /// Resets the group after its last member. Member ids that were handed out stay valid.
     pub fn becomes_empty(&mut self) {
         self.state = ClassicState::Empty;
         self.initial = None;

@@ -12,10 +12,10 @@ use crate::effect::{Effect, Reply};
 use crate::event::RequestId;
 use crate::refusal::Refusal;
 
-/// Classic groups with members, or with requests on the way. All others are as their record says.
+/// The classic groups with members or pending requests. For all others the applied record is the whole state.
 ///
-/// That is, empty; unless a command that was given up took effect later. Such a group is attended to when
-/// someone asks for it, or when expiry comes by.
+/// Those are empty, unless a command took effect after its proposal was given up. Such a group is loaded by its next
+/// request, or by the search for expired offsets.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroups(pub BTreeMap<Arc<str>, LiveClassicGroup>);
 
@@ -28,7 +28,7 @@ impl ClassicGroups {
         self.0.values()
     }
 
-    /// The group, if it has members or requests on the way.
+    /// The group, if it has members or pending requests.
     pub fn find(&mut self, step: &mut Step<'_>, id: &str) -> Option<&mut LiveClassicGroup> {
         if !self.0.contains_key(id) && step.groups.record(id).is_some_and(|it| !it.members.is_empty()) {
             let group = self.open(step, id);
@@ -81,7 +81,7 @@ impl Step<'_> {
         self.effects.push(Effect::Reply(request, Reply::Heartbeat(outcome)));
     }
 
-    /// Requests that may change the group, and do not go with an empty group id.
+    /// Queues a request that may change the group. An empty group id is refused.
     pub fn on_change(
         &mut self,
         live: &mut ClassicGroups,
@@ -100,7 +100,7 @@ impl Step<'_> {
 
     pub fn on_disconnected(&mut self, live: &mut ClassicGroups, requests: Vec<RequestId>) {
         for request in requests {
-            // What was proposed or deferred goes on, as it would in Kafka; only nobody is told.
+            // A proposed or deferred change continues, as in Kafka. Only its response is dropped.
             match self.term.waiting.remove(&request) {
                 Some(PendingRequest::Join { group, .. }) if live.0.contains_key(&group) => {
                     let mut group = live.open(self, &group);
@@ -141,14 +141,14 @@ impl Step<'_> {
         }
     }
 
-    /// Does the change now, or when the group's proposal on its way is decided.
+    /// Performs the change now, or after the outcome of the group's proposal in flight.
     pub fn enqueue(&mut self, live: &mut ClassicGroups, id: &str, change: Deferred) {
         let mut group = live.open(self, id);
         group.deferred.push_back(change);
         self.settle(live, group);
     }
 
-    /// Does what waits, as far as no proposal is on its way, and puts the group back.
+    /// Performs deferred changes until one makes a proposal, and puts the group back.
     pub fn settle(&mut self, live: &mut ClassicGroups, mut group: LiveClassicGroup) {
         while group.in_flight.is_none()
             && let Some(change) = group.deferred.pop_front()

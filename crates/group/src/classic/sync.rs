@@ -66,7 +66,7 @@ impl Step<'_> {
     }
 
     fn store_assignment(&mut self, group: &mut LiveClassicGroup, assignments: Vec<(String, Bytes)>) {
-        // Those not named get an empty assignment, those not in the group none at all.
+        // A member that the leader did not name gets an empty assignment. Assignments for unknown members are dropped.
         let assignments: BTreeMap<Arc<str>, Bytes> = assignments
             .into_iter()
             .filter_map(|(member_id, bytes)| {

@@ -195,7 +195,7 @@ pub(crate) fn classic_profile(
     Some((profile, existing(subscription.owned, catalog)))
 }
 
-/// Those of the partitions whose topics exist.
+/// Leaves out the partitions whose topics do not exist.
 pub(crate) fn existing(partitions: NamedPartitions<'_>, catalog: &dyn Catalog) -> PartitionSet {
     let topics =
         partitions.into_iter().filter_map(|(name, indexes)| Some((catalog.topic(name)?.id, indexes)));

@@ -137,14 +137,15 @@ impl Step<'_> {
         }
     }
 
-    /// Drops the live classic group; its waiting members join again. One with a proposal on its way finds out by itself.
+    /// Drops the live classic group, whose waiting members join again. A group with a proposal in flight learns of the
+    /// conversion from the outcome.
     pub(crate) fn retire_classic(&mut self, classic: &mut ClassicGroups, id: &str) {
         if classic.get(id).is_none_or(|it| it.in_flight.is_some()) {
             return;
         }
         let mut group = classic.open(self, id);
-        // All clients repeat a join after NOT_COORDINATOR. After REBALANCE_IN_PROGRESS, Kafka's answer, franz-go drops its
-        // partitions without a commit.
+        // All clients repeat a join after NOT_COORDINATOR. Kafka answers REBALANCE_IN_PROGRESS, after which franz-go
+        // drops its partitions without a commit.
         for request in group.members.values_mut().filter_map(|it| it.awaiting_join.take()) {
             self.refuse(request, Refusal::NotCoordinator);
         }

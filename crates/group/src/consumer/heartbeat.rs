@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::stored::MemberProfile;
 
 /// An assignment that the member has not reported back after this time is sent again. A client that repeats a request
-/// unchanged after a lost answer would otherwise never hear of it.
+/// unchanged after a lost response would otherwise never get it.
 const REPEAT_ASSIGNMENT_MS: u64 = 5_000;
 
 impl Step<'_> {
@@ -94,7 +94,7 @@ impl Step<'_> {
 
 /// The member whose place a joining static member takes.
 ///
-/// A join under the holder's own member id is that member again, after a lost answer or after it was fenced.
+/// A join with the holder's own member id comes from the same member, after a lost response or after it was fenced.
 fn replaced(group: &EpochGroup, join: &ConsumerHeartbeat) -> Result<Option<String>, HeartbeatRefused> {
     let Some(instance) = &join.instance_id else { return Ok(None) };
     let Some(holder) = group.static_member(instance) else { return Ok(None) };

@@ -14,7 +14,7 @@ pub struct ConsumerHeartbeat {
     pub group: String,
     /// Chosen by the client; in version 0 by the broker.
     pub member_id: String,
-    /// The last one that the member heard, or one of the three constants.
+    /// The member's last epoch, or `JOIN_EPOCH`, `LEAVE_EPOCH` or `PAUSE_EPOCH`.
     pub member_epoch: i32,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -30,7 +30,7 @@ pub struct ConsumerHeartbeat {
     pub rebalance_timeout_ms: Option<i32>,
     /// Subscribed names.
     pub topics: Option<Vec<String>>,
-    /// Subscribed regular expression; an empty one takes it back.
+    /// Subscribed regular expression; an empty one removes it.
     pub pattern: Option<TopicPattern>,
     /// `group.remote.assignor`.
     pub assignor: Option<String>,
@@ -98,7 +98,7 @@ impl ConsumerHeartbeat {
         self.topics.is_some() || self.pattern.is_some()
     }
 
-    /// What the member is after this heartbeat; `None` if it is as `before`.
+    /// The member's profile after this heartbeat; `None` if it equals `before`.
     pub(crate) fn profile(&self, before: &MemberProfile) -> Option<MemberProfile> {
         let is_unchanged = !self.has_subscription()
             && self.rebalance_timeout_ms.is_none()

@@ -25,7 +25,7 @@ impl Coordinator {
         };
         let is_wanted =
             |it: &ListedGroup| passes(states, it.state.name()) && passes(types, it.group_type.name());
-        // The state of a consumer group takes a look at each member.
+        // Filters by type first, because the state of a consumer group is computed from all its members.
         let of_types = groups.memberships().filter(|(_, it)| passes(types, it.group_type().name()));
         let at_rest = of_types.filter(|(id, _)| self.live.get(id).is_none()).map(|(id, it)| ListedGroup {
             group: id.to_owned(),

@@ -37,9 +37,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// The coordinator of a term that has just begun; `groups` must have every entry of former terms
-    /// applied. All members get a full session, and groups stay in the generation that the log has
-    ///.
+    /// Creates the coordinator at the start of a term. `groups` must have all entries of earlier terms applied. All
+    /// members get a full session, and groups stay in the generation that is in the log.
     pub fn new(term: u64, now: Now, groups: &Groups, settings: Settings) -> Self {
         let mut term = TermState::new(term, settings);
         let mut live = ClassicGroups::default();
@@ -53,7 +52,7 @@ impl Coordinator {
         Self { term, live, epochs, commits: CommitQueue::default(), expiry }
     }
 
-    /// Handles one event, then what is due at `now`; pushes what must be done, in order, onto `effects`.
+    /// Handles one event, and then the timers that are due at `now`. Appends the effects to `effects`, in order.
     ///
     /// `now` never goes back, and `groups` is at least as new as the latest [`Event::Committed`].
     pub fn step(&mut self, now: Now, event: Event, groups: &Groups, effects: &mut Vec<Effect>) {
@@ -67,8 +66,8 @@ impl Coordinator {
         while let Some(timer) = step.term.timers.pop(now.monotonic_ms) {
             step.on_timer(live, epochs, expiry, timer);
         }
-        // What this step proposes comes after the commits that were there before: a member that commits and then
-        // leaves must not find itself fenced.
+        // Queued commits go into the log before the proposals of this step. Otherwise a member that commits and then
+        // leaves would be fenced.
         if !commits.is_empty() && step.effects[before..].iter().any(Effect::is_proposal) {
             let later = step.effects.split_off(before);
             commits.flush(&mut step);
@@ -77,8 +76,9 @@ impl Coordinator {
         commits.propose_if_due(&mut step);
     }
 
-    /// Renews the session of a member that has nothing to hear, and returns its heartbeat interval: the answer that
-    /// [`Coordinator::step`] would give, at less cost. After `None` the heartbeat must be passed to `step`.
+    /// Renews the session of a member whose assignment is unchanged, and returns its heartbeat interval.
+    /// [`Coordinator::step`] would give the same answer at a higher cost. After `None` the heartbeat must be passed to
+    /// `step`.
     pub fn renew(&mut self, now: Now, heartbeat: BareHeartbeat<'_>, groups: &Groups) -> Option<i32> {
         let mut step = Step { now, groups, term: &mut self.term, effects: &mut Vec::new() };
         self.epochs.renew(&mut step, heartbeat)
@@ -90,7 +90,7 @@ impl Coordinator {
         self.term.timers.next()
     }
 
-    /// Whether the wall clock is so far ahead of all that is known that offsets do not expire for now.
+    /// Whether expiry is suspended, because the wall clock is far ahead of all known times.
     pub fn doubts_clock(&self) -> bool {
         self.expiry.is_clock_suspect()
     }
@@ -103,7 +103,7 @@ impl Coordinator {
     }
 }
 
-/// Each event finds its group, and waits there if the group's proposal is on its way.
+/// Routes each event to its group. It waits there while the group has a proposal in flight.
 impl Step<'_> {
     fn on_event(
         &mut self,

@@ -1,4 +1,4 @@
-//! What became of a proposal: it took effect, built on a state that is gone, or nobody knows.
+//! Routes the outcome of a proposal to its owner: it took effect, it was stale, or its outcome is unknown.
 
 use crate::classic::requests::ClassicGroups;
 use crate::coordinator::step::{ProposalOwner, Step};
@@ -10,7 +10,7 @@ use crate::offsets::commit_queue::CommitQueue;
 use crate::refusal::Refusal;
 
 impl Step<'_> {
-    /// The entry of this proposal, of this term, and no other, was applied.
+    /// The entry of this proposal was applied. Proposals of other terms are ignored.
     pub fn on_committed(
         &mut self,
         live: &mut ClassicGroups,
@@ -57,7 +57,7 @@ impl Step<'_> {
             (Failure::LeadershipLost, _) => Refusal::NotCoordinator,
             (Failure::Indeterminate, _) => Refusal::CoordinatorNotAvailable,
             (Failure::TooLarge, Some(ProposalOwner::ClassicGroup(_))) => Refusal::GroupMaxSizeReached,
-            // GROUP_MAX_SIZE_REACHED would end members that have only sent a heartbeat.
+            // GROUP_MAX_SIZE_REACHED is fatal for members that have only sent a heartbeat.
             (Failure::TooLarge, Some(ProposalOwner::EpochGroup(_))) => Refusal::CoordinatorNotAvailable,
             (Failure::TooLarge, _) => Refusal::OffsetsTooLarge,
         };

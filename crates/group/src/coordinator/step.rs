@@ -1,4 +1,4 @@
-//! What all groups share: requests that wait, proposals on the way, timers.
+//! The state that all groups share within a term, and the context of one step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,12 +27,12 @@ pub(crate) struct TermState {
     /// Member ids given out and not yet used, over all groups.
     pub pending_members: usize,
     pub proposals: BTreeMap<u64, ProposalOwner>,
-    /// Requests without an answer; one that is not here gets none.
+    /// The requests that are not answered yet. A request that is not listed gets no response.
     pub waiting: BTreeMap<RequestId, PendingRequest>,
     next_proposal: u64,
 }
 
-/// Who waits for a proposal.
+/// The part of the coordinator that waits for the outcome of a proposal.
 #[derive(Debug)]
 pub(crate) enum ProposalOwner {
     ClassicGroup(Arc<str>),
@@ -41,12 +41,12 @@ pub(crate) enum ProposalOwner {
     DeleteGroup(RequestId),
     ShareOffsets(RequestId),
     Commits(Batch),
-    /// Outcomes reached already, and `None` where the log decides.
+    /// The results that are known already; `None` where the log decides.
     DeleteOffsets(RequestId, Vec<Option<Result<(), Refusal>>>),
     Housekeeping,
 }
 
-/// How a waiting request is refused, and where it may be found.
+/// An admitted request: its kind decides the form of a refusal, and its group where it is parked.
 #[derive(Debug)]
 pub(crate) enum PendingRequest {
     Join { group: Arc<str>, member_id: String },
@@ -63,8 +63,8 @@ pub(crate) enum PendingRequest {
 impl PendingRequest {
     /// The answer with this refusal.
     ///
-    /// Clients do not expect COORDINATOR_NOT_AVAILABLE from a JoinGroup or SyncGroup: sarama and kafka-python 2 end their
-    /// session on it. Each has another code on which all clients join again.
+    /// Clients do not expect COORDINATOR_NOT_AVAILABLE from a JoinGroup or SyncGroup: sarama and kafka-python 2 end
+    /// their session on it. Each of the two requests gets another code, after which all clients join again.
     pub fn refused(&self, refusal: Refusal) -> Reply {
         let instead_of_unavailable = |other| match refusal {
             Refusal::CoordinatorNotAvailable => other,
@@ -103,7 +103,7 @@ impl TermState {
     }
 }
 
-/// One call of `step`: the moment, what may be read, and where effects go.
+/// The context of one call of `step`: the time, the state, and the list of effects.
 pub(crate) struct Step<'a> {
     pub now: Now,
     pub groups: &'a Groups,
@@ -112,7 +112,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Takes a request in, or answers that too many are waiting.
+    /// Admits a request, or refuses it if too many are waiting.
     pub fn admit(&mut self, request: RequestId, pending: PendingRequest) -> bool {
         if self.term.waiting.len() >= self.term.settings.max_waiting_requests {
             self.effects.push(Effect::Reply(request, pending.refused(Refusal::Busy)));
@@ -123,7 +123,7 @@ impl Step<'_> {
         true
     }
 
-    /// Answers a request, unless nobody listens any more.
+    /// Answers a request, unless its connection has closed.
     pub fn reply(&mut self, request: RequestId, reply: Reply) {
         if self.term.waiting.remove(&request).is_some() {
             self.effects.push(Effect::Reply(request, reply));

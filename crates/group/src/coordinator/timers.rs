@@ -1,28 +1,28 @@
 //! Deadlines of members and groups, in one ordered list.
 //!
-//! A heartbeat only moves its member's deadline; the list is touched when the listed moment comes, which is
-//! once per session time-out and not once per heartbeat.
+//! A heartbeat only moves its member's deadline. The list changes when the listed time arrives: once per session
+//! time-out, not once per heartbeat.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Timers come later than this only when the broker stood still.
+/// A timer is later than this only if the broker was stalled.
 const LATE_MS: u64 = 1_000;
-/// Most time given again; clients retry well within it.
+/// The longest extension after a stall. Clients retry well within it.
 const LONGEST_GRACE_MS: u64 = 30_000;
 
-/// Whose deadline it is.
+/// The owner of a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// Session of a member, or of a member id that was given out and not yet used: group, member id.
     Member(Arc<str>, Arc<str>),
     /// Join or sync phase of a group.
     Group(Arc<str>),
-    /// Next look at expired offsets.
+    /// The next search for expired offsets.
     ExpiryScan,
-    /// Next look at the topics of consumer groups.
+    /// The next check of the subscribed topics.
     Topics,
-    /// A deadline within this consumer group.
+    /// A deadline within this consumer group or share group.
     Epochs(Arc<str>, EpochTimer),
 }
 
@@ -43,7 +43,7 @@ pub(crate) enum MemberTimeout {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Deadline {
     at: Option<u64>,
-    /// Where the list has it; never after the deadline.
+    /// The time under which it is listed; never after the deadline.
     listed: Option<u64>,
 }
 
@@ -69,7 +69,7 @@ impl Timers {
         }
     }
 
-    /// The owner goes away: nothing of it stays in the list.
+    /// Removes the deadline of an owner that is dropped.
     pub fn forget(&mut self, deadline: Deadline, timer: Timer) {
         if let Some(listed) = deadline.listed {
             self.list.remove(&(listed, timer));
@@ -84,10 +84,10 @@ impl Timers {
         self.list.pop_first().map(|(_, timer)| timer)
     }
 
-    /// After [`Timers::pop`]: whether the deadline has really come. If it was moved, the list learns it now.
+    /// Call this after [`Timers::pop`]. Returns whether the deadline has arrived; one that was moved is listed again.
     ///
-    /// A deadline that is noticed late means that this broker stood still (a stopped process, a starved
-    /// machine): signs of life may wait to be read. The owner gets the time that was missed once more.
+    /// A deadline that is noticed late means that this broker was stalled, by a stopped process or an overloaded
+    /// machine. Heartbeats may be waiting to be read, so the deadline is extended by the missed time.
     pub fn has_expired(&mut self, deadline: &mut Deadline, now: u64, timer: impl FnOnce() -> Timer) -> bool {
         deadline.listed = None;
         let Some(at) = deadline.at else { return false };

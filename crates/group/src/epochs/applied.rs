@@ -1,4 +1,4 @@
-//! The members of consumer groups and share groups, as the log tells them. A change of a group's type is one entry.
+//! Applies the commands about the members of consumer groups and share groups. One entry changes a group's type.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

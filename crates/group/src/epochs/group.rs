@@ -153,8 +153,8 @@ impl EpochGroup {
         offered.iter().rev().copied().max_by_key(votes).unwrap_or(Assignor::Uniform)
     }
 
-    /// Whether the group takes offsets of these partitions from this claim. An earlier epoch is good for partitions
-    /// that the member has owned ever since (KIP-1251).
+    /// Whether the group accepts offsets of these partitions from this committer. An earlier epoch is valid for
+    /// partitions that the member has owned ever since (KIP-1251).
     pub fn check_commit(
         &self,
         committer: &Committer<'_>,
@@ -174,7 +174,7 @@ impl EpochGroup {
         self.check_epoch(member, committer.generation)
     }
 
-    /// Whether the member has had its present partitions in this epoch.
+    /// Checks that the member already had its current partitions in this epoch.
     pub fn check_epoch(&self, member: &EpochMember, epoch: i32) -> Result<(), Refusal> {
         let is_valid = (member.ownership.unchanged_since..=self.epoch_of(member)).contains(&epoch);
         if is_valid { Ok(()) } else { Err(member.stale_epoch()) }

@@ -9,14 +9,14 @@ const WAITING_INTERVAL_MS: usize = 250;
 const WAITING_RATE: usize = 4;
 /// Shortest heartbeat interval of any other member.
 const RESTING_INTERVAL_MS: usize = 1_000;
-/// In a busy cluster, heartbeats are asked for at multiples of this time. Waking a thread costs more than a heartbeat.
+/// In a busy cluster, heartbeats are scheduled at multiples of this time. Waking a thread costs more than a heartbeat.
 const GATHER_MS: u64 = 20;
 /// For this long after a new target, another one is likely.
 const UNSETTLED_MS: u64 = 10_000;
 
 impl Step<'_> {
-    /// A member hears of a change only in an answer, so the interval is as short as the load allows: at rest, one
-    /// heartbeat per millisecond over all groups.
+    /// A member learns of a change only from a response, so the interval is as short as the load allows. Stable groups
+    /// together send one heartbeat per millisecond.
     pub(crate) fn heartbeat_interval_ms(&self, group: &LiveEpochGroup, is_at_target: bool) -> i32 {
         let is_unsettled = group.assigned_at.is_some_and(|at| self.now.monotonic_ms < at + UNSETTLED_MS);
         let wanted = match () {

@@ -1,4 +1,5 @@
-//! One consumer group as its coordinator sees it: the group with all decisions so far, and what waits for the log.
+//! A consumer group or share group on its coordinator: its state with all decisions so far, and the decisions that wait
+//! for the log.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,20 +22,20 @@ pub(crate) struct LiveEpochGroup {
     pub id: Arc<str>,
     /// Ahead of the applied group by `in_flight` and `next`. Its revision is that of the applied group.
     pub state: EpochGroup,
-    /// Hashed, because a search among thousands of ids costs more than the rest of a heartbeat. No decision may depend on
-    /// their order.
+    /// A hash map, because a search among thousands of ids costs more than the rest of a heartbeat. No decision may
+    /// depend on their order.
     pub sessions: HashMap<Arc<str>, MemberSession>,
     pub patterns: Patterns,
     pub timings: GroupTimings,
     /// Index of the catalog that `timings` are from.
     pub timings_index: Option<u64>,
-    /// The decisions that are on their way through the log.
+    /// The decisions whose entry is in flight.
     pub in_flight: Option<Decisions>,
     /// The decisions since then. They become one entry.
     pub next: Option<Decisions>,
     /// Set once the group is to become a classic one: the requests that wait for that.
     pub converting: Option<Vec<(RequestId, Event)>>,
-    /// A proposal has failed and may still be applied. No member is told its partitions until a later one succeeds.
+    /// A proposal has failed and may still be applied. No member gets its partitions until a later one succeeds.
     pub has_uncertain_proposal: bool,
     /// The subscribed topics may differ from those of the target.
     pub must_check_topics: bool,
@@ -55,7 +56,7 @@ pub(crate) struct MemberSession {
     pub rebalance_deadline: Deadline,
     /// When the member was sent an assignment that it has not reported back.
     pub unacknowledged_since: Option<u64>,
-    /// The revision of the group at which the member was found to have its target, and to know it.
+    /// The group's revision at which the member had reached its target and acknowledged it.
     pub at_rest: Option<u64>,
 }
 
@@ -116,7 +117,7 @@ impl LiveEpochGroup {
         self.decisions();
     }
 
-    /// The command that makes the applied group what it is here.
+    /// The command that changes the applied group into this copy.
     pub fn difference(
         &self,
         applied: Option<&EpochGroup>,

@@ -143,7 +143,7 @@ impl Step<'_> {
         }
     }
 
-    /// A full session for every member: this coordinator does not know when they were last heard.
+    /// Gives every member a full session, because a new coordinator does not know the time of its last heartbeat.
     pub(crate) fn start_sessions(&mut self, group: &mut LiveEpochGroup) {
         self.refresh_timings(group);
         let members: Vec<_> = group.state.members().map(|(id, _)| Arc::clone(id)).collect();
@@ -197,14 +197,14 @@ impl Step<'_> {
         }
     }
 
-    /// The group is looked at again at this time at the latest.
+    /// Schedules the next check of the group for this time at the latest.
     pub(crate) fn wake_at(&mut self, group: &mut LiveEpochGroup, at: u64) {
         self.term
             .timers
             .set(&mut group.deadline, at, || Timer::Epochs(Arc::clone(&group.id), EpochTimer::Group));
     }
 
-    /// The group is about to be dropped.
+    /// Removes the timers of a group that is about to be dropped.
     pub(crate) fn stop_timers(&mut self, group: &mut LiveEpochGroup) {
         for (id, session) in std::mem::take(&mut group.sessions) {
             self.end_session(&group.id, &id, &session);

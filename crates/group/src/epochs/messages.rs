@@ -20,7 +20,7 @@ pub struct BareHeartbeat<'a> {
     pub group: &'a str,
     /// Member id.
     pub member_id: &'a str,
-    /// The last epoch that the member heard.
+    /// The last epoch that the member received.
     pub member_epoch: i32,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<&'a str>,
@@ -56,7 +56,7 @@ pub struct HeartbeatRefused {
 }
 
 impl Refusal {
-    /// This refusal of a heartbeat, with a text that says more.
+    /// This refusal of a heartbeat, with a more specific message.
     pub fn because(self, message: impl Into<String>) -> HeartbeatRefused {
         HeartbeatRefused { refusal: self, message: message.into() }
     }

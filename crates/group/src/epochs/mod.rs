@@ -1,5 +1,5 @@
-//! What groups have in common whose members send heartbeats with epochs: the coordinator computes a target assignment, and
-//! each member moves towards it. [`rules::EpochRules`] lists what each type of group decides by itself.
+//! The common part of all groups whose members send heartbeats with epochs. The coordinator computes a target
+//! assignment, and each member moves towards it. [`rules::EpochRules`] lists what each type of group decides by itself.
 
 pub(crate) mod applied;
 pub(crate) mod group;

@@ -43,13 +43,13 @@ impl Ownership {
         self.revoking.is_empty() && self.assigned.keys().eq(&self.target)
     }
 
-    /// Whether the member has partitions to give up; it may not have heard of it yet.
+    /// Whether the member has partitions to give up; it may not know that yet.
     pub fn must_revoke(&self) -> bool {
         !self.is_at_target()
             && (!self.revoking.is_empty() || self.assigned.keys().any(|it| !self.target.contains(it)))
     }
 
-    /// The next step, if the member can take one. `reported` are the partitions that it says it has.
+    /// The next step, if the member can take one. `reported` are the partitions that its heartbeat lists.
     pub fn reconciled(
         &self,
         reported: Option<&PartitionSet>,

@@ -1,4 +1,4 @@
-//! Heartbeats of members at rest: nearly all heartbeats of a large group. They only renew a session.
+//! Heartbeats of members whose assignment is stable: nearly all heartbeats of a large group. They only renew a session.
 
 use crate::coordinator::step::Step;
 use crate::coordinator::timers::MemberTimeout;
@@ -8,7 +8,7 @@ use crate::epochs::requests::EpochGroups;
 use crate::fence::MemberLookup;
 
 impl EpochGroups {
-    /// Returns the heartbeat interval if the group is as it was when this member last had nothing to hear.
+    /// Returns the heartbeat interval if the group has not changed since this member reached its target.
     pub fn renew(&mut self, step: &mut Step<'_>, heartbeat: BareHeartbeat<'_>) -> Option<i32> {
         let BareHeartbeat { group: id, member_id, member_epoch, instance_id } = heartbeat;
         let group = self.live.get_mut(id)?;

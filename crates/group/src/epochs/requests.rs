@@ -28,7 +28,7 @@ const TOPIC_CHECK_INTERVAL_MS: u64 = 250;
 /// Groups that are loaded or checked in one millisecond, so that clients are served in between.
 const GROUPS_PER_MS: u64 = 10;
 
-/// Consumer groups and share groups with members, or with decisions on the way.
+/// Consumer groups and share groups with members, or with decisions in flight.
 #[derive(Debug, Default)]
 pub(crate) struct EpochGroups {
     pub live: BTreeMap<Arc<str>, Box<LiveEpochGroup>>,
@@ -40,7 +40,7 @@ pub(crate) struct EpochGroups {
 }
 
 impl EpochGroups {
-    /// At the start of a term. Each group is loaded with its first request or within moments, a few at a time.
+    /// Schedules the loading of all groups at the start of a term, a few at a time. A request loads its group at once.
     pub fn new(step: &mut Step<'_>) -> Self {
         let groups = step
             .groups
@@ -55,19 +55,19 @@ impl EpochGroups {
         Self::default()
     }
 
-    /// Whether this is a consumer group, or is about to become one. One with members is live afterwards.
+    /// Loads the group if it has members. Returns whether it is a group with epochs, or is about to become one.
     pub fn load(&mut self, step: &mut Step<'_>, classic: &mut ClassicGroups, id: &str) -> bool {
         let Some(group) = self.open(step, classic, id) else { return false };
         self.settle(step, group);
         true
     }
 
-    /// Whether a consumer group of this id has members, or decisions on the way.
+    /// Whether a group with epochs has this id, and has members or decisions in flight.
     pub fn is_live(&self, id: &str) -> bool {
         self.live.contains_key(id)
     }
 
-    /// Handles a request about the members of a consumer group. Any other event is given back.
+    /// Handles a request about the members of a group with epochs. Returns any other event.
     pub fn take(&mut self, step: &mut Step<'_>, classic: &mut ClassicGroups, event: Event) -> Option<Event> {
         let (request, id) = match &event {
             Event::ConsumerHeartbeat(request, it) => (*request, &it.group),
@@ -117,7 +117,7 @@ impl EpochGroups {
         }
     }
 
-    /// The group's proposal has given it this revision, or has come to nothing.
+    /// Handles the outcome of the group's proposal: its new revision, or a refusal.
     pub fn decided(
         &mut self,
         step: &mut Step<'_>,
@@ -156,7 +156,7 @@ impl EpochGroups {
         self.reload(step, classic, group);
     }
 
-    /// The catalog is another one.
+    /// Schedules a check of the subscribed topics after the catalog has changed.
     pub fn catalog_changed(&mut self, step: &mut Step<'_>) {
         if self.live.is_empty() {
             self.topics_checked = None;
@@ -168,12 +168,12 @@ impl EpochGroups {
         }
     }
 
-    /// Lets each group check its topics soon. Most changes of metadata are about replicas, and end here.
+    /// Lets each group check its topics soon. Most changes of metadata are about replicas, and need no such check.
     pub fn check_topics(&mut self, step: &mut Step<'_>) {
         let (now, hash) = (step.now.monotonic_ms, TopicsHash::of_catalog(&*step.term.catalog));
         self.topics_deadline = Deadline::default();
         let has_changed = self.topics_checked.replace((now, hash)).is_none_or(|(_, before)| before != hash);
-        // A target from between the two searches may have a topic that is gone again.
+        // A target that was computed between two checks may contain a topic that is deleted by now.
         let is_recent = |at: u64| now <= at + 2 * TOPIC_CHECK_INTERVAL_MS;
         let due = self.live.values_mut().filter(|it| !it.must_check_topics);
         for (count, group) in (0..).zip(due.filter(|it| has_changed || it.assigned_at.is_some_and(is_recent)))
@@ -222,7 +222,7 @@ impl EpochGroups {
         Some(group)
     }
 
-    /// Drops the copy, and goes on with the group that the log has.
+    /// Drops the copy, and continues with the applied group.
     fn reload(&mut self, step: &mut Step<'_>, classic: &mut ClassicGroups, mut old: Box<LiveEpochGroup>) {
         step.stop_timers(&mut old);
         let Some(mut group) = self.open(step, classic, &old.id) else {
@@ -233,7 +233,7 @@ impl EpochGroups {
         self.settle(step, group);
     }
 
-    /// Does what is due, proposes what is decided, and puts the group back.
+    /// Makes the changes that are due, proposes the decisions, and puts the group back.
     fn settle(&mut self, step: &mut Step<'_>, mut group: Box<LiveEpochGroup>) {
         group.state.rules().before_proposal(step, &mut group);
         step.update_target(&mut group);

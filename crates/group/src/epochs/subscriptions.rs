@@ -1,4 +1,4 @@
-//! From the names and regular expressions that members subscribe to, to topics.
+//! Resolves the names and regular expressions of subscriptions to topics.
 //!
 //! The results are not stored. The group stores their hash, which tells whether its target is still right.
 

@@ -14,7 +14,7 @@ use crate::epochs::subscriptions::ResolvedSubscriptions;
 /// How long a new coordinator waits for the metadata that its predecessor had. After a forced recovery of the quorum
 /// that metadata never comes.
 const CATALOG_TIMEOUT_MS: u64 = 60_000;
-/// Interval between checks whether it has come.
+/// Interval between checks for that metadata.
 const CATALOG_RETRY_MS: u64 = 100;
 
 impl Step<'_> {

@@ -139,7 +139,7 @@ impl Membership {
         }
     }
 
-    /// Whether the group takes offsets of these partitions from this claim.
+    /// Whether the group accepts offsets of these partitions from this committer.
     pub fn check_commit(
         &self,
         committer: &Committer<'_>,

@@ -21,15 +21,15 @@ use crate::{GroupState, GroupType, stored};
 
 /// State of all groups, a function of the log alone.
 ///
-/// Reads do not lock and do not change anything. A read that a client must be able to rely on belongs
-/// behind a confirmation of leadership (ReadIndex): this value may be that of a leader that was replaced.
+/// Reads take no lock and change nothing. This may be the state of a deposed leader, so a read for a client must follow
+/// a confirmation of leadership (ReadIndex).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Groups {
     pub(crate) entries: BTreeMap<String, StoredGroup>,
     pub(crate) share_quorum: Option<stored::ShareQuorum>,
 }
 
-/// One group: a membership always, offsets perhaps.
+/// One group: its membership, and its offsets if it has any.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct StoredGroup {
     pub(crate) membership: Membership,
@@ -38,7 +38,7 @@ pub(crate) struct StoredGroup {
     pub(crate) pending: BTreeMap<(TopicId, i32, i64), PendingOffset>,
 }
 
-/// What applying a command came to.
+/// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// The change of membership took effect; the group now has this revision.
@@ -60,7 +60,7 @@ pub enum Answer {
     Noted,
     /// Whether the group was deleted.
     GroupDeleted(Result<(), Refusal>),
-    /// What expiry or a topic's deletion took away.
+    /// The numbers of items that expiry or a topic's deletion has removed.
     Removed {
         /// Committed offsets.
         offsets: u64,
@@ -78,8 +78,8 @@ impl StoredGroup {
 }
 
 impl Groups {
-    /// Applies the committed command at log position `index`, which grows from call to call. Cannot refuse:
-    /// what does not fit the state changes nothing, and the answer says so.
+    /// Applies the committed command at log position `index`, which grows from call to call. A command that does not
+    /// fit the state changes nothing, and the answer says so.
     pub fn apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Answer {
         match &command.0 {
             Kind::FormGeneration(it) => self.form_generation(index, it, changes),
@@ -101,7 +101,7 @@ impl Groups {
         }
     }
 
-    /// Number of groups, those with offsets only included.
+    /// The number of groups, including those that have only offsets.
     pub fn group_count(&self) -> usize {
         self.entries.len()
     }
@@ -167,7 +167,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Removes the group with all that is left of its offsets; how many those were.
+    /// Removes the group with its offsets, and returns their number.
     pub(crate) fn remove_entry(&mut self, group: &str, changes: &mut Changes) -> u64 {
         let Some(mut entry) = self.entries.remove(group) else { return 0 };
         entry.drop_all_pending(group, changes);

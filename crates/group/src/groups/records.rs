@@ -41,12 +41,12 @@ pub enum RestoreError {
         /// What is wrong with the value.
         source: NotWhole,
     },
-    /// So many groups have offsets and are not stored themselves.
+    /// This many groups have stored offsets but no record of their own.
     #[error("offsets of {0} groups without the groups")]
     OrphanedOffsets(usize),
 }
 
-/// What one part of the state is from now on.
+/// The new value of one part of the state.
 #[derive(Debug)]
 pub struct Record(Subject);
 
@@ -127,7 +127,7 @@ impl Replicated for Groups {
 }
 
 impl Groups {
-    /// The state whose stored pairs these are.
+    /// Restores the state from its stored pairs.
     ///
     /// # Errors
     /// If a pair cannot be read, or a group is missing that has offsets.

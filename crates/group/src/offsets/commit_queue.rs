@@ -1,11 +1,11 @@
 //! OffsetCommit: many requests in one entry of the log.
 //!
-//! A lone commit waits for nobody. While batches are on their way, the next one goes out when it carries as
-//! many commits as all of them together: so a few batches overlap the flush and the round trip of each other,
-//! and none is so small that its fixed cost counts.
+//! A single commit is proposed at once. While batches are in flight, the next one is proposed when it has as many
+//! commits as all of them together. So a few batches overlap their flushes and round trips, and none is so small that
+//! its fixed cost matters.
 //!
-//! Each member's commits are applied in the order of their arrival: batches are proposed in order, the log keeps
-//! it, and one that is lost with its term takes those behind it along. The order also holds when a client gives
+//! Each member's commits are applied in the order of their arrival. Batches are proposed in order, and the log keeps
+//! that order. If a batch is lost with its term, all later ones are lost too. The order also holds when a client gives
 //! up and retries on another connection, because both attempts pass this queue.
 
 use std::collections::VecDeque;
@@ -40,12 +40,12 @@ struct Queued {
     bytes: usize,
 }
 
-/// Who waits for the outcome on one item.
+/// The request that waits for the result of one item.
 #[derive(Debug)]
 struct Commit {
     request: RequestId,
     knows_group_id_not_found: bool,
-    /// Per offset of the request: refused already, or as the item fares.
+    /// One entry for each offset of the request: its refusal, or `None` if it gets the result of the item.
     refused: Vec<Option<Refusal>>,
 }
 
@@ -91,7 +91,7 @@ impl CommitQueue {
         }
     }
 
-    /// Proposes all that is queued: something else is about to be proposed that must not overtake it.
+    /// Proposes all queued commits, so that the next proposal does not overtake them.
     pub fn flush(&mut self, step: &mut Step<'_>) {
         while !self.queued.is_empty() {
             self.propose_batch(step);
@@ -139,7 +139,7 @@ impl CommitQueue {
         }
     }
 
-    /// The batch came to nothing, or nobody knows.
+    /// The batch has failed, or its outcome is unknown.
     pub fn failed(&mut self, step: &mut Step<'_>, batch: Batch, refusal: Refusal) {
         self.finish_batch(&batch);
         for commit in batch.0 {
@@ -201,7 +201,7 @@ impl Commit {
     }
 }
 
-/// Clients that do not know GROUP_ID_NOT_FOUND here get what they know.
+/// Older clients get ILLEGAL_GENERATION instead of GROUP_ID_NOT_FOUND.
 fn translate(refusal: Refusal, knows_group_id_not_found: bool) -> Refusal {
     match refusal {
         Refusal::GroupIdNotFound if !knows_group_id_not_found => Refusal::IllegalGeneration,
@@ -237,7 +237,8 @@ fn to_item(
     (Commit { request, knows_group_id_not_found, refused }, item)
 }
 
-/// Longer than so many UTF-16 units; bytes are the upper bound, so most texts are not walked.
+/// Whether the text has more than `most` UTF-16 units. Its length in bytes is an upper bound, so most texts are not
+/// decoded.
 pub(crate) fn is_longer(text: &str, most: usize) -> bool {
     text.len() > most && text.encode_utf16().count() > most
 }

@@ -1,4 +1,4 @@
-//! Committed offsets: written under a fence, read, deleted.
+//! Writes, reads and deletes committed offsets. A commit is fenced when it is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::topic::TopicId;
 pub struct Committed {
     /// Next offset to read.
     pub offset: i64,
-    /// Leader epoch as committed; -1 if the client did not say (KIP-320).
+    /// Leader epoch as committed; -1 if the client sent none (KIP-320).
     pub leader_epoch: i32,
     /// Unchanged, as committed.
     pub metadata: String,
@@ -131,7 +131,7 @@ impl Groups {
             instance_id: item.instance_id.as_deref(),
             generation: item.generation,
         };
-        // What was valid when it was proposed may not be any more.
+        // The commit may have become invalid since it was proposed.
         if !is_on(Bug::FenceCommitOnlyWhenProposed) {
             entry
                 .membership

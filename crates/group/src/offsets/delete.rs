@@ -14,7 +14,7 @@ use crate::topic::TopicId;
 use crate::{CONSUMER_PROTOCOL_TYPE, stored};
 
 impl Step<'_> {
-    /// OffsetDelete: spares what the members consume.
+    /// OffsetDelete. It keeps the offsets of topics to which members subscribe.
     pub fn delete_offsets(
         &mut self,
         group: Option<&LiveClassicGroup>,
@@ -56,7 +56,7 @@ impl Step<'_> {
                 return Err(Refusal::NonEmptyGroup);
             }
             if group.revision == 0 {
-                // Its first generation is still to come.
+                // The group has not formed its first generation yet.
                 return Ok(Subscription::Unknown);
             }
         }
@@ -67,7 +67,7 @@ impl Step<'_> {
         }
     }
 
-    /// The log has decided on the partitions that were left to it.
+    /// Merges the results from the log with those that were known before.
     pub fn offsets_deleted(
         &mut self,
         request: RequestId,

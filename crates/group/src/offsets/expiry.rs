@@ -1,4 +1,4 @@
-//! Which offsets nobody needs any more, by the time in the log entry and the applied state alone.
+//! Decides which offsets have expired, only from the applied state and the time in the log entry.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -60,13 +60,13 @@ impl Subscription {
 }
 
 impl Groups {
-    /// Whether expiry would take anything from the group now. Cheaper than proposing to find out.
+    /// Whether expiry would remove anything from the group now. The check saves a proposal.
     pub(crate) fn has_expired(&self, group: &str, now_ms: i64, retention_ms: i64) -> bool {
         let Some(entry) = self.entries.get(group) else { return false };
         entry.is_unused() || !entry.expired(now_ms, retention_ms).is_empty()
     }
 
-    /// Whether anything was written at `unix_ms` or later, by the clock of whoever coordinated then.
+    /// Whether anything was written at `unix_ms` or later, by the clock of the coordinator of that time.
     pub(crate) fn has_changed_since(&self, unix_ms: i64) -> bool {
         let is_newer = |entry: &StoredGroup| {
             let mut offsets = entry.offsets.values().flat_map(|topic| topic.partitions.values());

@@ -12,18 +12,17 @@ use crate::groups::Groups;
 use crate::stored;
 use crate::stored::command::Kind;
 
-/// Groups looked at in one step; the next slice follows in a later one, so that clients are served in
-/// between.
+/// Groups that are checked in one step. The next ones follow in a later step, so that clients are served in between.
 const GROUPS_PER_SLICE: usize = 1_000;
 
-/// Offsets looked at in one step, at least those of one group.
+/// Offsets that are checked in one step. A step checks at least one group.
 const OFFSETS_PER_SLICE: usize = 20_000;
 
-/// A wall clock that is further ahead than this of all that is known may be wrong. Nothing expires for as long again,
-/// so that somebody can set it right before offsets are gone.
+/// A wall clock that is this far ahead of all known times may be wrong. Expiry then pauses for the same time, so that
+/// an operator can correct the clock before offsets are deleted.
 const MAX_CLOCK_JUMP_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// The periodic look for offsets that nobody needs any more.
+/// The state of the search, which checks a slice of the groups in each step.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryScan {
     deadline: Deadline,
@@ -35,15 +34,15 @@ pub(crate) struct ExpiryScan {
 }
 
 impl ExpiryScan {
-    /// Sets the first round of a term. This broker's clock may be another than the one that wrote the commit times; after
-    /// a day without any change it is doubted in vain.
+    /// Schedules the first round of a term. Another broker's clock may have written the commit times, so this one is
+    /// compared with them. After a day without any change a correct clock is suspected too.
     pub fn begin(&mut self, now: Now, groups: &Groups, term: &mut TermState) {
         let newest_by_a_right_clock = now.unix_ms.saturating_sub(MAX_CLOCK_JUMP_MS as i64);
         let is_suspect = groups.group_count() > 0 && !groups.has_changed_since(newest_by_a_right_clock);
         self.schedule(now, is_suspect, term);
     }
 
-    /// Whether nothing expires for now, as the wall clock may be wrong.
+    /// Whether expiry is suspended, because the wall clock may be wrong.
     pub fn is_clock_suspect(&self) -> bool {
         self.is_clock_suspect
     }
@@ -62,7 +61,7 @@ impl ExpiryScan {
         term.timers.set(&mut self.deadline, now.monotonic_ms.saturating_add(pause), || Timer::ExpiryScan);
     }
 
-    /// The timer came up: looks at one slice of the groups.
+    /// Checks the next slice of the groups.
     pub fn on_timer(&mut self, step: &mut Step<'_>, live: &mut ClassicGroups, epochs: &mut EpochGroups) {
         let now = step.now.monotonic_ms;
         if !step.term.timers.has_expired(&mut self.deadline, now, || Timer::ExpiryScan) {
@@ -106,7 +105,7 @@ impl ExpiryScan {
     }
 }
 
-/// In no rebalance, and nobody about to join.
+/// Whether the group is stable and has no proposal in flight.
 fn is_at_rest(group: &LiveClassicGroup) -> bool {
     group.state == ClassicState::Stable && group.in_flight.is_none()
 }

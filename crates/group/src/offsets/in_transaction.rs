@@ -1,8 +1,8 @@
 //! TxnOffsetCommit: offsets that count only if a transaction commits.
 //!
-//! It does not pass the [`Coordinator`](crate::Coordinator): nothing about it waits, and a member's session is not
-//! extended by it. Its command is proposed together with the transaction's half, as one entry, and fenced when that
-//! is applied.
+//! It does not pass the [`Coordinator`](crate::Coordinator), because it never waits and does not extend a member's
+//! session. Its command is proposed in one entry with the transaction's command, and is fenced when that entry is
+//! applied.
 
 use crate::command::Command;
 use crate::offsets::commit_queue::is_longer;
@@ -16,7 +16,7 @@ use crate::stored::command::Kind;
 pub struct CommitInTransaction {
     /// Group id; may be empty.
     pub group: String,
-    /// Empty before v3 and where the client is no member: then nobody is fenced.
+    /// Empty before v3, and if the client is not a member. The commit is not fenced then.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -31,8 +31,8 @@ pub struct CommitInTransaction {
 }
 
 impl Command {
-    /// The command, and a outcome per offset on what can be told before: one whose metadata has more than
-    /// `max_offset_metadata` UTF-16 units is left out. The others fare as the command does.
+    /// Returns the command and a preliminary result for each offset. An offset whose metadata has more than
+    /// `max_offset_metadata` UTF-16 units is refused and left out. The others get the result of the command.
     pub fn commit_in_transaction(
         commit: CommitInTransaction,
         leader_time_ms: i64,

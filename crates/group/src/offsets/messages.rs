@@ -32,7 +32,7 @@ pub struct OffsetToCommit {
     pub partition: i32,
     /// Next offset to read.
     pub offset: i64,
-    /// Leader epoch of the record before it; -1 if not told.
+    /// Leader epoch of the record before it; -1 if the client sent none.
     pub leader_epoch: i32,
     /// Comes back unchanged; empty for null.
     pub metadata: String,

@@ -1,7 +1,7 @@
 //! Committed offsets as Kafka keeps them: records of the topic `__consumer_offsets`.
 //!
-//! Programs that watch consumer groups read this topic. Here is what its records look like, in which partition a group
-//! belongs, and which records a partition lacks; the broker that leads the partition appends them.
+//! Programs that watch consumer groups read this topic. This file defines its records, the partition of each group, and
+//! the records that a partition lacks; the broker that leads the partition appends them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -22,7 +22,7 @@ pub struct OffsetRecord {
     pub value: Option<Vec<u8>>,
 }
 
-/// What one partition of the topic says: the newest value of each key.
+/// The content of one partition of the topic: the newest value of each key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OffsetRecords(BTreeMap<Vec<u8>, Vec<u8>>);
 
@@ -35,7 +35,7 @@ impl OffsetRecords {
         };
     }
 
-    /// The records that the partition lacks to say of `group` what is committed.
+    /// The records that the partition needs to show the committed offsets of `group`.
     pub fn missing(&self, groups: &Groups, group: &str) -> Vec<OffsetRecord> {
         let Some(prefix) = group_key(group) else { return Vec::new() };
         let mut committed: BTreeMap<Vec<u8>, &Committed> = BTreeMap::new();
@@ -70,7 +70,7 @@ impl OffsetRecords {
     }
 }
 
-/// The partition in which `group` belongs, of so many.
+/// The partition of `group` in a topic with this number of partitions.
 pub fn offsets_partition(group: &str, partitions: i32) -> i32 {
     java_hash(group).checked_abs().unwrap_or(0) % partitions.max(1)
 }

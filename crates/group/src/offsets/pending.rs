@@ -1,8 +1,7 @@
 //! Offsets of open transactions: committed, not visible, until the transaction is decided.
 //!
-//! Of the offsets for one partition the one that was committed last counts, in the order of the log, not of the
-//! decisions: so an offset that becomes visible takes the older pending ones with it, whatever becomes of their
-//! transactions.
+//! Of several offsets for one partition, the one that is last in the log counts, whichever transaction ends first. So
+//! when an offset becomes visible, older pending offsets are dropped, however their transactions end.
 
 use std::ops::RangeInclusive;
 
@@ -90,8 +89,8 @@ impl Groups {
         Ok(())
     }
 
-    /// The transaction of this producer is decided, in the entry that is being applied: what it committed in these
-    /// groups becomes visible, or is dropped. What another epoch of the producer left is dropped in any case (T12).
+    /// Ends this producer's transaction, within the entry that is being applied. Its offsets in these groups become
+    /// visible or are dropped. Offsets from another epoch of the producer are always dropped.
     pub fn settle<'a>(
         &mut self,
         groups: impl IntoIterator<Item = &'a str>,

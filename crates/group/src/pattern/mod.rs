@@ -18,7 +18,7 @@ pub struct TopicPattern {
     compiled: Regex,
 }
 
-/// Why a text is no [`TopicPattern`].
+/// Why a text is not a [`TopicPattern`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPattern {
     /// RE2 refuses it.

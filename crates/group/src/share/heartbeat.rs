@@ -1,5 +1,5 @@
-//! ShareGroupHeartbeat: a member joins, changes its subscription, stays alive, or leaves. It gives nothing up, so it has its
-//! target with the next answer.
+//! ShareGroupHeartbeat: a member joins, changes its subscription, stays alive, or leaves. It revokes no partition, so
+//! it gets its target in the next response.
 
 use crate::GroupType;
 use crate::classic::requests::ClassicGroups;

@@ -12,7 +12,7 @@ pub struct ShareHeartbeat {
     pub group: String,
     /// Chosen by the client.
     pub member_id: String,
-    /// The last one that the member heard, [`JOIN_EPOCH`] or [`LEAVE_EPOCH`].
+    /// The member's last epoch, [`JOIN_EPOCH`] or [`LEAVE_EPOCH`].
     pub member_epoch: i32,
     /// `client.rack`.
     pub rack_id: Option<String>,
@@ -43,7 +43,7 @@ impl ShareHeartbeat {
         Err(Refusal::InvalidRequest.because(fault))
     }
 
-    /// What the member is after this heartbeat; `None` if it is as `before`.
+    /// The member's profile after this heartbeat; `None` if it equals `before`.
     pub(crate) fn profile(&self, before: &MemberProfile) -> Option<MemberProfile> {
         if self.topics.is_none() && self.rack_id.is_none() {
             return None;

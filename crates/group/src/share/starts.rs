@@ -1,4 +1,4 @@
-//! Where share groups start in their topics, as the log tells it.
+//! The start offsets of share groups, and the formation of the Raft group `share`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::stored;
 use crate::stored::command::Kind;
 use crate::topic::TopicId;
 
-/// How far the Raft group `share` is with its formation.
+/// The progress of forming the Raft group `share`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareQuorum {
     /// No share group has had a topic yet.
@@ -47,7 +47,7 @@ impl Groups {
         self.entries.get(group)?.share_group()?.topics.get(&topic_id)?.start(partition)
     }
 
-    /// How far the Raft group `share` is with its formation.
+    /// The progress of forming the Raft group `share`.
     pub fn share_quorum(&self) -> ShareQuorum {
         match &self.share_quorum {
             Some(it) if it.is_formed => ShareQuorum::Formed,

@@ -91,7 +91,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
     }
 }
 
-/// Waits until there are enough brokers; else why there were not.
+/// Waits until there are enough brokers. The error says why there were not.
 async fn ready(bootstrap: &str, expected: usize, options: &ClientOptions) -> Result<(), String> {
     let (began, timeout) = (Instant::now(), options.deadline);
     loop {

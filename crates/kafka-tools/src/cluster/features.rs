@@ -178,7 +178,7 @@ impl Arguments {
 }
 
 impl Levels {
-    /// The levels that are asked for; of a whole release those that `counts` lets through.
+    /// The requested levels. For a whole release, only those that pass `counts`.
     fn wanted(&self, counts: impl Fn(&Feature) -> bool) -> Result<BTreeMap<String, i16>, Exception> {
         match &self.release_version {
             Some(release) => {
@@ -223,7 +223,7 @@ fn check_release(release: &str) -> Result<(), Exception> {
     }
 }
 
-/// A level as people read it: that of the metadata is a release.
+/// A level as it is printed. A level of `metadata.version` is printed as a release.
 fn level(feature: &str, level: i16) -> String {
     let known =
         SUPPORTED.iter().any(|it| feature == METADATA_VERSION && it.name == feature && it.max == level);

@@ -37,7 +37,7 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// Ways to say which partitions are meant.
+/// The flags that select partitions.
 const CHOICES: &[&str] = &["topic", "all-topic-partitions", "path-to-json-file"];
 
 /// Runs the tool.
@@ -122,7 +122,7 @@ fn election(options: &Options) -> Result<(Election, &'static str), Refusal> {
     }
 }
 
-/// The partitions that are meant; `None` for all.
+/// The selected partitions; `None` for all.
 fn partitions(options: &Options) -> Result<Option<Vec<TopicPartition>>, Refusal> {
     if let (Some(topic), Some(partition)) = (options.value("topic")?, options.number("partition")?) {
         return Ok(Some(vec![TopicPartition::new(topic, partition)]));

@@ -46,7 +46,7 @@ const FLAGS: &[Flag] = &[
 const SPEC: Spec =
     Spec { intro: "This tool helps to move topic partitions between replicas.", flags: FLAGS, throw };
 
-/// What the tool does, each with the options it needs and those it takes beside.
+/// The actions of the tool, each with its required and its optional flags.
 const ACTIONS: &[(&str, &[&str], &[&str])] = &[
     ("generate", &["topics-to-move-json-file", "broker-list"], &["disable-rack-aware"]),
     (
@@ -76,7 +76,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
 /// Apache's tool prints everything on standard output.
 fn throw(exception: &Exception, when: When) -> ExitCode {
     let mut out = output::stdout();
-    // Whoever closed standard output does not want to know.
+    // A closed standard output is not an error here.
     let _ = match when {
         When::Parsing => {
             complain!("{exception}");
@@ -309,7 +309,7 @@ async fn generate(client: &Client, options: &Options, topics: Vec<String>) -> Re
     Ok(out.flush()?)
 }
 
-/// Brokers so that neighbours are in different racks, as far as there are enough of them.
+/// Orders the brokers so that neighbours are in different racks, as far as possible.
 fn alternating(brokers: &[(i32, Option<&str>)]) -> Vec<i32> {
     let mut racks: BTreeMap<Option<&str>, Vec<i32>> = BTreeMap::new();
     brokers.iter().for_each(|(id, rack)| racks.entry(*rack).or_default().push(*id));
@@ -317,7 +317,7 @@ fn alternating(brokers: &[(i32, Option<&str>)]) -> Vec<i32> {
     (0..longest).flat_map(|at| racks.values().filter_map(move |ids| ids.get(at).copied())).collect()
 }
 
-/// Leaders in turn, followers behind them in the order of the brokers.
+/// Assigns leaders round-robin. The followers are the next brokers in order.
 fn propose(current: &Assignment, brokers: &[i32]) -> Result<Assignment, Refusal> {
     let propose = |(at, (partition, replicas)): (usize, (&TopicPartition, &Vec<i32>))| {
         if replicas.len() > brokers.len() {
@@ -363,7 +363,7 @@ async fn existing_of(client: &Client, names: &[String]) -> Result<Assignment, Re
         .collect())
 }
 
-/// Where the replicas are now. A broker that does not answer leaves its directories open.
+/// The current directories of the replicas. Those of a broker that does not answer stay unspecified.
 async fn dirs_of(client: &Client, assignment: &Assignment) -> file::Dirs {
     let brokers: BTreeSet<i32> = assignment.values().flatten().copied().collect();
     let mut dirs = file::Dirs::new();

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::common::exception::Exception;
 use crate::common::options::Refusal;
 
-/// Where a replica lies if nobody says.
+/// The directory of a replica for which none is specified.
 const ANY_DIR: &str = "any";
 
 /// Replicas of partitions.
@@ -60,8 +60,8 @@ fn check_version(version: i32) -> Result<(), Refusal> {
     if version == 1 { Ok(()) } else { Err(invalid(format!("Not supported version field value {version}"))) }
 }
 
-/// The assignment in what `--generate` and `--execute` print, which people save as it is: the last line of JSON, that is the
-/// proposal, or the assignment to go back to.
+/// Extracts the assignment from the saved output of `--generate` or `--execute`. It is the last line of JSON: the
+/// proposal, or the assignment to roll back to.
 fn json(text: &str) -> &str {
     match text.trim_start().starts_with('{') {
         true => text,

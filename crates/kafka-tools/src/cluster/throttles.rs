@@ -1,7 +1,7 @@
 //! Throttles of replicas that `kafka-reassign-partitions` moves: rates of brokers, and which replicas they are for.
 //!
-//! A broker's rates can be changed at that broker alone. One that is down is left out, so that its replicas can be moved away
-//! under a throttle; whatever fails, the others are still seen to.
+//! A broker's rates can be changed only at that broker. A broker that is down is left out, so that its replicas can be
+//! moved away under a throttle. After a failure the other brokers are still changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -20,7 +20,7 @@ const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// Sets `rate` bytes a second for what moves: those under way, and those `wanted` instead of `current`.
+/// Throttles to `rate` bytes a second the reassignments under way, and those from `current` to `wanted`.
 pub async fn set(
     client: &Client,
     moves: &Moves,
@@ -30,7 +30,7 @@ pub async fn set(
     out: &mut impl Write,
 ) -> Result<(), Refusal> {
     let mut brokers = BTreeSet::new();
-    // By topic: `partition:broker` of those copied from, and of those copied to.
+    // By topic: `partition:broker` of the sources, and of the destinations.
     let mut replicas: BTreeMap<&str, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
     for at in wanted.keys().chain(moves.keys()) {
         let sources: Vec<i32> = match moves.get(at) {
@@ -94,7 +94,7 @@ pub async fn clear(client: &Client, wanted: &Assignment, out: &mut impl Write) -
     alter(client, topics.into_iter().map(of_topic).collect(), &live, &unset(&rates)).await
 }
 
-/// Those that are alive, and those that are not: fenced, or not registered.
+/// Splits the brokers into live ones and the others, which are fenced or not registered.
 fn by_life(brokers: BTreeSet<i32>, members: &[Broker]) -> (Vec<i32>, Vec<i32>) {
     brokers.into_iter().partition(|id| members.iter().any(|it| it.id == *id && !it.fenced))
 }
@@ -103,7 +103,8 @@ fn named(brokers: &[i32]) -> String {
     format!("broker{} {}", if brokers.len() == 1 { "" } else { "s" }, joined(brokers))
 }
 
-/// Changes topics and brokers, each on its own. Topics come first: a broker that has just died takes its time to fail.
+/// Changes topics and brokers, each on its own. Topics come first: a broker that has just died fails only after a
+/// time-out.
 async fn alter(
     client: &Client,
     topics: Vec<(String, Vec<Change>)>,

@@ -8,13 +8,13 @@ use milena_wire::metadata::{MetadataRequest, MetadataRequestTopic};
 
 use super::java;
 
-/// Longest pause between two questions.
+/// Longest pause between two requests.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits until the topic is there, at most `patience`; each question lets a broker with
-/// `auto.create.topics.enable` create it. Whether it is there.
+/// Waits up to `timeout` for the topic, and returns whether it exists. Each request lets a broker with
+/// `auto.create.topics.enable` create it.
 ///
-/// `who` is the client as Kafka's log names it, such as `[Producer clientId=console-producer]`.
+/// `client_name` is the client as Kafka's log names it, such as `[Producer clientId=console-producer]`.
 pub async fn await_topic(
     client: &Client,
     topic: &str,

@@ -8,7 +8,7 @@ use milena_wire::ErrorCode;
 /// Package of the exceptions that error codes stand for.
 const ERRORS: &str = "org.apache.kafka.common.errors";
 
-/// What tools throw when the message alone says it all.
+/// The class of exceptions that tools print as their message alone.
 const TERSE: &str = "org.apache.kafka.tools.TerseException";
 
 /// An exception: its class and its message.
@@ -49,7 +49,7 @@ impl Exception {
         Exception::new("org.apache.kafka.common.KafkaException", message)
     }
 
-    /// What Kafka's Java client throws for an error code, with the broker's words if it sent some.
+    /// What Kafka's Java client throws for an error code, with the broker's message if it sent one.
     pub fn of_code(code: i16, message: Option<&str>) -> Self {
         let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         Exception::kafka(&class_of(known), message.unwrap_or_else(|| message_of(known)))
@@ -156,7 +156,7 @@ impl fmt::Display for Exception {
     }
 }
 
-/// The class of a code: its name in camel case, but for these.
+/// The class of a code: its name in camel case, with these exceptions.
 fn class_of(code: ErrorCode) -> String {
     let special = match code {
         ErrorCode::UnknownServerError => "UnknownServerException",
@@ -196,7 +196,7 @@ fn capitalized(word: &str) -> String {
     first.to_owned() + &rest.to_lowercase()
 }
 
-/// Java's words for a code that came without any from the broker, where tools print them.
+/// Java's message for an error code that came without a message, for the codes whose message tools print.
 fn message_of(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownServerError => {

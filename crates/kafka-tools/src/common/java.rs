@@ -14,7 +14,7 @@ use super::exception::Exception;
 /// Prints a log line on standard error, in the form that Apache's `tools-log4j2.yaml` gives it.
 pub fn log(level: &str, message: &str, logger: &str) {
     let now = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S,%3f").to_string();
-    // When standard error is gone there is nobody left to tell.
+    // If standard error is closed, the failure cannot be reported.
     let _ = writeln!(io::stderr(), "[{now}] {level} {message} ({logger})");
 }
 
@@ -59,8 +59,8 @@ pub fn key_values<'a>(arguments: impl IntoIterator<Item = &'a str>) -> BTreeMap<
     arguments.into_iter().map(split).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-/// Reads a duration as `java.time.Duration.parse` does: `PnDTnHnMn.nS`, a day having 24 hours. The whole and each number
-/// may have a sign; letters may be small.
+/// Reads a duration as `java.time.Duration.parse` does: `PnDTnHnMn.nS`, a day having 24 hours. The whole and each
+/// number may have a sign; letters may be lower-case.
 pub fn parse_duration(text: &str) -> Option<SignedDuration> {
     static FORM: LazyLock<Regex> = LazyLock::new(|| {
         let date = "(?:([-+]?[0-9]+)D)?";
@@ -69,7 +69,7 @@ pub fn parse_duration(text: &str) -> Option<SignedDuration> {
     });
     let parts = FORM.captures(text)?;
     let part = |group: usize| parts.get(group).map(|part| part.as_str());
-    // A `P` or a `T` stands before something.
+    // A `P` or a `T` must be followed by something.
     if text.ends_with(['P', 'p', 'T', 't']) {
         return None;
     }

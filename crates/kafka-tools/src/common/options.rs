@@ -1,4 +1,4 @@
-//! Flags as Apache's tools take them, and the sentences they refuse them with.
+//! Parses flags as Apache's tools do, with their error messages.
 //!
 //! `--name value`, `--name=value` and `-name value` are the same. A required argument is taken as it
 //! comes, an optional one only if it does not look like an option. Words that belong to no option are
@@ -52,14 +52,14 @@ const COMMON: &[Flag] = &[
     switch("version", "Print the version of Kafka whose behaviour this tool has."),
 ];
 
-/// What a command line cannot be run for.
+/// Why a tool ends without success.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
     /// Printed with the list of options.
     Usage(String),
     /// What Apache's tool throws.
     Exception(Exception),
-    /// Nobody reads the output any more: end quietly.
+    /// The reader of the output has closed it: end quietly.
     BrokenPipe,
     /// A signal of this number ended the tool.
     Signal(u8),

@@ -9,7 +9,7 @@ use milena_records::Compression;
 use super::exception::Exception;
 use super::java;
 
-/// The options that `properties` stand for; names that mean nothing here are passed over, as Kafka's producer does.
+/// The options that `properties` stand for; unknown names are ignored, as Kafka's producer does.
 ///
 /// # Errors
 /// `ConfigException` for a value that its property cannot have.

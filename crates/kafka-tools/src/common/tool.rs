@@ -36,7 +36,7 @@ pub enum When {
     Running,
 }
 
-/// Runs a tool: `check` refuses what its flags cannot mean, `work` does the rest.
+/// Runs a tool: `check` refuses invalid combinations of flags, and `work` does the rest.
 pub fn run<F>(
     spec: &Spec,
     arguments: &[String],
@@ -81,10 +81,10 @@ pub fn usage(spec: &Spec, message: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// The arguments of a tool whose parser has sub-commands; else how to exit, with help or a refusal printed.
+/// Parses the arguments of a tool with sub-commands. The error is the exit code, after help or a refusal was printed.
 pub fn parse<T: clap::Parser>(name: &str, arguments: &[String]) -> Result<T, ExitCode> {
     T::try_parse_from(std::iter::once(name).chain(arguments.iter().map(String::as_str))).map_err(|refusal| {
-        // Printing fails only where nobody reads.
+        // Printing fails only if the output is closed.
         let _ = refusal.print();
         if refusal.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     })
@@ -102,14 +102,14 @@ pub fn end(outcome: Result<impl Termination, Refusal>, throw: impl FnOnce(&Excep
     ExitCode::FAILURE
 }
 
-/// As shells count, and Java does.
+/// The exit code after a signal, as shells and Java compute it.
 fn by_signal(number: u8) -> ExitCode {
     ExitCode::from(128 + number)
 }
 
 fn print_version() -> ExitCode {
     use std::io::Write;
-    // Whoever closed standard output does not want to know.
+    // A closed standard output is not an error here.
     let _ = writeln!(std::io::stdout(), "{KAFKA_VERSION}");
     ExitCode::SUCCESS
 }
@@ -122,7 +122,7 @@ pub async fn connect(options: &Options, client_id: &str, call: &str) -> Result<C
         Some(path) => java::load_properties(path)?,
         None => Default::default(),
     };
-    // The older name still stands in many scripts; most tools refuse it before they come here.
+    // Many scripts still use the older name. Most tools refuse it before this point.
     let bootstrap = options.value("bootstrap-server")?.or(options.value("broker-list")?);
     let bootstrap = bootstrap.unwrap_or_default().to_owned();
     connect_to(&bootstrap, &properties, client_id, call).await

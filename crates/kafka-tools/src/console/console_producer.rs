@@ -94,7 +94,7 @@ fn check(options: &Options) -> Result<(), Refusal> {
     }
     for (new, old, _) in [RENAMED[1], RENAMED[0], RENAMED[2]] {
         if options.has(old) {
-            // Whoever closed standard output does not want to know.
+            // A closed standard output is not an error here.
             let _ = io::Write::write_all(
                 &mut io::stdout(),
                 format!("Warning: --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n")
@@ -119,7 +119,7 @@ fn either<'a>(options: &'a Options, new: &'a str, old: &'a str) -> impl Iterator
     options.values(new).chain(options.values(old))
 }
 
-/// The bootstrap address; the old name still stands in many tutorials.
+/// The bootstrap address; many tutorials still use the old name.
 fn bootstrap(options: &Options) -> Result<&str, Exception> {
     Ok(options.value("bootstrap-server")?.or(options.value("broker-list")?).unwrap_or_default())
 }
@@ -173,7 +173,7 @@ async fn work(options: Options) -> Result<(), Refusal> {
     let prompt = (io::stdin().is_terminal() && io::stdout().is_terminal()).then_some(">");
     let read =
         send_lines(&mut sending, &reader, &mut target, options.has("sync"), Lines::of_stdin(prompt)).await;
-    // What was read before a bad line is sent all the same.
+    // The records before a bad line are still sent.
     let flushed = sending.flush().await;
     report(&mut sending, topic);
     read?;

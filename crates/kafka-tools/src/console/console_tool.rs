@@ -106,7 +106,7 @@ impl ConsoleTool {
         outcome
     }
 
-    /// What Apache's tool says and how it ends; a time-out and a failed read are not failures to it.
+    /// Prints the closing lines of Apache's tool. It treats neither a time-out nor a failed read as a failure.
     fn conclude(&self, stopped: Stopped) -> Result<(), Refusal> {
         let exception = match stopped {
             Stopped::Done => return Ok(()),

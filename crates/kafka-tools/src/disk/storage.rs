@@ -1,5 +1,5 @@
-//! `kafka-storage`: ids for clusters, and data directories formatted before the first start. A broker needs neither, it
-//! formats its directory by itself; quickstarts and scripts call the tool all the same.
+//! `kafka-storage`: ids for clusters, and data directories formatted before the first start. A broker needs neither,
+//! because it formats its directory itself, but quickstarts and scripts still call the tool.
 
 use std::io::Write;
 use std::path::Path;
@@ -173,7 +173,7 @@ fn unusable(error: &FormatError) -> Exception {
     Exception::new("java.io.UncheckedIOException", error.to_string())
 }
 
-/// The voters with whom the cluster is to begin; `None` if they follow from the settings.
+/// The first voters of the cluster; `None` if they follow from the settings.
 fn voters(args: &FormatArgs, config: &BrokerConfig) -> Result<Option<Vec<FirstVoter>>, Refusal> {
     let is_dynamic = args.standalone || args.initial_controllers.is_some();
     if !config.quorum().voters.is_empty() {

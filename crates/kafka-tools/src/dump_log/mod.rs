@@ -113,7 +113,7 @@ async fn work(options: Options) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What does not fit together, by its heading; told at the end.
+/// The inconsistencies that were found, by heading. They are printed at the end.
 type Complaints = BTreeMap<String, Vec<String>>;
 
 /// How a key or value is shown.

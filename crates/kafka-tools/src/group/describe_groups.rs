@@ -36,7 +36,7 @@ pub async fn run(options: &Options, client: &Client, ids: &[String]) -> Result<(
     Ok(())
 }
 
-/// Says in which state the group is; true if there is something to print of it.
+/// Prints the state of the group. Returns whether it has anything more to print.
 fn announce(group: &GroupDescription, rows: usize) -> Result<bool, Refusal> {
     match group.state.as_str() {
         "Dead" => {

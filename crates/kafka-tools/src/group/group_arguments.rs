@@ -10,7 +10,7 @@ use milena_wire::ErrorCode;
 use crate::common::exception::Exception;
 use crate::common::options::Refusal;
 
-/// What stands where there is no value.
+/// The cell for a missing value.
 pub const MISSING: &str = "-";
 
 /// Prints an error where Apache's tool does: on standard output.

@@ -18,7 +18,7 @@ use crate::common::options::{Options, Refusal};
 
 const LOGGER: &str = "org.apache.kafka.tools.OffsetsUtils";
 
-/// Flags of which one says where to.
+/// The flags that select the new offsets. One of them must be given.
 const SCENARIOS: &[&str] = &[
     "to-offset",
     "shift-by",

@@ -83,7 +83,7 @@ fn check(options: &Options) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What was read until a moment.
+/// The totals that were read up to one moment.
 #[derive(Clone, Copy)]
 struct Mark {
     at: Instant,

@@ -8,12 +8,12 @@ use tokio::time::Instant;
 /// Latencies that are kept for the percentiles; of more records every n-th counts.
 const MAX_SAMPLES: u64 = 500_000;
 
-/// Figures, shared by those who find them out.
+/// The figures, shared by the tasks that collect them.
 #[derive(Clone)]
 pub struct Stats(Arc<Mutex<Figures>>);
 
 impl Stats {
-    /// Room for the latencies of so many records.
+    /// Allocates for the latencies of this many records.
     pub fn new(records: u64) -> Self {
         Self(Arc::new(Mutex::new(Figures {
             total: Span::new(Instant::now()),
@@ -35,7 +35,7 @@ pub struct Figures {
     total: Span,
     window: Span,
     failed: u64,
-    /// One of so many records is kept for the percentiles.
+    /// One in this many records is kept for the percentiles.
     every: u64,
     samples: Vec<u32>,
 }
@@ -86,12 +86,12 @@ impl Figures {
         self.window.record(latency_ms, bytes);
     }
 
-    /// Counts a record that was not.
+    /// Counts a record that has failed.
     pub fn fail(&mut self) {
         self.failed += 1;
     }
 
-    /// How it went since the last such line.
+    /// The line of figures since the previous such line.
     pub fn window(&mut self) -> String {
         let (records, mebibytes, latency) = self.window.rates();
         let line = format!(
@@ -113,7 +113,7 @@ impl Figures {
         ]
     }
 
-    /// How it went as a whole; `what` names the records.
+    /// The line of figures for the whole run. `what` names the records.
     pub fn total(&mut self, what: &str) -> String {
         self.samples.sort_unstable();
         let samples = &self.samples;

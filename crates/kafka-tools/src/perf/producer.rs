@@ -172,7 +172,7 @@ impl Arguments {
                 producer.begin_transaction(&self.topic).await?;
                 transaction_began = Some(Instant::now());
             }
-            // A step of xorshift: which payload it is does not matter, only that it is not always the same.
+            // A step of xorshift. Any payload will do, as long as it varies.
             random ^= random << 13;
             random ^= random >> 7;
             random ^= random << 17;
@@ -246,7 +246,7 @@ impl Arguments {
     }
 }
 
-/// A record on its way.
+/// A record that awaits its acknowledgement.
 struct Sent {
     at: Instant,
     bytes: usize,
@@ -264,7 +264,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// What waits is bounded by the producer's memory.
+    /// The producer's memory bounds the number of waiting records.
     fn follow(&mut self, sent: Sent) {
         let (stats, steady, tasks) = (&self.stats, &self.steady, &mut self.tasks);
         let watcher = self.partitions.entry(sent.delivery.partition()).or_insert_with(|| {
@@ -304,7 +304,7 @@ async fn report(stats: Stats, every: Duration) {
     loop {
         tokio::time::sleep(every).await;
         let line = stats.lock().window();
-        // Whoever closed standard output does not want to know.
+        // A closed standard output is not an error here.
         let _ = writeln!(out, "{line}");
     }
 }

@@ -74,7 +74,7 @@ impl Resources {
         Self { kind: ResourceType::Cluster, name: CLUSTER_NAME.to_owned(), pattern: Pattern::Literal }
     }
 
-    /// The filter that chooses the entries for them.
+    /// The filter that matches the entries for them.
     pub fn filter(&self) -> FilterFields<'_> {
         FilterFields {
             resource_type: self.kind.code(),
@@ -98,7 +98,7 @@ impl fmt::Display for Resources {
 /// An entry without its resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// Whom it is for.
+    /// The principal that it applies to.
     pub principal: String,
     /// From where.
     pub host: String,
@@ -109,7 +109,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The filter that chooses this entry of `resources`.
+    /// The filter that matches this entry of `resources`.
     pub fn filter<'a>(&'a self, resources: &'a Resources) -> FilterFields<'a> {
         FilterFields {
             principal: Some(&self.principal),
@@ -283,7 +283,7 @@ mod tests {
                 "--topic t --resource-pattern-type prefixed --operation describeconfigs --allow-principal User:CN=a,O=b",
                 &["TOPIC t PREFIXED: ALLOW User:CN=a,O=b * DESCRIBE_CONFIGS"],
             ),
-            // A host alone is for nobody.
+            // A host without a principal makes no entry.
             ("--topic t --allow-host h", &[]),
         ] {
             assert_eq!(read(line).unwrap(), want, "{line}");

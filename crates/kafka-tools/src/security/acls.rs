@@ -144,7 +144,7 @@ async fn add(options: &Options) -> Result<(), Refusal> {
         if !new.is_empty() {
             let lines = lines(new.iter().map(|(entry, _)| *entry));
             writeln!(out, "Adding ACLs for resource `{resources}`: \n {lines}\n")?;
-            // What was said stands, should the broker refuse.
+            // Flushes the printed lines first, because the broker may refuse.
             out.flush()?;
             let new: Vec<Acl> = new.into_iter().map(|(_, acl)| acl).collect();
             acls::create(&client, &new).await.map_err(failed)?;

@@ -30,7 +30,7 @@ pub fn is_quota(name: &str) -> bool {
     QuotaKind::from_name(name).is_some_and(|kind| !kind.is_for_ips())
 }
 
-/// Refuses configurations that are no quotas of the entity.
+/// Refuses configurations that are not quotas of the entity.
 fn check(entity: &Entity, changes: &[Change]) -> Result<(), Exception> {
     let of_ips = entity.types == ["ips"];
     let is_known = |name: &str| match of_ips {

@@ -35,7 +35,7 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// How long a leader waits for its followers to let go of the records too.
+/// How long a leader waits for its followers to delete the records too.
 const PATIENCE_MS: i32 = 30_000;
 
 /// Runs the tool.
@@ -126,7 +126,7 @@ async fn delete(
     let mut of_leader: BTreeMap<i32, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     let mut results = BTreeMap::new();
     for (at, offset) in wanted {
-        // Apache's tool asks for a minute before it says the same.
+        // Apache's tool retries for a minute before it reports the same error.
         match leader(client, at).await {
             Ok(leader) => of_leader.entry(leader).or_default().push((at.clone(), *offset)),
             Err(error) => drop(results.insert(at.clone(), Err(error.into()))),

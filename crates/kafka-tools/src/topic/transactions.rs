@@ -163,7 +163,7 @@ impl Arguments {
 }
 
 impl Command {
-    /// What can be told before anybody is asked. The name of the client's first call, for its time-out.
+    /// Makes the checks that need no broker. Returns the name of the client's first call, for its time-out message.
     fn check(&self) -> Result<&'static str, Refusal> {
         Ok(match self {
             Self::List(_) => "listTransactions",

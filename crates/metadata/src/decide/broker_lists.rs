@@ -1,5 +1,5 @@
-//! Which brokers the balancer empties and fills. The lists are settings of the cluster, so they outlive a controller and
-//! can name a broker that is down.
+//! The lists of brokers that the balancer drains and fills. They are settings of the cluster, so they outlive a
+//! controller and can name a broker that is down.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use crate::{BrokerId, Image, Record, Resource};
 /// A setting that lists brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerList {
-    /// Brokers that give all their replicas away.
+    /// Brokers whose replicas all move to other brokers.
     Drain,
-    /// Brokers that take their share from the others.
+    /// Brokers that receive their share of replicas from the others.
     Fill,
 }
 

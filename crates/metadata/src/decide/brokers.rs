@@ -28,7 +28,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Everything that was reported in this registration is still there.
+    /// Whether the broker still has all data that it reported in this registration.
     pub fn covers(&self, registered: &Broker) -> bool {
         self.epoch == Some(registered.epoch) || self.incarnations.contains(&registered.incarnation)
     }
@@ -168,9 +168,10 @@ pub fn unfence(
     Ok(Decision { records, answer: () })
 }
 
-/// Begins a controlled shutdown: the broker leaves the ISRs and leads nothing, where others can take over.
+/// Begins a controlled shutdown: the broker leaves the ISRs and gives up its leaderships wherever another replica can
+/// take over.
 ///
-/// Ask again, as heartbeats come in, until [`leads_nothing`].
+/// The caller repeats this with each heartbeat until [`leads_nothing`] is true.
 pub fn begin_shutdown(
     image: &Image,
     config: &BrokerConfig,
@@ -205,7 +206,7 @@ pub fn unregister(image: &Image, config: &BrokerConfig, id: BrokerId) -> Result<
 /// Producer ids in one block, as in Kafka.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// Gives a broker a block of producer ids: the first of [`PRODUCER_ID_BLOCK`] in a row (API 67).
+/// Gives a broker a block of [`PRODUCER_ID_BLOCK`] producer ids, and returns the first one (API 67).
 pub fn allocate_producer_ids(
     image: &Image,
     id: BrokerId,

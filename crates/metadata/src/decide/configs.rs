@@ -56,7 +56,7 @@ pub struct Target {
     pub name: String,
 }
 
-/// Changes of one resource: whole or not at all.
+/// The changes of one resource. They apply together or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alteration {
     /// The resource to change.
@@ -77,7 +77,8 @@ pub struct Replacement {
 /// Answers by resource, in the order asked.
 pub type AlterConfigsAnswer = Vec<(Target, Result<(), Refusal>)>;
 
-/// Changes overrides one by one. `receiver` is the broker that got the request: a broker's settings are altered there.
+/// Changes overrides one by one. `receiver` is the broker that got the request: a broker's own settings must be altered
+/// through that broker.
 pub fn alter_incrementally(
     image: &Image,
     config: &BrokerConfig,
@@ -128,7 +129,7 @@ pub fn replace(
     })
 }
 
-/// Works out each resource's next overrides by `next`, checks them and makes the records.
+/// Computes each resource's new overrides with `next`, checks them and makes the records.
 fn alter_each(
     image: &Image,
     config: &BrokerConfig,
@@ -304,7 +305,7 @@ fn apply(
     Ok(())
 }
 
-/// The text of a list setting as it is without an override.
+/// The value that a list setting has without an override.
 fn in_force(list: &Setting, resource: &Resource, config: &BrokerConfig) -> String {
     let described = match resource {
         Resource::Topic(_) => milena_config::describe::topic(&Overrides::new(), config),

@@ -39,7 +39,7 @@ pub fn renew(
     Ok(prolong(token, shorter(config.delegation_token_expiry_time_ms(), asked_ms), now_ms))
 }
 
-/// Lets the token with this digest expire after `period_ms`, or at once if that is negative. Answers when it expires.
+/// Lets the token with this digest expire after `period_ms`, or at once if that is negative. Returns the expiry time.
 pub fn expire(
     image: &Image,
     digest: &[u8],

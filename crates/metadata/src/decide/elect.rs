@@ -7,7 +7,7 @@ use crate::election::{Election, PartitionChange};
 use crate::records::PartitionSet;
 use crate::{BrokerId, Image, Record, Refusal, Resource, Topic};
 
-/// What a client may ask for.
+/// The types of election that a client may request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionType {
     /// The first replica of each partition.

@@ -1,4 +1,4 @@
-//! The cluster's birth, and levels of features (UpdateFeatures, 57).
+//! The formatting of a new cluster, and the levels of features (UpdateFeatures, 57).
 
 use milena_levels::Level;
 
@@ -31,9 +31,9 @@ impl Feature {
     }
 }
 
-/// Features of this release. A level stands here only when everything it promises to clients is true.
+/// The features of this release. A level is listed only if all that it promises to clients is implemented.
 pub static SUPPORTED: &[Feature] = &[
-    // KIP-966 eligible leader replicas: part of the records from the first day.
+    // KIP-966 eligible leader replicas: the records have had them since the first release.
     Feature { name: "eligible.leader.replicas.version", min: 0, max: 1, initial: 1 },
     Feature { name: GROUP_VERSION, min: 0, max: 1, initial: 1 },
     // 30 is 4.3-IV0.
@@ -44,7 +44,7 @@ pub static SUPPORTED: &[Feature] = &[
 
 /// Gives the cluster its id and its features' first levels. Does nothing to a cluster that has an id.
 ///
-/// `level` is the newest that every founder knows; `None` if an earlier release, which knows no levels, is among them.
+/// `level` is the newest one that all founders know. It is `None` if a founder runs a release without levels.
 pub fn format(image: &Image, cluster_id: &str, level: Option<Level>) -> Decision<()> {
     if image.cluster_id().is_some() {
         return Decision::unchanged(());
@@ -59,11 +59,11 @@ pub fn format(image: &Image, cluster_id: &str, level: Option<Level>) -> Decision
 /// How a level may move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpgradeType {
-    /// What this release has no word for; refused.
+    /// A code that this release does not know. It is refused.
     Unknown,
     /// Up only.
     Upgrade,
-    /// Down, where nothing is lost by it.
+    /// A downgrade that loses no metadata.
     SafeDowngrade,
     /// Down, whatever is lost.
     UnsafeDowngrade,
@@ -92,8 +92,8 @@ pub struct FeatureUpdate {
     pub upgrade: UpgradeType,
 }
 
-/// Changes levels, all or none; with `validate_only` none. `node` is who answers, for the refusals' texts. `members` have
-/// been asked what they know if the cluster's own level is to be raised.
+/// Changes levels, all or none; with `validate_only` it only checks. `node` is the answering node, which the refusals
+/// name. To raise the cluster's own level, `members` must hold the levels that each node knows.
 pub fn update(
     image: &Image,
     node: BrokerId,
@@ -121,7 +121,7 @@ pub fn update(
     Ok(Decision { records, answer: () })
 }
 
-/// In Kafka's order and words.
+/// Makes Kafka's checks in Kafka's order, with its messages.
 fn check(image: &Image, node: BrokerId, update: &FeatureUpdate) -> Result<(), Refusal> {
     let current = image.feature(&update.name);
     let supported = SUPPORTED.iter().find(|feature| feature.name == update.name);

@@ -29,7 +29,7 @@ pub struct NewIsr {
 
 /// Answers by partition, in the order asked: the record as it will be.
 ///
-/// The leader takes ISR and minimum from it together.
+/// The leader reads both the ISR and its minimum size from this record.
 pub type AlterPartitionAnswer = Vec<(Uuid, i32, Result<Partition, Refusal>)>;
 
 /// Changes ISRs for the leader `sender`, each partition independently.

@@ -26,10 +26,10 @@ pub mod users;
 
 use crate::{Image, Record};
 
-/// What to propose, and what to answer once it is applied.
+/// The records to propose, and the answer to give once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision<T> {
-    /// The changes; none if there is nothing to do, and then the answer holds at once.
+    /// The changes; none if there is nothing to do, and then the answer can be sent at once.
     pub records: Vec<Record>,
     /// The answer.
     pub answer: T,
@@ -41,7 +41,7 @@ impl<T> Decision<T> {
         Self { records: Vec::new(), answer }
     }
 
-    /// The image as it will be when the decision is applied, to decide the next request of the same command on. Its
+    /// The image after this decision is applied. The next request of the same command is decided on it. Its
     /// [`Image::index`] is still the one that the command must carry.
     pub fn foresee(&self, image: &Image) -> Image {
         image.with(image.index(), &self.records)

@@ -1,10 +1,10 @@
 //! Which brokers hold a new partition: spread over racks, leaderships spread over brokers.
 //!
-//! Racks are visited round-robin, and so are the brokers of each. The first replica of partition n comes from the n-th
-//! rack on, from a random start, so leaders alternate between racks; the further replicas come from the racks that
-//! follow, so that no rack holds two while another holds none. Fenced brokers take replicas only when the others do not
-//! suffice, and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless the others
-//! are too few.
+//! Racks are visited round-robin, and so are the brokers of each. The first replica of partition n is in the n-th rack
+//! after a random start, so leaders alternate between racks; the further replicas come from the racks that follow, so
+//! that no rack holds two while another holds none. Fenced brokers take replicas only when the others do not suffice,
+//! and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless the others are too
+//! few.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub fn place(
 
 /// The brokers by rack, with the round-robin position.
 struct Racks {
-    /// Per rack the brokers that take replicas first, then the fenced ones.
+    /// For each rack: the unfenced brokers, and the fenced ones.
     racks: Vec<(Vec<BrokerId>, Vec<BrokerId>)>,
     registered: usize,
     unfenced: usize,

@@ -6,7 +6,7 @@ use super::Decision;
 use crate::Image;
 use crate::records::QuotaSet;
 
-/// Makes the changes, each of a different entity. Those that change nothing leave no record.
+/// Applies the changes, each for a different entity. A change without effect makes no record.
 pub fn alter(image: &Image, asked: &[Alteration]) -> Decision<()> {
     let mut records = Vec::new();
     for Alteration { entity, changes } in asked {

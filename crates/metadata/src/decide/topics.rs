@@ -13,7 +13,7 @@ use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
 
 /// Most partitions that one request may create, as in Kafka: it bounds the command.
 pub const MAX_PARTITIONS: usize = 10_000;
-/// The two settings that say how many copies of a record there are, and how many must be in sync.
+/// The settings for the replication factor and for the minimum number of in-sync replicas.
 const REPLICATION: &str = "default.replication.factor";
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -204,7 +204,7 @@ fn check_configs(topic: &NewTopic, config: &BrokerConfig) -> Result<Overrides, R
     Ok(overrides)
 }
 
-/// The partitions of a new topic: as the client assigned them, or placed by us. Never empty.
+/// The partitions of a new topic: as the client assigned them, or as the controller places them. Never empty.
 fn lay_out(
     image: &Image,
     config: &BrokerConfig,
@@ -333,7 +333,7 @@ pub fn delete(
     Ok(Decision { records, answer })
 }
 
-/// Name and id of the topic that is meant.
+/// The name and id of the topic that the request refers to.
 fn find_doomed(image: &Image, topic: &DoomedTopic, all: &[DoomedTopic]) -> Result<(String, Uuid), Refusal> {
     let found = match (&topic.name, topic.id) {
         (None, Uuid::ZERO) => return Err(Refusal::NeitherNameNorId),

@@ -17,7 +17,7 @@ use crate::{BrokerId, Image, Record, Refusal};
 pub struct Member {
     /// Its id.
     pub id: BrokerId,
-    /// Its release; `None` if it does not answer.
+    /// What it reports about its release; `None` if it does not answer.
     pub said: Option<Said>,
 }
 
@@ -44,7 +44,7 @@ pub enum Hindrance {
     TooOld { id: BrokerId, release: String, newest: Level, wanted: &'static str },
 }
 
-/// What keeps the cluster from writing at `level`, by node.
+/// The nodes that keep the cluster from writing at `level`, each with its reason.
 pub fn hindrances(image: &Image, members: &[Member], level: Level) -> Vec<Hindrance> {
     let said = |id: BrokerId| members.iter().find(|member| member.id == id)?.said.as_ref();
     let hindrance = |id: BrokerId| match said(id) {
@@ -85,8 +85,9 @@ pub fn patience(image: &Image, configured: Duration) -> Duration {
     if awaits_founder(image) { Duration::ZERO } else { configured }
 }
 
-/// The level to which the cluster is raised automatically: if every member knows it and has run for `after`, and no broker
-/// is fenced. Fenced brokers do not hold back a cluster that awaits a founder, because they may still be starting.
+/// The level to which the cluster is raised automatically. Every member must know it and have run for `after`, and no
+/// broker may be fenced. Fenced brokers do not hold back a cluster that awaits a founder, because they may still be
+/// starting.
 pub fn due(image: &Image, members: &[Member], after: Duration) -> Option<Level> {
     let (now, next) = (image.level(), Level::NEWEST);
     let is_settled = |member: &Member| member.said.as_ref().is_some_and(|said| said.up_for >= after);

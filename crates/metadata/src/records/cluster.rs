@@ -16,7 +16,7 @@ const SECRET: &[u8] = b"secret";
 /// The cluster got its id. Happens once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterFormatted {
-    /// The id, 22 characters as a rule.
+    /// The id, 22 characters in most cases.
     pub cluster_id: String,
 }
 

@@ -13,7 +13,7 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The feature that enables share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
 
-/// A feature's level is final.
+/// The finalized level of a feature has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureSet {
     /// Which.

@@ -1,8 +1,8 @@
 //! Every kind of record of the cluster's metadata.
 //!
-//! A record states a result ("the ISR is now 1, 2"), not an intention, so that applying it needs no decision. Records are
-//! decided on by [`crate::decide`] and committed in the Raft log, several in one [`Command`](crate::Command). The store and
-//! snapshots hold the records that are still true, each as a pair of key and value.
+//! A record states a result ("the ISR is now 1, 2"), not an intention, so that applying it needs no decision. Records
+//! are decided on by [`crate::decide`] and committed in the Raft log, several in one [`Command`](crate::Command). The
+//! store and snapshots hold the latest record of each key, as a pair of key and value.
 //!
 //! A new kind of record is a message in `proto/metadata.proto` and a [`Kind`] in this folder.
 
@@ -42,7 +42,7 @@ pub(crate) trait Kind: Sized {
     fn to_message(&self) -> Self::Message;
     fn from_message(message: Self::Message) -> Result<Self, DecodeError>;
 
-    /// Takes note of the position in the log at which it was committed.
+    /// Receives the log index at which the record was committed.
     fn committed(&mut self, _index: u64) {}
 
     /// Applies the record to the image, and adds the pairs that hold it to `changes`. It cannot refuse: a record about
@@ -98,7 +98,7 @@ macro_rules! records {
                 }
             }
 
-            /// The records that a stored pair stands for.
+            /// Decodes the records of a stored pair.
             pub(crate) fn read(key: &[u8], value: &Bytes) -> Result<Vec<Self>, DecodeError> {
                 $(if let Some(key) = key.strip_prefix($prefix) {
                     return $file::read(key, value);

@@ -1,4 +1,4 @@
-//! Users who log in with a password. Stored as `u/`, the code of the SCRAM mechanism in one byte, and the user's name.
+//! Users that log in with a password. Stored as `u/`, the code of the SCRAM mechanism in one byte, and the user's name.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a broker takes from its login modules: the users of PLAIN, and its own name towards others.
+//! What a broker takes from its login modules: the users of PLAIN, and its own login at other nodes.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ pub struct BrokerLogins {
     pub users: BTreeMap<String, Secret>,
     /// The user and password with which the broker logs in to other nodes. This creates no user.
     pub own: Option<(String, Secret)>,
-    /// What has no effect, and why.
+    /// The options that have no effect, with the reason.
     pub warnings: Vec<String>,
 }
 
 impl JaasModule {
-    /// The kind of the module; nothing if its class is none of Kafka's.
+    /// The kind of the module; `None` if its class is not one of Kafka's.
     pub fn kind(&self) -> Option<ModuleKind> {
         // Products that contain Kafka's client put a prefix of their own before the package.
         let is = |class: &str| {
@@ -84,7 +84,7 @@ impl BrokerLogins {
     }
 }
 
-/// A login module whose class is none of Kafka's.
+/// A login module whose class is not one of Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown login module {0}: PlainLoginModule, ScramLoginModule and OAuthBearerLoginModule of Apache Kafka are \

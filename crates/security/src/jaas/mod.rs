@@ -96,7 +96,7 @@ impl JaasModule {
             let here = text.clone();
             let key = text.word("{};=")?;
             if !text.take('=')? {
-                // The class of the next module stands where an option should.
+                // The class of the next module is where an option should be.
                 let is_class = key.contains('.');
                 let fault = if is_class { JaasFault::Semicolon(name()) } else { JaasFault::Option };
                 return Err(here.error(fault));

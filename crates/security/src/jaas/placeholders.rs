@@ -2,7 +2,8 @@
 
 use super::JaasModule;
 
-/// An option whose placeholder has no value. It has the option's name alone: the rest may be a part of a password.
+/// An option whose placeholder has no value. It holds only the option's name, because the rest may be part of a
+/// password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Placeholder {
     /// In a JAAS file.

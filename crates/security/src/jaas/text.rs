@@ -25,7 +25,7 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// Passes over blanks and comments.
+    /// Skips blanks and comments.
     fn skip_blanks(&mut self) -> Result<(), JaasError> {
         loop {
             self.rest = self.rest.trim_start();

@@ -7,7 +7,7 @@ use ring::signature::{
 /// A public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PublicKey {
-    /// Modulus and exponent, without zeros in front.
+    /// Modulus and exponent, without leading zeros.
     Rsa {
         n: Vec<u8>,
         e: Vec<u8>,
@@ -19,8 +19,8 @@ pub(super) enum PublicKey {
     Ed25519(Vec<u8>),
 }
 
-/// An algorithm that signs with a private key. There is no other kind here: one that signs with a shared secret would
-/// take the public key for the secret.
+/// An asymmetric signature algorithm. No other kind is accepted: with a symmetric one, the public key could be used as
+/// the secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Algorithm {
     Rs256,
@@ -35,7 +35,7 @@ pub(super) enum Algorithm {
 }
 
 impl Algorithm {
-    /// The algorithm of this name; nothing for all that is not accepted.
+    /// The algorithm of this name; `None` if it is not accepted.
     pub fn named(name: &str) -> Option<Self> {
         Some(match name {
             "RS256" => Self::Rs256,

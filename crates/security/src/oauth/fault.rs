@@ -27,7 +27,7 @@ pub enum TokenFault {
     Signature,
     #[error("the token has no usable claim {0:?}")]
     Claim(String),
-    // Without a number: the log counts equal reasons of a client as one.
+    // The text has no number, so that the log can count a client's repeated failures as one.
     #[error("the token has expired, or the clocks of this machine and the token's issuer differ")]
     Expired,
     #[error("the token is not valid yet, or the clocks of this machine and the token's issuer differ")]

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::algorithm::{Algorithm, PublicKey};
 
-/// How the names of RFC 7518's algorithms that encrypt with a public key begin.
+/// The name prefixes of the public-key encryption algorithms of RFC 7518.
 const FOR_ENCRYPTION: [&str; 3] = ["RSA1_5", "RSA-OAEP", "ECDH-ES"];
 
 /// The public keys of a server that signs tokens. An empty set accepts no token.
@@ -22,7 +22,7 @@ pub(super) struct Key {
     key: PublicKey,
 }
 
-/// A document that is no key set.
+/// A document that is not a key set.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidKeySet {
@@ -35,7 +35,7 @@ pub enum InvalidKeySet {
 }
 
 impl KeySet {
-    /// Reads a key set. Keys for other purposes and of other kinds are passed over.
+    /// Reads a key set. Keys for other purposes and of other kinds are ignored.
     pub fn parse(document: &[u8]) -> Result<Self, InvalidKeySet> {
         let document: Value = serde_json::from_slice(document).map_err(|_| InvalidKeySet::Form)?;
         let all = document.get("keys").and_then(Value::as_array).ok_or(InvalidKeySet::Form)?;
@@ -53,7 +53,7 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    /// The keys that can have made a signature: that with this id, or all if the token names none.
+    /// The keys that can have made a signature: the one with this id, or all if the token names none.
     pub(super) fn candidates(&self, id: Option<&str>) -> impl Iterator<Item = &Key> {
         self.0.iter().filter(move |key| id.is_none() || key.id.as_deref() == id)
     }
@@ -78,7 +78,7 @@ impl Key {
         {
             return None;
         }
-        // Some servers leave out zeros in front of a coordinate.
+        // Some servers leave out the leading zeros of a coordinate.
         let point = |length: usize| {
             let mut point = vec![4];
             for name in ["x", "y"] {
@@ -95,7 +95,8 @@ impl Key {
             ("OKP", Some("Ed25519")) => PublicKey::Ed25519(decoded(text("x")?)?),
             _ => return None,
         };
-        // A name that is no algorithm, such as `RSA`, says nothing. One for encryption says that the key signs nothing.
+        // A name that is not an algorithm, such as `RSA`, is ignored. An encryption algorithm means that the key is not
+        // for signatures.
         let name = text("alg").unwrap_or_default();
         if FOR_ENCRYPTION.iter().any(|it| name.starts_with(it)) {
             return None;

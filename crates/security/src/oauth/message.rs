@@ -34,13 +34,13 @@ pub(crate) struct InitialMessage<'a> {
 }
 
 impl<'a> InitialMessage<'a> {
-    /// The message of a client that shows `token` and acts as its user.
+    /// The message of a client that presents `token` and acts as its user.
     pub fn write(token: &Secret, extensions: &[TokenExtension]) -> Vec<u8> {
         let extensions: String = extensions.iter().flat_map(|it| ["\x01", &it.0]).collect();
         [b"n,,\x01auth=Bearer ", token.expose(), extensions.as_bytes(), b"\x01\x01"].concat()
     }
 
-    /// Reads a message. Extensions, which other parts may be, change nothing.
+    /// Reads a message. Its extensions are ignored.
     pub fn read(message: &'a [u8]) -> Option<Self> {
         let (header, parts) = std::str::from_utf8(message).ok()?.split_once(SEPARATOR)?;
         let user = header.strip_prefix("n,")?.strip_suffix(',')?;

@@ -1,4 +1,4 @@
-//! OAUTHBEARER (RFC 7628): a client shows a token that a server of its organisation has signed, a JSON Web Token.
+//! OAUTHBEARER (RFC 7628): a client presents a JSON Web Token that a server of its organisation has signed.
 //!
 //! [`KeySet`] has the public keys of that server and checks tokens by [`TokenRules`]. Only signatures by private keys
 //! count: a token without signature, or with one by a shared secret, could be forged.

@@ -12,7 +12,7 @@ use super::message::InitialMessage;
 use super::quoted;
 use super::{KeySet, TokenFault};
 
-/// What a token must say, beside being signed and valid at the time.
+/// The claims that a token must have, besides a valid signature and lifetime.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRules {
     /// Its audience must be one of these. If there are none, only tokens without an audience are accepted, as Kafka
@@ -51,7 +51,7 @@ impl KeySet {
         Claims(object(token.claims)?).check(rules, now)
     }
 
-    /// Whether the key that a client's first message asks for is missing, so that a newer key set may help.
+    /// Whether the key that the token in a client's first message names is missing, so that a newer key set may help.
     pub fn lacks_key_of(&self, message: &[u8]) -> bool {
         let token = InitialMessage::read(message).and_then(|message| Signed::read(message.token).ok());
         token.is_some_and(|token| self.candidates(token.key.as_deref()).next().is_none())
@@ -101,7 +101,7 @@ fn object(part: &str) -> Result<Map<String, Value>, TokenFault> {
     serde_json::from_slice(&json).map_err(|_| TokenFault::Malformed)
 }
 
-/// What the issuer says about the user.
+/// The issuer's claims about the user.
 struct Claims(Map<String, Value>);
 
 impl Claims {

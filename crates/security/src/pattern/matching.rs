@@ -19,7 +19,7 @@ pub(crate) struct Search<'a> {
     work_left: usize,
 }
 
-/// One way through the steps.
+/// One path through the steps.
 #[derive(Clone)]
 struct Path {
     step: usize,
@@ -27,7 +27,7 @@ struct Path {
     groups: Groups,
     /// Where each group was opened last.
     opened: Vec<usize>,
-    /// How many of the innermost open rounds have taken nothing so far.
+    /// How many of the innermost open rounds have matched no character so far.
     empty_rounds: usize,
 }
 
@@ -113,7 +113,7 @@ impl<'a> Search<'a> {
         Ok(Some(1))
     }
 
-    /// Where the text of a group ends if it comes again.
+    /// The end position of a back reference to a group, if it matches here.
     fn again(
         &mut self,
         group: usize,
@@ -132,7 +132,7 @@ impl<'a> Search<'a> {
         Ok(found.filter(|it| it.iter().zip(&self.text[group.clone()]).all(same)).map(|_| end))
     }
 
-    /// Where the path goes on after a part. It keeps the groups that the part has captured.
+    /// Where the path continues after a part. It keeps the groups that the part has captured.
     fn part(&mut self, part: Part, steps: &[Step], path: &mut Path) -> Result<Option<usize>, TooComplex> {
         let (first, end) = if matches!(part, Part::Behind(_)) { (0, Some(path.at)) } else { (path.at, None) };
         let mut found = None;

@@ -32,7 +32,7 @@ pub(crate) struct Pattern {
 enum Step {
     /// Takes one of these characters.
     Take(ClassUnicode),
-    /// Goes on at the first place, and at the second if that fails.
+    /// Continues at the first target, and at the second if that fails.
     Fork(isize, isize),
     Jump(isize),
     /// A group begins.
@@ -43,7 +43,7 @@ enum Step {
     Round,
     /// The round ends. If it took nothing, the repetition ends with this jump.
     LeaveIfEmpty(isize),
-    /// Takes the text of a group again; `None` if case matters.
+    /// A back reference: matches the text of a group again. `None` if case matters.
     Again(usize, Option<class::Folding>),
     Boundary(Boundary),
     /// Matches a part by itself. A later failure does not return into it.

@@ -349,7 +349,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    /// The next character that is no part of a comment.
+    /// The next character that is not part of a comment.
     fn peek(&mut self) -> Option<char> {
         while self.flags.comments && self.rest.starts_with(|it: char| it.is_ascii_whitespace() || it == '#') {
             self.rest = match self.rest.strip_prefix('#') {

@@ -12,7 +12,7 @@ use crate::Secret;
 pub const MIN_ITERATIONS: u32 = 4_096;
 /// Most iterations that Kafka accepts: the client does the work at each login.
 pub const MAX_ITERATIONS: u32 = 16_384;
-/// Iterations where none are asked for.
+/// The default number of iterations.
 pub const DEFAULT_ITERATIONS: u32 = 8_192;
 
 /// Random bytes in a salt or a nonce.

@@ -1,4 +1,5 @@
-//! The four messages of a SCRAM login, read as strictly as Kafka reads them, but for names beyond ASCII, which are accepted.
+//! The four messages of a SCRAM login, read as strictly as Kafka reads them, except that names beyond ASCII are
+//! accepted.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677) as Kafka speaks it: passwords that the server can check and does not know.
+//! SCRAM (RFC 5802, RFC 7677) as Kafka implements it: the server can check a password without storing it.
 
 pub(crate) mod client;
 mod credential;

@@ -42,7 +42,7 @@ impl Exchange {
         if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
             return Err(Reason::OtherAuthorizationId);
         }
-        // Made in either case, so that both take the same time.
+        // The decoy is computed in either case, so that both take the same time.
         let decoy =
             ScramCredential::decoy(hash, &accounts.decoy_secret(), &first.user, accounts.decoy_iterations());
         let token = first.is_token.then(|| accounts.delegation_token(&first.user));
@@ -76,9 +76,9 @@ impl Exchange {
     /// Checks the client's proof; returns the user and the server's proof.
     pub fn finish(self, token: &[u8]) -> Result<(String, Vec<u8>), Reason> {
         let last = ClientFinal::parse(token).ok_or(Reason::Malformed)?;
-        // librdkafka before 2.6.1 repeats its own nonce in front of the whole.
+        // librdkafka before 2.6.1 repeats its own nonce before the combined nonce.
         let repeated = last.nonce.strip_prefix(&*self.client_nonce);
-        // The whole nonce: a part of it would let a recorded login be repeated.
+        // The whole nonce must match. Accepting a part would allow the replay of a recorded login.
         let is_whole = last.nonce == self.nonce || repeated == Some(&*self.nonce);
         // franz-go repeats the header without the authorization id, which the first round has compared with the user.
         let has_header = last.header == self.header || last.header == b"n,,";

@@ -35,7 +35,7 @@ pub struct Acquisition {
     acquired: Vec<Acquired>,
     /// The end of the last batch with acquired records.
     sent_until: i64,
-    /// It has records that come alone, or has left such for the next fetch.
+    /// Whether the fetch has records that must be delivered alone, or has left such records for the next fetch.
     is_complete: bool,
 }
 
@@ -121,7 +121,7 @@ impl Window {
         count
     }
 
-    /// Finishes offsets that have nothing to deliver. Those that a member holds wait for its verdict.
+    /// Finishes offsets that have nothing to deliver. Those that a member holds wait for its acknowledgement.
     fn skip(&mut self, offsets: Range<i64>) {
         self.extend_to(offsets.end);
         self.update(offsets, |state| {
@@ -144,10 +144,12 @@ impl Window {
     }
 }
 
-/// The most records of a batch that come together after so many failed deliveries; `None` if there is no limit.
+/// The maximum number of a batch's records that are delivered together after this many failed deliveries; `None` if
+/// there is no limit.
 ///
-/// From half the limit on they come alone, in pieces that halve with each delivery, and the last delivery is record by
-/// record. So a record that crashes its consumer does not take its neighbours along.
+/// From half the delivery limit on, the records are delivered separately, in pieces that halve with each delivery. The
+/// last delivery is record by record. So a record that crashes its consumer does not use up the deliveries of its
+/// neighbours.
 fn piece(failed: i16, batch: &Batch, limits: &Limits) -> Option<i64> {
     let threshold = ((limits.deliveries + 1) / 2).max(2);
     match failed {

@@ -1,4 +1,5 @@
-//! The records of one partition that one share group is working on: who holds which, and how often each was delivered.
+//! The records of one partition that one share group is working on: which member holds each, and how often each was
+//! delivered.
 //!
 //! Offsets below the window are finished, and those above it were never delivered.
 
@@ -79,7 +80,7 @@ struct Run {
     state: State,
 }
 
-/// Numbers are deliveries that have ended.
+/// The state of a run. Its number counts the deliveries that have ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
     Available(i16),
@@ -116,7 +117,7 @@ impl Window {
         self.version
     }
 
-    /// Applies a member's verdicts, all or none. Offsets below the window are ignored.
+    /// Applies a member's acknowledgements, all or none. Offsets below the window are ignored.
     ///
     /// # Errors
     /// If the member does not hold one of the offsets, or may not renew.
@@ -165,7 +166,7 @@ impl Window {
         self.release(limits, |lock| *lock.member == *member)
     }
 
-    /// The log starts at this offset: what is below it is finished, also if a member holds it.
+    /// Finishes all offsets below the new log start, even those that a member holds.
     pub fn discard_below(&mut self, log_start: i64) {
         self.extend_to(log_start);
         self.update(self.start..log_start, |state| *state = State::Finished);
@@ -181,7 +182,7 @@ impl Window {
         })
     }
 
-    /// The dead letter queue has the records that were given up among these.
+    /// Finishes the records among these offsets that were given up and are now in the dead letter queue.
     pub fn dead_lettered(&mut self, offsets: Range<i64>) {
         self.update(offsets, |state| {
             if matches!(state, State::GivenUp(..)) {

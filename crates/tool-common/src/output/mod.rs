@@ -11,7 +11,7 @@ use serde::Serialize;
 
 pub use table::{Align, Table};
 
-/// Prints a line on standard error, as `eprintln!` does, but without a panic when nobody reads it.
+/// Prints a line on standard error, as `eprintln!` does, but without a panic if it is closed.
 #[macro_export]
 macro_rules! complain {
     ($($words:tt)*) => { $crate::output::write_error(format_args!($($words)*)) };
@@ -23,7 +23,7 @@ pub fn write_error(words: fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{words}");
 }
 
-/// Text that clients chose, with control characters escaped: it must neither steer a terminal nor begin a line.
+/// Escapes the control characters in a text that a client chose, so that it cannot control a terminal or begin a line.
 pub fn printable(text: &str) -> String {
     text.chars()
         .map(|it| if it.is_control() { it.escape_default().to_string() } else { it.to_string() })

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 /// Blank columns between two cells.
 const GAP: usize = 2;
 
-/// Side of its column on which a cell stands.
+/// The alignment of a cell in its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Align {
     /// Text.

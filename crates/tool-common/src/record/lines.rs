@@ -1,4 +1,4 @@
-//! Lines of standard input, read on a thread of their own so that sending goes on while a person types.
+//! Lines of standard input, read on a thread of their own so that sending continues while a person types.
 
 use std::io::{self, BufRead, Write};
 
@@ -44,7 +44,7 @@ impl Lines {
     }
 }
 
-/// Bytes of which a byte-order mark at the start is none; UTF-16, as Windows' shells write it, becomes UTF-8.
+/// The input without a leading byte-order mark. UTF-16, as the shells of Windows write it, is converted to UTF-8.
 struct Input<R> {
     bytes: R,
     unit: Option<Unit>,

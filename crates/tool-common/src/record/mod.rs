@@ -1,4 +1,4 @@
-//! Records on their way between topics and text.
+//! Converts records between topics and text.
 
 pub mod lines;
 pub mod reading;

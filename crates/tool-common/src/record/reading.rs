@@ -1,4 +1,5 @@
-//! Reads records until a limit is reached, and commits or acknowledges exactly what was handed on.
+//! Reads records until a limit is reached, and commits or acknowledges exactly the records that were passed to the
+//! output.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,9 +23,9 @@ const SIGTERM: u8 = 15;
 pub struct Limits {
     /// After so many records.
     pub records: Option<u64>,
-    /// When none came for so long.
+    /// Stop when no record has arrived for this long.
     pub idle: Option<Duration>,
-    /// Where each partition ends; records from there on are not handed on.
+    /// Where each partition ends; records from there on are not passed to the output.
     pub ends: Option<BTreeMap<TopicPartition, i64>>,
 }
 
@@ -33,7 +34,7 @@ pub struct Limits {
 pub enum Stopped {
     /// As many records were read as were wanted, or the end was reached.
     Done,
-    /// No record came for as long as it was waited for.
+    /// No record arrived within the idle time.
     Idle,
     /// SIGINT or SIGTERM, by its number.
     Signal(u8),
@@ -47,18 +48,19 @@ pub enum Stopped {
 pub trait Sink {
     /// Takes one record.
     fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()>;
-    /// Called when no more records are at hand.
+    /// Called when no more records are available right now.
     fn flush(&mut self) -> io::Result<()>;
 }
 
 /// What gives the records.
 #[allow(async_fn_in_trait, reason = "tools run on one thread, so the futures need not be Send")]
 pub trait Source {
-    /// The next records. At most `wanted` more will be handed on.
+    /// The next records. At most `wanted` more will be passed to the output.
     async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error>;
     /// The next offset of each partition where there is one.
     fn positions(&self) -> BTreeMap<TopicPartition, i64>;
-    /// Takes back the records that were not handed on: those of `batch` from `offset` on, and all of `rest`.
+    /// Returns the records that did not reach the output to the source: those of `batch` from `offset` on, and all of
+    /// `rest`.
     fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]);
     /// The other records of the last poll have left this process.
     fn confirm(&mut self);
@@ -70,11 +72,11 @@ pub trait Source {
 pub struct SharedSource {
     /// The member.
     pub consumer: ShareConsumer,
-    /// What becomes of the records that were handed on.
+    /// The acknowledgement for the records that reached the output.
     pub acknowledgement: Acknowledgement,
 }
 
-/// Reads until a limit; returns how many records were handed on, and why it stopped.
+/// Reads until a limit; returns how many records reached the output, and why it stopped.
 pub async fn read(mut consumer: impl Source, limits: &Limits, sink: &mut impl Sink) -> (u64, Stopped) {
     let mut count = 0;
     let stopped = read_on(&mut consumer, limits, sink, &mut count).await;
@@ -191,8 +193,8 @@ impl Source for Consumer {
         Consumer::positions(self)
     }
 
-    /// Puts the positions back to the first record of each partition that was not handed on, so that no more is
-    /// committed than was.
+    /// Resets each position to the first record that did not reach the output, so that only printed records are
+    /// committed.
     fn go_back(&mut self, batch: &Fetched, offset: i64, rest: &[Fetched]) {
         let first = |it: &Fetched| it.iter().next().and_then(|record| Some(record.ok()?.offset.0));
         let mut back: BTreeMap<TopicPartition, i64> = BTreeMap::new();

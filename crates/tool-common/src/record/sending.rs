@@ -1,4 +1,4 @@
-//! Sends records one after the other and learns what became of each.
+//! Sends records in order, and collects the result of each.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use milena_records::RecordHeader;
 
 use super::NewRecord;
 
-/// A producer and the records that are on their way.
+/// A producer and its unacknowledged records.
 pub struct Sending {
     producer: Producer,
     /// In the order they were sent; bounded by the producer's memory.
@@ -71,7 +71,7 @@ impl Sending {
         Some((sent, result))
     }
 
-    /// Sends what still waits for company.
+    /// Sends the records that still linger in their batches.
     pub async fn flush(&self) -> Result<(), Error> {
         self.producer.flush().await
     }

@@ -8,9 +8,9 @@ use milena_admin::health::Health;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Align, Format, Table};
 
-/// Pause between two looks while it waits.
+/// The pause between two checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Partitions named under each heading.
+/// The maximum number of partitions named under each heading.
 const NAMED: usize = 10;
 
 /// Arguments of `milena cluster health`.

@@ -7,7 +7,7 @@ use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::say;
 use milena_wire::Uuid;
 
-/// Arguments of the commands that change who belongs to the cluster.
+/// Arguments of the commands that change the members of the cluster.
 #[derive(Debug, Args)]
 pub struct MemberArgs {
     /// The broker's id.

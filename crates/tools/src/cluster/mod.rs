@@ -26,9 +26,9 @@ use upgrade::UpgradeCommand;
 /// The cluster: describe, health, events, upgrade, add-voter, remove-voter, unregister.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show brokers, the metadata quorum, and how many partitions are well.
+    /// Show brokers, the metadata quorum, and how many partitions are healthy.
     Describe(DescribeArgs),
-    /// Say whether all is well, and if not, what ails: exit code 0 or 1.
+    /// Say whether the cluster is healthy, and if not, why: exit code 0 or 1.
     Health(HealthArgs),
     /// Show what happened and why: elections, fencing, settings, refused logins, slow requests.
     Events(EventsArgs),
@@ -90,7 +90,7 @@ struct Cluster {
     offline: usize,
     under_min_isr: usize,
     at_min_isr: usize,
-    /// How many percent the broker that leads most partitions is above the average of those that may lead.
+    /// By how many percent the broker with the most leaderships is above the average of the brokers that may lead.
     leader_skew_percent: usize,
     brokers: Vec<Broker>,
     quorum: Option<QuorumReport>,
@@ -124,7 +124,7 @@ struct MemberReport {
     id: i32,
     voter: bool,
     leader: bool,
-    /// A voter that its leader has not heard of for a while.
+    /// A voter that has not contacted its leader for a while.
     silent: bool,
     log_end: Option<i64>,
     lag: Option<i64>,
@@ -138,7 +138,8 @@ impl DescribeArgs {
         let topics = topics::list(&client).await?;
         let min_isr = cluster::min_isr(&client, &topics).await?;
         let quorum = cluster::quorum(&client).await?;
-        // Any broker takes what is for the controller, and so names itself. The quorum's leader is the one that decides.
+        // Every broker accepts requests for the controller, and so names itself. The real controller is the quorum's
+        // leader.
         members.controller = quorum.as_ref().map_or(members.controller, Quorum::controller);
         let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(&client).await?);
         let report = Cluster::new(members, &topics, &ailing, quorum);
@@ -195,7 +196,7 @@ fn skew_percent(counts: &[usize]) -> usize {
 
 impl QuorumReport {
     fn new(quorum: &Quorum, now_ms: i64) -> Self {
-        // Only the leader knows how far the others are; offsets of 0 are those that nobody knows.
+        // Only the leader knows the progress of the others. An offset of 0 means unknown.
         let leader_end = quorum.leading().map_or(0, |it| it.log_end);
         let now_ms = quorum.told_at_ms().unwrap_or(now_ms);
         let silent = quorum.silent_voters();

@@ -60,7 +60,7 @@ struct Node {
     release: Option<String>,
     /// The newest level that it can read.
     newest_level: Option<i16>,
-    /// Since when its process runs, in RFC 3339; none if it does not tell.
+    /// Since when its process runs, in RFC 3339; `None` if it does not report that.
     up_since: Option<String>,
 }
 
@@ -74,7 +74,7 @@ impl UpgradeCommand {
     }
 }
 
-/// Why there is nothing to tell.
+/// The failure for a cluster whose brokers all run the first release, which has no levels.
 fn first_release() -> Failure {
     Failure::new("every broker that answers runs the first release, which knows no levels")
         .hint("start one node after the other with this release, then ask again")

@@ -16,7 +16,7 @@ pub(super) struct ShownMember {
     progress: Option<Reconciliation>,
 }
 
-/// How far a member is on its way to the target assignment.
+/// A member's progress towards its target assignment.
 #[derive(Debug, Serialize)]
 struct Reconciliation {
     protocol: &'static str,

@@ -87,7 +87,7 @@ struct Listed {
     catch_up: CatchUp,
 }
 
-/// When a group will have no lag. Both are `None` if the brokers do not tell.
+/// When a group will have no lag. Both are `None` if the brokers do not report it.
 #[derive(Debug, Serialize)]
 struct CatchUp {
     catches_up: Option<bool>,
@@ -117,7 +117,7 @@ impl ListArgs {
         for it in found {
             let lag = lags.get(&it.id);
             let records = match it.is_share() {
-                // A user who may list a group need not be allowed to describe it.
+                // A user that may list a group need not be allowed to describe it.
                 true => share_offsets::describe(&client, &it.id)
                     .await
                     .ok()
@@ -246,7 +246,7 @@ impl DescribeArgs {
     }
 }
 
-/// Adds what is committed, and how far and how long that is behind.
+/// Adds the committed offsets, with the lag in records and in seconds.
 async fn complete(client: &Client, group: GroupDescription) -> Outcome<Described> {
     let committed = group_offsets::committed(client, &group.id).await?;
     let mut owners: BTreeMap<TopicPartition, Option<&groups::Member>> =

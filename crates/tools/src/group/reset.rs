@@ -94,7 +94,7 @@ impl ResetArgs {
         output::print(self.format, &resets, |resets| vec![table(resets)])
     }
 
-    /// Fails for a group with members, which takes no offsets from outside.
+    /// Fails for a group with members, because it accepts offsets only from them.
     async fn present_offsets(&self, client: &Client) -> Outcome<(OffsetKind, PresentOffsets)> {
         let group = &self.group;
         let kind = match groups::find(client, group).await? {

@@ -55,7 +55,7 @@ struct SharePartition {
 }
 
 impl ShownShareGroup {
-    /// Adds how far the group has come, and how old its oldest unfinished records are.
+    /// Adds the group's progress, and how old its oldest unfinished records are.
     pub(super) async fn complete(client: &Client, group: GroupDescription) -> Outcome<Self> {
         let described = share_offsets::describe(client, &group.id).await?;
         let total_lag = share_offsets::total_lag(&described);
@@ -73,7 +73,7 @@ impl ShownShareGroup {
         let behind =
             progress.iter().filter(|(partition, (it, _))| it.lag > Some(0) && end(partition).is_some());
         let behind = behind.filter_map(|(partition, (it, _))| Some((partition.clone(), it.start?))).collect();
-        // The ages are an addition that needs the permission to read the topics.
+        // The ages are optional, because they need the permission to read the topics.
         let timestamps = lag::timestamps(client, &behind).await.unwrap_or_default();
         let now = time::now_ms();
         let shown = |(partition, (it, members)): (TopicPartition, (ShareOffset, usize))| SharePartition {

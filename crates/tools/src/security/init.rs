@@ -20,7 +20,7 @@ use super::password;
 const RANDOM_BYTES: usize = 24;
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
-/// Written last: where it is, the others are complete.
+/// This file is written last, so the others are complete if it exists.
 const SERVER_PROPERTIES: &str = "server.properties";
 
 /// Arguments of `milena security init`.
@@ -140,7 +140,7 @@ fn write_all(dir: &Path, files: &[(&str, u32, String)]) -> Outcome {
                 file.sync_all()
             });
         if let Err(error) = result {
-            // They are ours, and of no use without the others.
+            // This call created them, and they are useless without the others.
             written.iter().for_each(|path| _ = std::fs::remove_file(path));
             return Err(failed(&path, error));
         }
@@ -148,7 +148,7 @@ fn write_all(dir: &Path, files: &[(&str, u32, String)]) -> Outcome {
     Ok(File::open(dir)?.sync_all()?)
 }
 
-/// A text that nobody can guess.
+/// A random text for a password or a secret.
 pub fn random_text() -> Outcome<String> {
     let mut bytes = [0; RANDOM_BYTES];
     getrandom::fill(&mut bytes).map_err(|error| Failure::new(format!("no random numbers: {error}")))?;

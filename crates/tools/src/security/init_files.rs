@@ -6,7 +6,7 @@ use milena_config::quorum::join_address;
 /// Port for clients.
 const PORT: u16 = 9092;
 
-/// What the files are about.
+/// The values that go into the files.
 #[derive(Debug)]
 pub struct Plan {
     /// Directory of the files, from the root: a broker may be started from anywhere.
@@ -17,7 +17,7 @@ pub struct Plan {
     pub user: String,
     /// Its password.
     pub password: String,
-    /// By which nodes recognise each other.
+    /// The secret by which nodes recognise each other.
     pub peer_secret: String,
 }
 
@@ -68,7 +68,7 @@ sasl.jaas.config={login}
     }
 }
 
-/// A value as it stands in a JAAS text.
+/// Quotes a value for a JAAS text.
 fn quote(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
 }

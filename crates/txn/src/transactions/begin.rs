@@ -56,8 +56,8 @@ impl Transactions {
     }
 
     /// Whether the partition is part of this producer's open transaction. The partition leader checks this before the
-    /// first append for clients that add partitions themselves (KIP-890). Otherwise 49, 90, 51 or
-    /// TRANSACTION_ABORTABLE.
+    /// first append for clients that add partitions themselves (KIP-890). It fails with INVALID_PRODUCER_ID_MAPPING,
+    /// PRODUCER_FENCED, CONCURRENT_TRANSACTIONS or TRANSACTION_ABORTABLE.
     pub fn check_partition(
         &self,
         transactional_id: &str,

@@ -1,4 +1,4 @@
-//! InitProducerId: a client begins, or begins again (KIP-360).
+//! InitProducerId: a producer starts or restarts (KIP-360).
 
 use std::collections::BTreeSet;
 

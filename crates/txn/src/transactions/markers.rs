@@ -10,7 +10,7 @@ use crate::transaction::{Partitions, ProducerIdAndEpoch, Transaction};
 
 /// Markers that must be written for one decided transaction.
 ///
-/// Together with the Raft term of `coordination`, the coordinator epoch, this is what WriteTxnMarkers says.
+/// WriteTxnMarkers carries these fields and the coordinator epoch, which is the Raft term of `coordination`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MarkersDue<'a> {
     /// The transactional id.
@@ -32,7 +32,7 @@ pub struct MarkersDue<'a> {
 pub enum MarkersOutcome {
     /// The markers belong to another transaction, or it is already complete. Nothing changed.
     Stale,
-    /// So many partitions still lack theirs.
+    /// This many partitions still lack their marker.
     Missing(usize),
     /// These were the last.
     Complete,

@@ -1,4 +1,4 @@
-//! The replicated state: every transactional id, and what follows from a command.
+//! The replicated state: every transactional id, and the effect of each command.
 
 mod begin;
 mod end;
@@ -27,9 +27,9 @@ use crate::transaction::{ProducerIdAndEpoch, Transaction};
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Transactions {
     entries: BTreeMap<String, Transaction>,
-    /// Ids of those that are decided and lack markers; follows from `entries`.
+    /// The ids whose transactions are decided and lack markers. Derived from `entries`.
     prepared: BTreeSet<String>,
-    /// Deadlines of the open ones; follows from `entries`.
+    /// The deadlines of the open transactions. Derived from `entries`.
     deadlines: BTreeSet<(i64, String)>,
 }
 
@@ -65,7 +65,7 @@ pub enum Answer {
     OffsetsAdmitted(Result<(), Refusal>),
     /// EndTxn: the transaction is decided. Holds the client's next id and epoch, which EndTxn v5 and up returns.
     Ended(Result<ProducerIdAndEpoch, Refusal>),
-    /// Whether a transaction was aborted for its age.
+    /// Whether a transaction was aborted because it timed out.
     TimedOut(bool),
     /// What the markers completed.
     Markers(MarkersOutcome),
@@ -88,8 +88,8 @@ impl From<Answer> for Applied {
 }
 
 impl Transactions {
-    /// Applies the committed command at log position `index`, which grows from call to call and is never 0. Cannot
-    /// fail: what does not fit the state changes nothing, and the answer says so.
+    /// Applies the committed command at log position `index`, which grows from call to call and is never 0. A command
+    /// that does not fit the state changes nothing, and the answer says so.
     pub fn apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Applied {
         match command {
             Command::InitProducerId(it) => self.init_producer_id(index, it, changes),

@@ -1,5 +1,4 @@
-//! Questions about transactions: DescribeTransactions, ListTransactions, and what the coordinator's shell has to
-//! do next.
+//! Reads of the state: for DescribeTransactions, ListTransactions, and the coordinator's next actions.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +14,7 @@ pub struct Listing {
     pub states: Vec<State>,
     /// Any of these producer ids.
     pub producer_ids: Vec<i64>,
-    /// Begun longer ago than so many milliseconds (v1).
+    /// Only transactions that began more than this many milliseconds ago (v1).
     pub older_than_ms: Option<i64>,
 }
 
@@ -30,7 +29,7 @@ impl Transactions {
         self.find(transactional_id).ok_or(Refusal::TransactionalIdNotFound)
     }
 
-    /// ListTransactions, by transactional id. One that never had a transaction counts as begun in 1970, as at Kafka.
+    /// ListTransactions, by transactional id. One that never had a transaction counts as begun in 1970, as in Kafka.
     pub fn list<'a>(
         &'a self,
         listing: &'a Listing,
@@ -62,7 +61,7 @@ impl Transactions {
     }
 
     /// Transactional id and sequence of the open transactions whose time-out has passed at `now_ms`, the longest
-    /// overdue first: what [`Command::TimeOut`](crate::Command::TimeOut) is to be proposed for.
+    /// overdue first. The coordinator proposes [`Command::TimeOut`](crate::Command::TimeOut) for each.
     pub fn due(&self, now_ms: i64) -> impl Iterator<Item = (&str, u64)> {
         let due = self.deadlines.iter().take_while(move |(deadline, _)| *deadline < now_ms);
         due.map(|(_, id)| (id.as_str(), self.entries[id].sequence))

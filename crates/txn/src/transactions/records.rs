@@ -9,7 +9,7 @@ use super::Transactions;
 use crate::stored;
 use crate::transaction::Transaction;
 
-/// Begins the keys of this crate among those of the `coordination` group.
+/// The prefix of this crate's keys in the store of the `coordination` group.
 pub const KEY_PREFIX: &[u8] = b"x/";
 
 /// The stored pairs are not what this crate wrote.
@@ -26,7 +26,7 @@ pub enum RestoreError {
         /// What is wrong with the value.
         source: NotWhole,
     },
-    /// The value decodes but makes no transaction: no producer, or an unknown state.
+    /// The value decodes but is not a transaction: it has no producer, or an unknown state.
     #[error("value of key {0:?} is no transaction")]
     Invalid(Vec<u8>),
 }
@@ -61,7 +61,7 @@ impl Replicated for Transactions {
 }
 
 impl Transactions {
-    /// The state whose stored pairs these are. Every key begins with [`KEY_PREFIX`].
+    /// Restores the state from its stored pairs. Every key begins with [`KEY_PREFIX`].
     ///
     /// # Errors
     /// If a pair cannot be read.

@@ -1,4 +1,5 @@
-//! `milena security check`: which ports a broker opens with its settings, who can do what there, and what to change.
+//! `milena security check`: which ports a broker opens with its settings, what clients can do there, and what to
+//! change.
 
 use std::time::SystemTime;
 
@@ -50,8 +51,8 @@ impl CheckArgs {
     }
 }
 
-/// Without flags, the settings of the broker that runs here: a start script may have given it others than this command
-/// has. Outside of the image, variables of this command count as flags.
+/// Without flags, loads the settings of the broker that runs here, because a start script may have given it other
+/// settings than this command sees. Outside the image, variables of this command count as flags.
 fn load(flags: SettingsArgs) -> Result<Loaded, String> {
     let is_in_container = container::is_in_image() || container::is_here();
     let has_variables =
