@@ -9,7 +9,7 @@ import pytest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from harness.broker import SHORT, UNOPTIMISED, Broker  # noqa: E402
+from harness.broker import SHORT, Broker  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.drivers import BY_NAME  # noqa: E402
 
@@ -23,9 +23,6 @@ def pytest_collection_modifyitems(config, items):
     left_out = [item for item in items if SHORT and is_for_the_full_run(item)]
     config.hook.pytest_deselected(items=left_out)
     items[:] = [item for item in items if item not in left_out]
-    for item in items:
-        if UNOPTIMISED and item.get_closest_marker("optimised"):
-            item.add_marker(pytest.mark.skip(reason="needs the optimised binary: tests/run --full"))
 
 
 def is_for_the_full_run(item):

@@ -19,9 +19,8 @@ pub enum Fault {
     /// kill -9 of the controller, which leads partitions too.
     KillBoth,
     /// SIGSTOP of a broker, and SIGCONT later.
+    #[value(alias = "freeze")]
     Pause,
-    /// The same as pause: it stops all processes of the broker, of which there is one.
-    Freeze,
     /// A broker is cut off from the others, and not from its clients, as --shape says. Needs root: each broker gets a
     /// network of its own.
     Partition,
@@ -79,7 +78,7 @@ impl Fault {
                 Duration::from_secs(1)
             }
             Self::RollingRestart => Duration::ZERO,
-            Self::Pause | Self::Freeze | Self::Partition | Self::DiskFull => Duration::from_secs(5),
+            Self::Pause | Self::Partition | Self::DiskFull => Duration::from_secs(5),
             Self::SlowDisk => Duration::from_secs(3),
             Self::Nothing => Duration::from_secs(60),
         }
@@ -97,7 +96,7 @@ impl Fault {
 
     /// Whether the old leader may be alive and believe that it leads.
     pub fn leaves_a_zombie(self) -> bool {
-        matches!(self, Self::Pause | Self::Freeze | Self::Partition | Self::SlowDisk | Self::DiskFull)
+        matches!(self, Self::Pause | Self::Partition | Self::SlowDisk | Self::DiskFull)
     }
 
     /// The environment that this fault needs.

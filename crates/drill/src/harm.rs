@@ -51,7 +51,6 @@ impl Harm<'_, '_> {
             Fault::KillLeader | Fault::KillController | Fault::KillBoth => node.signal(Signal::KILL),
             Fault::PowerLossOne => node.signal(Signal::KILL),
             Fault::Pause => node.signal(Signal::STOP),
-            Fault::Freeze => node.signal_all(Signal::STOP),
             Fault::Partition => firewall.map_or(Ok(()), |it| it.close(true)),
             Fault::DiskFull => self.land()?.fill(victim, true),
             Fault::SlowDisk => self.land()?.freeze(victim, true),
@@ -73,7 +72,6 @@ impl Harm<'_, '_> {
                 self.field.nodes.node(victim)?.start()
             }
             Fault::Pause => self.field.nodes.node(victim)?.signal(Signal::CONT),
-            Fault::Freeze => self.field.nodes.node(victim)?.signal_all(Signal::CONT),
             Fault::Partition => firewall.map_or(Ok(()), |it| it.close(false)),
             Fault::SlowDisk => self.land()?.freeze(victim, false),
             Fault::DiskFull => {

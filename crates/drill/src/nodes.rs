@@ -142,11 +142,6 @@ impl Node {
         system::signal(self.pid()?, signal)
     }
 
-    /// Sends a signal to the process and, before, to those that it has started.
-    pub fn signal_all(&self, signal: Signal) -> Outcome {
-        let pid = self.pid()?;
-        platform::children(pid)?.into_iter().chain([pid]).try_for_each(|pid| system::signal(pid, signal))
-    }
 
     /// Waits until the process has ended.
     pub async fn ended(&mut self) -> Outcome {

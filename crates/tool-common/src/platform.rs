@@ -68,19 +68,6 @@ pub fn working_directory(pid: u32) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/cwd")).ok()
 }
 
-/// The processes that a process has started.
-pub fn children(pid: u32) -> io::Result<Vec<u32>> {
-    let mut lists = Vec::new();
-    if IS_LINUX {
-        for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-            lists.push(fs::read_to_string(thread?.path().join("children"))?);
-        }
-    } else {
-        let found = std::process::Command::new("pgrep").args(["-P", &pid.to_string()]).output()?;
-        lists.push(String::from_utf8_lossy(&found.stdout).into_owned());
-    }
-    Ok(lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|child| child.parse().ok()).collect())
-}
 
 /// Whether a process is known to be a zombie or gone.
 pub fn has_ended(pid: u32) -> bool {

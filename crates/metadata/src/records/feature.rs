@@ -29,8 +29,6 @@ impl Kind for FeatureSet {
         match self.name.as_str() {
             GROUP_VERSION if self.level > 0 => Some(Ability::ConsumerGroups),
             SHARE_VERSION if self.level > 0 => Some(Ability::ShareGroups),
-            // Stands for the kinds to come, in tests.
-            "of.level.2" if cfg!(test) => Some(Ability::MarkedDirectories),
             _ => None,
         }
     }

@@ -9,7 +9,7 @@ use super::*;
 use crate::TooEarly;
 use crate::decide::features::{self, FeatureUpdate, UpgradeType, update};
 use crate::decide::upgrade::{Member, Said, due, patience};
-use crate::records::FeatureSet;
+use crate::records::{FeatureSet, GROUP_VERSION};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NEWEST: i16 = Level::NEWEST.0;
@@ -88,16 +88,19 @@ fn state_of_a_later_release_is_an_error() {
 #[test]
 fn record_that_a_member_could_not_read_waits_for_its_level() {
     let mut lab = Lab::of(1);
-    let records = vec![Record::FeatureSet(FeatureSet { name: "of.level.2".to_owned(), level: 1 })];
-    let too_early = TooEarly { needs: Level(2), cluster: Level(1) };
+    let records = vec![Record::FeatureSet(FeatureSet { name: GROUP_VERSION.to_owned(), level: 1 })];
+    let too_early = TooEarly { needs: Level(4), cluster: Level(1) };
     assert_eq!(Command::on(lab.image(), records.clone()), Err(too_early));
-    let raise = to_level(2, UpgradeType::Upgrade);
-    let raised = update(lab.image(), BrokerId(1), &raise, &[member(1, 2, 0)], false).unwrap();
+    let raise = to_level(4, UpgradeType::Upgrade);
+    let raised = update(lab.image(), BrokerId(1), &raise, &[member(1, 4, 0)], false).unwrap();
     lab.commit(raised);
-    assert_eq!(lab.image().level(), Level(2));
+    assert_eq!(lab.image().level(), Level(4));
+    let off = vec![Record::FeatureSet(FeatureSet { name: GROUP_VERSION.to_owned(), level: 0 })];
+    lab.commit(Decision { records: off, answer: () });
+    assert_eq!(lab.image().feature(GROUP_VERSION), 0);
     let command = Command::on(lab.image(), records).unwrap();
     assert_eq!(lab.state.apply(99, &command.encode(), &mut Changes::ignored()), Ok(Outcome::Applied));
-    assert_eq!(lab.image().feature("of.level.2"), 1);
+    assert_eq!(lab.image().feature(GROUP_VERSION), 1);
 }
 
 #[test]
