@@ -179,7 +179,7 @@ def test_refusals_say_what_to_do(kafka):
         (kafka.at("SASL_SSL"), {}, "speaks TLS; set security.protocol"),
         (kafka.at("SASL_PLAINTEXT"), tls, "does not speak TLS"),
         (kafka.at("SASL_SSL"), {**tls, "ssl_truststore_location": kafka.stranger}, "is not trusted"),
-        (kafka.at("SASL_SSL", "127.0.0.1"), tls, "is not for 127.0.0.1; connect by a name that stands in it (localhost)"),
+        (kafka.at("SASL_SSL", "127.0.0.1"), tls, "is not for 127.0.0.1; connect by a name that it contains (localhost)"),
         (kafka.at("SASL_SSL", "127.0.0.1"), {**tls, "ssl_endpoint_identification_algorithm": ""}, "asks for a login"),
         (kafka.at("SSL"), tls, "set ssl.keystore.location"),
     ]:

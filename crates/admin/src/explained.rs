@@ -163,22 +163,22 @@ impl Facts {
         let holders: Vec<i32> = self.isr.iter().chain(&self.elr).copied().collect();
         if holders.is_empty() {
             return match self.last_known_elr.first() {
-                None => "nobody leads, and nobody is known to hold all records: only an unclean election can bring the \
-                         partition back, at the price of records"
+                None => "there is no leader, and no replica is known to hold all records: only an unclean election can bring the \
+                         partition back, which may lose records"
                     .to_owned(),
                 Some(&last) if self.live.contains(&last) => format!(
-                    "nobody leads: broker {last} led last, and its log is gone or damaged. Bring the directory back and start \
-                     the broker again; otherwise only an unclean election can bring the partition back, at the price of records"
+                    "there is no leader: broker {last} led last, and its log is gone or damaged. Bring the directory back and start \
+                     the broker again; otherwise only an unclean election can bring the partition back, which may lose records"
                 ),
                 Some(&last) => format!(
-                    "nobody leads: broker {last} led last, and is {}. The partition comes back with it; before, only by an \
-                     unclean election, at the price of records",
+                    "there is no leader: broker {last} led last, and is {}. The partition comes back with it; before, only by an \
+                     unclean election, which may lose records",
                     self.absence(last)
                 ),
             };
         }
         format!(
-            "nobody leads: all that was acknowledged is on {} alone, and {}; the partition comes back with the first \
+            "there is no leader: all that was acknowledged is on {} alone, and {}; the partition comes back with the first \
              of them",
             brokers(&holders),
             holders.iter().map(|&id| format!("{id} is {}", self.absence(id))).collect::<Vec<_>>().join(", ")
@@ -231,9 +231,9 @@ impl Facts {
         let (successor, in_sync) = self.left_without(lost);
         let leads = match (self.leader, successor) {
             (_, None) => match self.isr.iter().chain(&self.elr).copied().collect::<Vec<_>>().as_slice() {
-                [] => "nobody could lead".to_owned(),
-                [one] => format!("nobody could lead until broker {one} is back"),
-                several => format!("nobody could lead until one of the brokers {} is back", list(several)),
+                [] => "no replica could lead".to_owned(),
+                [one] => format!("no replica could lead until broker {one} is back"),
+                several => format!("no replica could lead until one of the brokers {} is back", list(several)),
             },
             (leader, Some(next)) if leader == Some(next) => format!("{next} goes on leading"),
             (_, Some(next)) => format!("{next} takes over"),
@@ -326,7 +326,7 @@ mod tests {
             Facts { leader: None, isr: vec![], elr: vec![2], ..three(None, &[], &[1, 3]) }.explain();
         assert!(
             offline.now[0]
-                .starts_with("nobody leads: all that was acknowledged is on broker 2 alone, and 2 is fenced"),
+                .starts_with("there is no leader: all that was acknowledged is on broker 2 alone, and 2 is fenced"),
             "{offline:?}"
         );
     }
@@ -334,7 +334,7 @@ mod tests {
     #[test]
     fn nobody_is_promised_who_may_miss_records() {
         for (last, want) in [
-            (vec![], "at the price"),
+            (vec![], "no replica is known to hold all records"),
             (vec![2], "comes back with it"),
             (vec![1, 2], "its log is gone or damaged"),
         ] {
@@ -351,7 +351,7 @@ mod tests {
         assert_eq!(said.now[1], "acks=all works: 1 in sync, 1 needed");
         assert_eq!(
             said.what_if,
-            ["broker 1: nobody could lead until broker 1 is back; no reads and no writes"]
+            ["broker 1: no replica could lead until broker 1 is back; no reads and no writes"]
         );
     }
 }

@@ -57,7 +57,7 @@ impl FromStr for OffsetSpec {
             },
         };
         spec.ok_or_else(|| {
-            format!("'{text}' is no offset: write start, end, 42, +10 (after the start), -10 (before the end), @-1h or @2026-01-31T12:00:00Z")
+            format!("'{text}' is not an offset: write start, end, 42, +10 (after the start), -10 (before the end), @-1h or @2026-01-31T12:00:00Z")
         })
     }
 }

@@ -27,7 +27,7 @@ impl FromStr for TopicSelection {
             number
                 .trim()
                 .parse::<i32>()
-                .map_err(|_| format!("'{number}' is no partition: write topic or topic:0,2"))
+                .map_err(|_| format!("'{number}' is not a partition: write topic or topic:0,2"))
         };
         let partitions = match list {
             "" => Vec::new(),
@@ -97,7 +97,7 @@ mod tests {
             ("orders", Ok(selection("orders", &[]))),
             ("orders:0", Ok(selection("orders", &[0]))),
             ("orders:2, 0", Ok(selection("orders", &[2, 0]))),
-            ("orders:x", Err("'x' is no partition: write topic or topic:0,2".to_owned())),
+            ("orders:x", Err("'x' is not a partition: write topic or topic:0,2".to_owned())),
         ] {
             assert_eq!(text.parse(), want, "{text}");
         }

@@ -41,7 +41,7 @@ pub fn parse_instant(text: &str, now_ms: i64) -> Outcome<i64> {
         .and_then(|at| at.to_zoned(jiff::tz::TimeZone::UTC).ok())
         .map(|at| at.timestamp().as_millisecond())
         .ok_or_else(|| {
-            Failure::new(format!("'{text}' is no point in time"))
+            Failure::new(format!("'{text}' is not a point in time"))
                 .hint("write 2026-01-31T12:00:00Z, milliseconds since 1970, or a span before now such as -1h")
         })
 }
@@ -60,7 +60,7 @@ pub fn parse_past(text: &str, now: &Zoned) -> Outcome<i64> {
 
 /// Parses a span such as `500ms`, `10s`, `1h30m`, `7d`.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("'{text}' is no span of time: write 500ms, 10s, 1h30m or 7d");
+    let wrong = || format!("'{text}' is not a span of time: write 500ms, 10s, 1h30m or 7d");
     let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok());
     if let Some(days) = days {
         return Ok(Duration::from_secs(days.checked_mul(86_400).ok_or_else(wrong)?));

@@ -75,7 +75,7 @@ fn judge_answer(
         .peekable();
     if candidates.peek().is_none() {
         findings.add(Kind::CommittedOffsetPhantom, name, fetched.ended, || {
-            format!("offset {offset} was answered, and nobody has committed it")
+            format!("offset {offset} was returned, but no client has committed it")
         });
         return;
     }
@@ -86,7 +86,7 @@ fn judge_answer(
     };
     if candidates.all(|it| overwritten(it)) {
         findings.add(Kind::CommittedOffsetWentBack, name, fetched.ended, || {
-            format!("offset {offset} was answered, after a commit of {} was acknowledged", settled.offset)
+            format!("offset {offset} was returned, after a commit of {} was acknowledged", settled.offset)
         });
     }
 }

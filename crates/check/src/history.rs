@@ -11,7 +11,7 @@ pub struct History {
 
 /// A line that is not an event.
 #[derive(Debug, thiserror::Error)]
-#[error("line {line} of the history is no event: {reason}")]
+#[error("line {line} of the history is not an event: {reason}")]
 pub struct NotAHistory {
     /// Counted from one.
     pub line: usize,

@@ -143,7 +143,7 @@ fn positions(
                 if !skipped.is_empty() {
                     findings.add(Kind::PollSkip, name, poll.ended, || {
                         format!(
-                            "consumer {} went from offset {last} to {offset}, passing over {skipped:?}",
+                            "consumer {} went from offset {last} to {offset}, skipping {skipped:?}",
                             poll.consumer
                         )
                     });

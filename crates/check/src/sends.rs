@@ -84,9 +84,9 @@ fn losses(name: &str, partition: &Partition<'_>, transactions: &Transactions, fi
         }
         let words = || match offset {
             Some(offset) => {
-                format!("value {} was acknowledged at offset {offset}, and nobody read it", send.value)
+                format!("value {} was acknowledged at offset {offset}, but no consumer read it", send.value)
             }
-            None => format!("value {} was acknowledged, and nobody read it", send.value),
+            None => format!("value {} was acknowledged, but no consumer read it", send.value),
         };
         match (offset, highest_read, &partition.last_read) {
             (Some(offset), Some(highest), _) if offset < highest => {

@@ -113,7 +113,7 @@ fn an_acked_value_below_what_was_read_is_lost() {
             kind: Kind::LostWrite,
             subject: P.into(),
             at: 25,
-            what: "value 2 was acknowledged at offset 1, and nobody read it".into(),
+            what: "value 2 was acknowledged at offset 1, but no consumer read it".into(),
         }]
     );
 }

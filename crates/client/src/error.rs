@@ -135,7 +135,7 @@ pub enum Error {
         count: i32,
     },
     /// The bytes are not a valid response.
-    #[error("{address} answered {api} with bytes that are no such answer: {reason}")]
+    #[error("{address} answered {api} with bytes that are not a valid response: {reason}")]
     BadAnswer {
         /// Which API.
         api: ApiKey,

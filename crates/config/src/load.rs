@@ -164,7 +164,7 @@ fn warning(name: &str) -> Option<String> {
         ));
     }
     if matches!(name, "inter.broker.protocol.version" | "log.message.format.version") {
-        return Some(format!("{name} is ignored: it went with Kafka 4.0"));
+        return Some(format!("{name} is ignored: it was removed in Kafka 4.0"));
     }
     if tables::broker(name).is_some()
         || name.starts_with(of_listener::PREFIX)

@@ -37,7 +37,7 @@ pub(crate) fn replace(settings: &mut Overrides) -> Result<Vec<String>, StartErro
         let line = match settings.get(newer) {
             Some(_) => format!("{older} are ignored, as {newer} is given"),
             None => {
-                format!("{older} went with Kafka 3.0 and are taken for {newer}={value}: write that instead")
+                format!("{older} were removed in Kafka 3.0 and are read as {newer}={value}: write that instead")
             }
         };
         settings.entry(newer.to_owned()).or_insert(value);

@@ -165,7 +165,7 @@ impl DrillArgs {
             for node in &nodes.list {
                 let words = node.last_words();
                 if !words.is_empty() {
-                    complain!("the last words of broker {}:\n{words}\n", node.id);
+                    complain!("the last log lines of broker {}:\n{words}\n", node.id);
                 }
             }
         }
@@ -216,7 +216,7 @@ impl DrillArgs {
                     let lost = round.whole_at.is_none();
                     rounds.push(round);
                     if lost {
-                        ended_early = Some("the cluster did not become whole again".to_owned());
+                        ended_early = Some("the replicas did not get back in sync".to_owned());
                     }
                 }
                 Err(Failure::Said { what, .. }) => ended_early = Some(what),

@@ -32,7 +32,7 @@ pub fn curious() -> ClientOptions {
 /// Waits until `count` brokers are in the metadata, and returns a client.
 pub async fn wait_for_brokers(access: &Access, count: usize, patience: Duration) -> Outcome<Client> {
     let began = Instant::now();
-    let mut last = String::from("nobody has answered");
+    let mut last = String::from("no broker has answered");
     while began.elapsed() < patience {
         match access.connect(curious()).await {
             Ok(client) if client.metadata().brokers.len() >= count => return Ok(client),

@@ -47,7 +47,7 @@ fn process(pid: u32) -> Outcome<Pid> {
     i32::try_from(pid)
         .ok()
         .and_then(Pid::from_raw)
-        .ok_or_else(|| Failure::new(format!("{pid} is no process id")))
+        .ok_or_else(|| Failure::new(format!("{pid} is not a process id")))
 }
 
 /// Polls `holds` every few milliseconds. Returns whether it became true in time.

@@ -17,7 +17,7 @@ pub enum ServerFault {
     Nonce,
     #[error("the server asks for {0} iterations of the password's hash")]
     Iterations(u32),
-    #[error("the server does not know the password either")]
+    #[error("the server cannot prove that it knows the password")]
     Proof,
     #[error("the server sent a SASL token after the end of the login")]
     Over,

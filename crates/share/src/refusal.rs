@@ -23,7 +23,7 @@ pub enum Refusal {
     InvalidSessionEpoch,
     /// SHARE_SESSION_LIMIT_REACHED.
     #[error(
-        "this broker has no room for the share session; raise group.share.max.share.sessions, or use fewer consumers"
+        "this broker has reached its limit of share sessions or their partitions; raise group.share.max.share.sessions, or use fewer consumers"
     )]
     SessionLimitReached,
 }

@@ -49,7 +49,7 @@ impl SecurityArgs {
         let login = match (&self.user, &self.password_file) {
             (None, None) => None,
             (None, Some(path)) => {
-                return Err(Failure::new(format!("whose password is in {}?", path.display()))
+                return Err(Failure::new(format!("the password in {} has no user", path.display()))
                     .hint("name the user: --user NAME"));
             }
             (Some(user), None) => {

@@ -14,7 +14,7 @@ pub fn key_value(text: &str) -> Result<(String, String), String> {
 /// A regular expression that a whole name has to match.
 pub fn pattern(text: &str) -> Outcome<Regex> {
     Regex::new(&format!("^(?:{text})$")).map_err(|_| {
-        Failure::new(format!("'{text}' is no regular expression"))
+        Failure::new(format!("'{text}' is not a regular expression"))
             .hint("write 'orders.*' for all that begin with orders")
     })
 }

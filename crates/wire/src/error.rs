@@ -61,7 +61,7 @@ pub enum DecodeError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// A string, byte field or array longer than its length prefix allows.
-    #[error("{length} bytes or elements are more than a length prefix of at most {limit} can say")]
+    #[error("{length} bytes or elements are more than a length prefix of at most {limit} allows")]
     TooLong {
         /// Length in bytes or elements.
         length: usize,

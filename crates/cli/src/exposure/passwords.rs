@@ -38,7 +38,7 @@ pub(super) fn findings(node: &Node<'_>) -> Vec<Finding> {
         Port::all(node.config, node.node_port).iter().any(|port| port.name != "http" && !port.local);
     let user = |found: Found| {
         let Found { user, place, replacement, hint } = found;
-        let problem = format!("user {user} of {place} has a password that stands in examples");
+        let problem = format!("user {user} of {place} has a password that is published in examples");
         let finding = if is_open { Finding::open(problem) } else { Finding::warning(problem) };
         Finding { hint, ..finding.add(replacement) }
     };
@@ -124,7 +124,7 @@ fn keystores(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
     let secret = |name: &str| name.ends_with("ssl.keystore.password") || name.ends_with("ssl.key.password");
     let settings = config.layer(Layer::Static).iter().filter(move |(name, _)| secret(name));
     settings.filter(|(_, password)| EXAMPLES.contains(&password.as_str())).map(|(name, _)| {
-        Finding::warning(format!("{name} stands in examples: who can read the file has the key"))
+        Finding::warning(format!("{name} is published in examples: any reader of the file has the key"))
             .hint("keytool -storepasswd changes it")
     })
 }

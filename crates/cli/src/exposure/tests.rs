@@ -175,7 +175,7 @@ fn passwords_of_examples_are_found_and_not_repeated() {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let users = |text: &str| format!("listener.name.sasl_ssl.plain.sasl.jaas.config={module} {text};");
     let plain = "listener.name.sasl_ssl.plain.sasl.jaas.config";
-    let stands = "has a password that stands in examples";
+    let stands = "has a password that is published in examples";
     let base = ["listeners=SASL_SSL://:9092", "sasl.enabled.mechanisms=PLAIN", KEY, AUTHORIZER];
     for (setting, want) in [
         (
@@ -206,7 +206,7 @@ fn passwords_of_examples_are_found_and_not_repeated() {
         (
             "ssl.keystore.password=changeit".to_owned(),
             vec![
-                "warning: ssl.keystore.password stands in examples: who can read the file has the key"
+                "warning: ssl.keystore.password is published in examples: any reader of the file has the key"
                     .to_owned(),
             ],
         ),

@@ -147,7 +147,7 @@ fn run_class(arguments: &[String]) -> ExitCode {
         Some(tool) => tool.run(rest.iter().map(OsString::from).collect()),
         None => {
             complain!(
-                "error: no tool here stands in for the class {class}; `milena --help` lists the tools, and Apache Kafka's \
+                "error: no tool here replaces the class {class}; `milena --help` lists the tools, and Apache Kafka's \
                  own work with this broker"
             );
             ExitCode::FAILURE

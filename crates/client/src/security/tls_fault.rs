@@ -14,7 +14,7 @@ pub enum TlsFault {
     UnknownAuthority,
     /// The certificate is for other hosts.
     #[error(
-        "the broker's certificate is not for {host}; connect by a name that stands in it{names}, or set \
+        "the broker's certificate is not for {host}; connect by a name that it contains{names}, or set \
          ssl.endpoint.identification.algorithm to nothing, which leaves names unchecked",
         names = if .names.is_empty() { String::new() } else { format!(" ({})", .names.join(", ")) }
     )]

@@ -229,7 +229,7 @@ fn what_has_no_effect_warns_and_does_not_stop_a_start() {
         ),
         (
             "inter.broker.protocol.version=3.6",
-            "inter.broker.protocol.version is ignored: it went with Kafka 4.0",
+            "inter.broker.protocol.version is ignored: it was removed in Kafka 4.0",
         ),
         (
             "num.partition=3",

@@ -42,7 +42,7 @@ fn each_pair_of_names_leaves_a_line() {
     assert_eq!(
         replace(&mut overrides(&given)).unwrap(),
         [
-            "host.name and port went with Kafka 3.0 and are taken for listeners=PLAINTEXT://:9095: write that instead",
+            "host.name and port were removed in Kafka 3.0 and are read as listeners=PLAINTEXT://:9095: write that instead",
             "advertised.host.name and advertised.port are ignored, as advertised.listeners is given",
         ]
     );

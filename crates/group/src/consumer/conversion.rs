@@ -73,7 +73,7 @@ impl Step<'_> {
         match () {
             () if !settings.migration.upgrades => Err("group.consumer.migration.policy does not allow it"),
             () if classic.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) => {
-                Err("they are no consumers")
+                Err("they are not consumers")
             }
             () if classic.members.len() > settings.max_consumer_group_size => {
                 Err("they exceed group.consumer.max.size")

@@ -42,7 +42,7 @@ pub enum RestoreError {
         source: NotWhole,
     },
     /// This many groups have stored offsets but no record of their own.
-    #[error("offsets of {0} groups without the groups")]
+    #[error("offsets of {0} groups are stored without their groups")]
     OrphanedOffsets(usize),
 }
 

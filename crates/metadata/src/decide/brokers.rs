@@ -214,7 +214,7 @@ pub fn allocate_producer_ids(
 ) -> Result<Decision<i64>, Refusal> {
     check_epoch(image, id, epoch)?;
     let first = image.next_producer_id();
-    let next = first.checked_add(PRODUCER_ID_BLOCK).expect("producer ids outlast the universe");
+    let next = first.checked_add(PRODUCER_ID_BLOCK).expect("63 bits of producer ids are never used up");
     Ok(Decision { records: vec![Record::ProducerIdsAllocated(ProducerIdsAllocated { next })], answer: first })
 }
 

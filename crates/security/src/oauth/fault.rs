@@ -11,7 +11,7 @@ const QUOTED_LENGTH: usize = 100;
 pub enum TokenFault {
     #[error("this listener accepts no tokens")]
     NotExpected,
-    #[error("the token is no signed JSON Web Token")]
+    #[error("the token is not a signed JSON Web Token")]
     Malformed,
     #[error("the token is not signed")]
     Unsigned,
@@ -19,7 +19,7 @@ pub enum TokenFault {
         "the token is signed by {0:?}; RS, PS and ES with 256 or 384, RS512, PS512 and EdDSA are accepted"
     )]
     Algorithm(String),
-    #[error("the token has extensions that must be understood, and are not")]
+    #[error("the token's header \"crit\" requires extensions that this broker does not support")]
     Critical,
     #[error("the key set has no key {0:?} for this signature")]
     UnknownKey(String),

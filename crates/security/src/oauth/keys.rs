@@ -26,7 +26,7 @@ pub(super) struct Key {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum InvalidKeySet {
-    #[error("no JSON document with a list of keys, as key sets (JWKS) are")]
+    #[error("not a key set (JWKS): expected a JSON document with a list of keys")]
     Form,
     #[error(
         "none of its {0} keys is an RSA key, or one of the curves P-256, P-384 and Ed25519, for signatures"

@@ -27,7 +27,7 @@ pub enum RestoreError {
         source: NotWhole,
     },
     /// The value decodes but is not a transaction: it has no producer, or an unknown state.
-    #[error("value of key {0:?} is no transaction")]
+    #[error("value of key {0:?} is not a transaction")]
     Invalid(Vec<u8>),
 }
 
