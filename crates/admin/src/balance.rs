@@ -10,7 +10,7 @@ use milena_wire::describe_cluster::{BalanceReport, DescribeClusterRequest};
 use super::check;
 use super::configs::{self, Change, Kind};
 
-/// Longest wait for a controller.
+/// The longest wait for a controller.
 const ELECTION: Duration = Duration::from_secs(10);
 /// Pause before the report is requested again.
 pub const POLL: Duration = Duration::from_millis(500);

@@ -81,14 +81,20 @@ impl Quorum {
 
     /// The time of the response by the leader's clock, which may differ from ours. It is the leader's own last fetch
     /// time.
-    pub fn told_at_ms(&self) -> Option<i64> {
+    pub fn response_time_ms(&self) -> Option<i64> {
         self.leading().map(|it| it.last_fetch_ms).filter(|at| *at >= 0)
+    }
+
+    /// The name of [`Self::response_time_ms`] in release 0.5.0.
+    #[doc(hidden)]
+    pub fn told_at_ms(&self) -> Option<i64> {
+        self.response_time_ms()
     }
 
     /// The voters that have not contacted the leader for a while. Empty if that is unknown: there is no leader, or it
     /// reports no times.
     pub fn silent_voters(&self) -> Vec<i32> {
-        let Some(now_ms) = self.told_at_ms() else { return Vec::new() };
+        let Some(now_ms) = self.response_time_ms() else { return Vec::new() };
         self.voters.iter().filter(|it| now_ms - it.last_fetch_ms > SILENCE_MS).map(|it| it.id).collect()
     }
 
@@ -227,7 +233,7 @@ pub async fn min_isr(client: &Client, topics: &[TopicDescription]) -> Result<BTr
 
 /// The unhealthy partitions by kind of problem, as `topic-partition`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ailing {
+pub struct UnhealthyPartitions {
     /// Without a leader.
     pub offline: Vec<String>,
     /// With replicas out of sync; those that are still being added do not count.
@@ -241,7 +247,7 @@ pub struct Ailing {
     pub single_replica: Vec<String>,
 }
 
-impl Ailing {
+impl UnhealthyPartitions {
     /// Sorts the partitions.
     pub fn of(topics: &[TopicDescription], min_isr: &BTreeMap<String, usize>, moves: &Moves) -> Self {
         let mut found = Self::default();
@@ -280,6 +286,10 @@ impl Ailing {
     }
 }
 
+/// The name of [`UnhealthyPartitions`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::UnhealthyPartitions as Ailing;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -309,12 +319,12 @@ mod tests {
 
     #[test]
     fn a_leader_controls_while_a_majority_answers() {
-        let quorum = |leader, heard: [i64; 3]| {
+        let quorum = |leader, fetch_times: [i64; 3]| {
             let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
-            let voters = (1..).zip(heard).map(voter).collect();
+            let voters = (1..).zip(fetch_times).map(voter).collect();
             Quorum { leader, epoch: 1, high_watermark: 5, voters, observers: Vec::new() }
         };
-        for (leader, heard, silent, controller) in [
+        for (leader, fetch_times, silent, controller) in [
             (Some(1), [9_000, 8_500, 7_000], vec![], Some(1)),
             (Some(1), [9_000, 8_500, 6_999], vec![3], Some(1)),
             // Never heard of.
@@ -324,7 +334,7 @@ mod tests {
             // The first version of the answer has no times.
             (Some(1), [-1, -1, -1], vec![], Some(1)),
         ] {
-            let quorum = quorum(leader, heard);
+            let quorum = quorum(leader, fetch_times);
             assert_eq!((quorum.silent_voters(), quorum.controller()), (silent, controller), "{quorum:?}");
         }
         let one_is_silent = quorum(Some(1), [9_000, 9_000, -1]);
@@ -332,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_sorted_by_what_ails_them() {
+    fn partitions_are_sorted_by_their_problem() {
         let three = &[1, 2, 3][..];
         let topics = [topic(&[
             (Some(1), three, three),
@@ -341,11 +351,11 @@ mod tests {
             (None, three, &[]),
             (Some(1), &[1], &[1]),
         ])];
-        let found = Ailing::of(&topics, &BTreeMap::from([("t".to_owned(), 2)]), &Moves::new());
+        let found = UnhealthyPartitions::of(&topics, &BTreeMap::from([("t".to_owned(), 2)]), &Moves::new());
         let names = |indexes: &[i32]| indexes.iter().map(|it| format!("t-{it}")).collect::<Vec<_>>();
         assert_eq!(
             found,
-            Ailing {
+            UnhealthyPartitions {
                 offline: names(&[3]),
                 under_replicated: names(&[1, 2, 3]),
                 under_min_isr: names(&[2, 3]),
@@ -359,6 +369,6 @@ mod tests {
         let topics = [topic(&[(Some(1), &[1, 2, 3], &[1]), (Some(1), &[1, 2, 3], &[1, 2])])];
         let growing = Reassignment { replicas: vec![1, 2, 3], adding: vec![3], removing: Vec::new() };
         let moves = (0..2).map(|index| (TopicPartition::new("t", index), growing.clone())).collect();
-        assert_eq!(Ailing::of(&topics, &BTreeMap::new(), &moves).under_replicated, ["t-0"]);
+        assert_eq!(UnhealthyPartitions::of(&topics, &BTreeMap::new(), &moves).under_replicated, ["t-0"]);
     }
 }

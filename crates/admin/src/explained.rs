@@ -233,7 +233,9 @@ impl Facts {
             (_, None) => match self.isr.iter().chain(&self.elr).copied().collect::<Vec<_>>().as_slice() {
                 [] => "no replica could lead".to_owned(),
                 [one] => format!("no replica could lead until broker {one} is back"),
-                several => format!("no replica could lead until one of the brokers {} is back", list(several)),
+                several => {
+                    format!("no replica could lead until one of the brokers {} is back", list(several))
+                }
             },
             (leader, Some(next)) if leader == Some(next) => format!("{next} goes on leading"),
             (_, Some(next)) => format!("{next} takes over"),
@@ -275,16 +277,16 @@ mod tests {
 
     #[test]
     fn all_is_well() {
-        let said = three(Some(1), &[1, 2, 3], &[1, 2, 3]).explain();
+        let explained = three(Some(1), &[1, 2, 3], &[1, 2, 3]).explain();
         assert_eq!(
-            said.now,
+            explained.now,
             [
                 "broker 1 leads: it is the first replica, so the preferred leader",
                 "acks=all works: 3 in sync, 2 needed"
             ]
         );
         assert_eq!(
-            said.what_if,
+            explained.what_if,
             [
                 "broker 1: 2 takes over; acks=all works, with exactly the 2 in sync that it needs",
                 "broker 2: 1 goes on leading; acks=all works, with exactly the 2 in sync that it needs",
@@ -295,17 +297,23 @@ mod tests {
 
     #[test]
     fn a_second_loss_stops_writes_but_not_the_leader() {
-        let said = three(Some(2), &[2, 3], &[2, 3]).explain();
-        assert!(said.now[0].starts_with("broker 2 leads, as the preferred leader 1 is fenced"), "{said:?}");
-        assert!(said.now[1].starts_with("broker 1 is not in sync: it is fenced"), "{said:?}");
-        assert!(said.what_if[0].starts_with("broker 2: 3 takes over; acks=all is refused"), "{said:?}");
+        let explained = three(Some(2), &[2, 3], &[2, 3]).explain();
+        assert!(
+            explained.now[0].starts_with("broker 2 leads, as the preferred leader 1 is fenced"),
+            "{explained:?}"
+        );
+        assert!(explained.now[1].starts_with("broker 1 is not in sync: it is fenced"), "{explained:?}");
+        assert!(
+            explained.what_if[0].starts_with("broker 2: 3 takes over; acks=all is refused"),
+            "{explained:?}"
+        );
     }
 
     #[test]
     fn nothing_is_acknowledged_without_a_majority_of_voters() {
-        let explain = |heard: [i64; 3]| {
+        let explain = |fetch_times: [i64; 3]| {
             let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
-            let voters = (1..).zip(heard).map(voter).collect();
+            let voters = (1..).zip(fetch_times).map(voter).collect();
             let quorum =
                 Quorum { leader: Some(1), epoch: 1, high_watermark: 5, voters, observers: Vec::new() };
             Facts { quorum: Some(quorum), ..three(Some(1), &[1, 2, 3], &[1, 2, 3]) }.explain()
@@ -318,39 +326,40 @@ mod tests {
     }
 
     #[test]
-    fn an_eligible_replica_leads_when_nobody_is_in_sync() {
+    fn an_eligible_replica_leads_when_the_isr_is_empty() {
         let facts = Facts { elr: vec![3], ..three(Some(2), &[2], &[2, 3]) };
-        let said = facts.explain();
-        assert!(said.what_if[0].starts_with("broker 2: 3 takes over"), "{said:?}");
+        let explained = facts.explain();
+        assert!(explained.what_if[0].starts_with("broker 2: 3 takes over"), "{explained:?}");
         let offline =
             Facts { leader: None, isr: vec![], elr: vec![2], ..three(None, &[], &[1, 3]) }.explain();
         assert!(
-            offline.now[0]
-                .starts_with("there is no leader: all that was acknowledged is on broker 2 alone, and 2 is fenced"),
+            offline.now[0].starts_with(
+                "there is no leader: all that was acknowledged is on broker 2 alone, and 2 is fenced"
+            ),
             "{offline:?}"
         );
     }
 
     #[test]
-    fn nobody_is_promised_who_may_miss_records() {
+    fn a_replica_that_may_lack_records_is_not_named_as_the_next_leader() {
         for (last, want) in [
             (vec![], "no replica is known to hold all records"),
             (vec![2], "comes back with it"),
             (vec![1, 2], "its log is gone or damaged"),
         ] {
             let facts = Facts { last_known_elr: last, ..three(None, &[], &[1, 3]) };
-            let said = &facts.explain().now[0];
-            assert!(said.contains(want) && said.contains("unclean election"), "{said}");
+            let explained = &facts.explain().now[0];
+            assert!(explained.contains(want) && explained.contains("unclean election"), "{explained}");
         }
     }
 
     #[test]
     fn a_single_replica_is_enough_for_itself() {
         let facts = Facts { replicas: vec![1], isr: vec![1], ..three(Some(1), &[1], &[1]) };
-        let said = facts.explain();
-        assert_eq!(said.now[1], "acks=all works: 1 in sync, 1 needed");
+        let explained = facts.explain();
+        assert_eq!(explained.now[1], "acks=all works: 1 in sync, 1 needed");
         assert_eq!(
-            said.what_if,
+            explained.what_if,
             ["broker 1: no replica could lead until broker 1 is back; no reads and no writes"]
         );
     }

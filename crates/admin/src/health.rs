@@ -6,7 +6,7 @@ use milena_client::Client;
 use milena_reports::{BrokerCondition, HostReport, ReportQuery};
 use serde::Serialize;
 
-use crate::cluster::{self, Ailing, Members, Quorum};
+use crate::cluster::{self, Members, Quorum, UnhealthyPartitions};
 use crate::conditions::{self, Fenced};
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
@@ -32,15 +32,15 @@ pub struct Health {
     pub fenced_brokers: Vec<i32>,
     /// The brokers that this client cannot reach at their advertised addresses.
     pub misadvertised_brokers: Vec<i32>,
-    /// See [`Ailing::offline`].
+    /// See [`UnhealthyPartitions::offline`].
     pub offline: Vec<String>,
-    /// See [`Ailing::under_min_isr`].
+    /// See [`UnhealthyPartitions::under_min_isr`].
     pub under_min_isr: Vec<String>,
-    /// See [`Ailing::under_replicated`].
+    /// See [`UnhealthyPartitions::under_replicated`].
     pub under_replicated: Vec<String>,
-    /// See [`Ailing::at_min_isr`].
+    /// See [`UnhealthyPartitions::at_min_isr`].
     pub at_min_isr: Vec<String>,
-    /// See [`Ailing::single_replica`].
+    /// See [`UnhealthyPartitions::single_replica`].
     pub single_replica: Vec<String>,
 }
 
@@ -52,11 +52,11 @@ impl Health {
         let quorum = cluster::quorum(client).await?;
         let topics = topics::list(client).await?;
         let min_isr = cluster::min_isr(client, &topics).await?;
-        let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(client).await?);
+        let unhealthy = UnhealthyPartitions::of(&topics, &min_isr, &topics::reassignments(client).await?);
         let reached = members.brokers.iter().filter(|it| !it.fenced && !misadvertised.contains_key(&it.id));
         let reached: Vec<_> = reached.map(|it| it.id).collect();
         let fenced = Fenced::of(client, &members, &reached).await;
-        let judged = Self::judge(&members, &fenced, quorum.as_ref(), ailing, wanted.unwrap_or(1) as usize);
+        let judged = Self::judge(&members, &fenced, quorum.as_ref(), unhealthy, wanted.unwrap_or(1) as usize);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
         let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
         let judged = judged.with_open_node_ports(hosts.values().flatten());
@@ -97,7 +97,7 @@ impl Health {
         members: &Members,
         fenced: &Fenced,
         quorum: Option<&Quorum>,
-        ailing: Ailing,
+        unhealthy: UnhealthyPartitions,
         wanted: usize,
     ) -> Self {
         let fenced_brokers: Vec<i32> =
@@ -131,9 +131,9 @@ impl Health {
             }
         }
         for (partitions, what) in [
-            (&ailing.offline, "without a leader"),
-            (&ailing.under_min_isr, "below min.insync.replicas"),
-            (&ailing.under_replicated, "under-replicated"),
+            (&unhealthy.offline, "without a leader"),
+            (&unhealthy.under_min_isr, "below min.insync.replicas"),
+            (&unhealthy.under_replicated, "under-replicated"),
         ] {
             if !partitions.is_empty() {
                 reasons.push(format!("{} {what}", counted(partitions.len(), "partition")));
@@ -149,11 +149,11 @@ impl Health {
             silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),
             fenced_brokers,
             misadvertised_brokers: Vec::new(),
-            offline: ailing.offline,
-            under_min_isr: ailing.under_min_isr,
-            under_replicated: ailing.under_replicated,
-            at_min_isr: ailing.at_min_isr,
-            single_replica: if live < REPLICATED { Vec::new() } else { ailing.single_replica },
+            offline: unhealthy.offline,
+            under_min_isr: unhealthy.under_min_isr,
+            under_replicated: unhealthy.under_replicated,
+            at_min_isr: unhealthy.at_min_isr,
+            single_replica: if live < REPLICATED { Vec::new() } else { unhealthy.single_replica },
         }
     }
 }
@@ -195,8 +195,13 @@ mod tests {
         }
     }
 
-    fn judged(members: &Members, quorum: Option<&Quorum>, ailing: Ailing, wanted: usize) -> Health {
-        Health::judge(members, &Fenced::default(), quorum, ailing, wanted)
+    fn judged(
+        members: &Members,
+        quorum: Option<&Quorum>,
+        unhealthy: UnhealthyPartitions,
+        wanted: usize,
+    ) -> Health {
+        Health::judge(members, &Fenced::default(), quorum, unhealthy, wanted)
     }
 
     #[test]
@@ -208,7 +213,8 @@ mod tests {
         ] {
             let fenced = Fenced([(2, milena_reports::BrokerReport { id: 2, condition, drained })].into());
             assert_eq!(
-                Health::judge(&members(&[false, true]), &fenced, None, Ailing::default(), 1).reasons,
+                Health::judge(&members(&[false, true]), &fenced, None, UnhealthyPartitions::default(), 1)
+                    .reasons,
                 want
             );
         }
@@ -217,25 +223,29 @@ mod tests {
     #[test]
     fn health_names_what_is_wrong() {
         let all = members(&[false, false, false]);
-        assert!(judged(&all, None, Ailing::default(), 3).healthy);
-        assert_eq!(judged(&all, None, Ailing::default(), 4).reasons, ["3 brokers of 4 alive"]);
-        let ailing = Ailing {
+        assert!(judged(&all, None, UnhealthyPartitions::default(), 3).healthy);
+        assert_eq!(judged(&all, None, UnhealthyPartitions::default(), 4).reasons, ["3 brokers of 4 alive"]);
+        let unhealthy = UnhealthyPartitions {
             under_replicated: vec!["t-0".to_owned(), "t-1".to_owned()],
             at_min_isr: vec!["t-0".to_owned()],
             ..Default::default()
         };
-        let health = judged(&members(&[false, true, false]), None, ailing, 1);
+        let health = judged(&members(&[false, true, false]), None, unhealthy, 1);
         assert_eq!(health.reasons, ["1 broker fenced", "2 partitions under-replicated"]);
         assert_eq!(health.fenced_brokers, [2]);
         let nobody = Members { controller: None, ..members(&[false]) };
-        assert_eq!(judged(&nobody, None, Ailing::default(), 1).reasons, ["no controller is known"]);
+        assert_eq!(
+            judged(&nobody, None, UnhealthyPartitions::default(), 1).reasons,
+            ["no controller is known"]
+        );
     }
 
     #[test]
-    fn single_replicas_are_told_where_there_could_be_more() {
+    fn single_replicas_are_reported_where_there_could_be_more() {
         for (fenced, want) in [(&[false, false, false][..], vec!["t-0"]), (&[false, false], vec![])] {
-            let ailing = Ailing { single_replica: vec!["t-0".to_owned()], ..Default::default() };
-            let health = judged(&members(fenced), None, ailing, 1);
+            let unhealthy =
+                UnhealthyPartitions { single_replica: vec!["t-0".to_owned()], ..Default::default() };
+            let health = judged(&members(fenced), None, unhealthy, 1);
             assert_eq!(
                 (health.healthy, health.single_replica),
                 (true, want.into_iter().map(str::to_owned).collect())
@@ -245,11 +255,11 @@ mod tests {
 
     #[test]
     fn voters_that_are_silent_are_unhealthy_though_every_broker_is_well() {
-        let judge = |leader, heard: [i64; 3]| {
+        let judge = |leader, fetch_times: [i64; 3]| {
             let voter = |(id, last_fetch_ms)| QuorumMember { id, log_end: 5, last_fetch_ms };
-            let voters = (1..).zip(heard).map(voter).collect();
+            let voters = (1..).zip(fetch_times).map(voter).collect();
             let quorum = Quorum { leader, epoch: 1, high_watermark: 5, voters, observers: Vec::new() };
-            judged(&members(&[false, false, false]), Some(&quorum), Ailing::default(), 1).reasons
+            judged(&members(&[false, false, false]), Some(&quorum), UnhealthyPartitions::default(), 1).reasons
         };
         assert_eq!(judge(Some(1), [90_000, 89_900, 89_900]), [""; 0]);
         assert_eq!(judge(Some(1), [90_000, 80_000, 89_900]), ["1 of 3 voters silent: node 2"]);

@@ -82,11 +82,13 @@ fn summary(anchor: &TimelineEvent, parts: &[TimelineEvent]) -> TimelineEvent {
     };
     let is_election =
         |it: &TimelineEvent, to_none| it.kind == "election" && it.message.ends_with(" to none") == to_none;
-    let said = |message: &str| parts.iter().find(|it| it.message == message);
-    let evidence = said("broker fenced").or(said("broker found dead")).and_then(|it| it.cause.clone());
+    let with_message = |message: &str| parts.iter().find(|it| it.message == message);
+    let evidence =
+        with_message("broker fenced").or(with_message("broker found dead")).and_then(|it| it.cause.clone());
     let sentences = [
         evidence,
-        said("this broker is the controller").map(|it| format!("node {} became the controller", it.node)),
+        with_message("this broker is the controller")
+            .map(|it| format!("node {} became the controller", it.node)),
         partitions(&|it| is_election(it, false)).map(|count| format!("{count} got a new leader")),
         partitions(&|it| is_election(it, true)).map(|count| format!("{count} went offline")),
         partitions(&|it| it.message.ends_with(" left the ISR"))

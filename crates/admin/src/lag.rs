@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::TopicPartition;
 
 /// The time-out for reading all records together.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timestamps, in milliseconds since 1970, of the first record at or after each offset. Partitions whose
 /// record does not come in time are left out.
@@ -25,7 +25,7 @@ pub async fn timestamps(
     let start =
         |(it, offset): (&TopicPartition, &i64)| ((it.topic.clone(), it.partition), OffsetSpec::At(*offset));
     let mut consumer = Consumer::assign(client, options, offsets.iter().map(start));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while found.len() < offsets.len() && Instant::now() < deadline {
         for batch in consumer.poll(deadline - Instant::now()).await? {
             let partition = TopicPartition::new(&*batch.topic, batch.partition);

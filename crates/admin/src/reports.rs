@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 
 use super::{check, live_brokers};
 
-/// Longest wait for one broker. Reports are needed most while one hangs.
-pub const PATIENCE: Duration = Duration::from_secs(8);
+/// The longest wait for one broker. Reports are needed most while one hangs.
+pub const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The report of each of `brokers`, or why there is none.
 pub async fn ask<T: DeserializeOwned>(
@@ -100,7 +100,7 @@ async fn ask_all(client: &Client, brokers: &[i32], query: &ReportQuery) -> Vec<(
 async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<Bytes, String> {
     let request = DescribeClusterRequest { report_query, ..Default::default() };
     let answer =
-        tokio::time::timeout(PATIENCE, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
+        tokio::time::timeout(TIMEOUT, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
     let answer = answer.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())?;
     let checked =
         check(|| "ask for its report".to_owned(), answer.error_code, answer.error_message.as_deref());
@@ -110,3 +110,7 @@ async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<By
         false => Ok(answer.report),
     }
 }
+
+/// The name of [`TIMEOUT`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::TIMEOUT as PATIENCE;

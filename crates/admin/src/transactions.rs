@@ -54,7 +54,7 @@ pub struct Description {
     pub producer_epoch: i16,
     /// Kafka's name of the state.
     pub state: String,
-    /// Longest that a transaction may be open, in milliseconds.
+    /// The longest time that a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
     /// When the transaction began, in milliseconds since 1970.
     pub start_time_ms: Option<i64>,

@@ -159,10 +159,10 @@ fn end_offsets(name: &str, mut ends: Vec<&EndOffset>, findings: &mut Findings) {
     let mut by_end = ends.clone();
     by_end.sort_by_key(|it| it.ended);
     ends.sort_by_key(|it| it.began);
-    let mut told = by_end.into_iter().peekable();
+    let mut answered = by_end.into_iter().peekable();
     let mut highest = i64::MIN;
     for end in ends {
-        while let Some(before) = told.next_if(|it| it.ended < end.began) {
+        while let Some(before) = answered.next_if(|it| it.ended < end.began) {
             highest = highest.max(before.offset);
         }
         if end.offset < highest {

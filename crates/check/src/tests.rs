@@ -173,7 +173,7 @@ fn one_send_at_two_offsets_is_a_duplicate() {
 }
 
 #[test]
-fn values_that_nobody_sent_or_that_were_refused_are_not_read() {
+fn values_that_were_never_sent_or_were_refused_are_not_read() {
     let refused = Outcome::Refused { code: "NOT_ENOUGH_REPLICAS".into() };
     let events = || [send(1, acked(0, 1)), send(2, refused.clone())];
     is_clean(events().into_iter().chain(last_read(&[(0, 1)])));
@@ -264,7 +264,7 @@ fn readers_of_committed_records_see_no_others() {
 }
 
 #[test]
-fn what_is_committed_is_there_at_the_end_and_what_nobody_knows_of_may_be() {
+fn committed_records_must_remain_and_those_of_unknown_outcome_may() {
     let sent = |value, transaction| match send(value, acked(value as i64, 1)) {
         Event::Send(it) => Event::Send(Send { transaction: Some(transaction), ..it }),
         other => other,

@@ -63,7 +63,7 @@ pub fn run_with_file(file: &Path, overrides: Vec<String>) -> ExitCode {
 }
 
 fn start(loaded: Result<Loaded, String>) -> ExitCode {
-    take_all_descriptors();
+    raise_open_files_limit();
     match loaded {
         Ok(loaded) => serve(loaded),
         Err(message) => {
@@ -75,7 +75,7 @@ fn start(loaded: Result<Loaded, String>) -> ExitCode {
 
 /// Raises the limit of open files to what an administrator allows, as a JVM does: the 1,024 of a shell are few for
 /// connections and segments.
-fn take_all_descriptors() {
+fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: platform::most_open_files(limit), ..limit });
     if let Err(error) = raised {

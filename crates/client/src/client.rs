@@ -18,9 +18,9 @@ use crate::{BrokerVersions, ClientOptions, Error, Metadata, Target, Topic};
 const MAX_COORDINATORS: usize = 1_024;
 /// How long the advertised address of a cluster's only broker must refuse connections, while the broker answers
 /// elsewhere, before that counts as permanent. A starting broker opens its listeners one by one.
-const REFUSES_FOR_GOOD: Duration = Duration::from_secs(1);
+const REFUSAL_IS_PERMANENT_AFTER: Duration = Duration::from_secs(1);
 /// Delay before [`ClientOptions::on_misadvertised`] is called. A dead broker is replaced sooner than this.
-const TOLD_AFTER: Duration = Duration::from_secs(3);
+const WARN_AFTER: Duration = Duration::from_secs(3);
 /// How long to wait for automatic topic creation. Apache Kafka reports the topic as unknown while it creates it.
 const CREATED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -51,7 +51,7 @@ struct Silent {
     /// When the first failed attempt began.
     since: Instant,
     /// Whether [`ClientOptions::on_misadvertised`] was called.
-    is_told: bool,
+    has_warned: bool,
 }
 
 /// A broker serves the requests of a connection one after the other, so requests that wait in the broker get
@@ -174,21 +174,21 @@ impl Client {
     where
         R: Request + Send + 'static,
     {
-        self.send_patiently(target, request, most, Duration::ZERO).await
+        self.send_with_timeout(target, request, most, Duration::ZERO).await
     }
 
     /// As [`Client::send_once`], for a request that the broker may hold for up to `timeout`.
-    pub(crate) async fn send_patiently<R>(
+    pub(crate) async fn send_with_timeout<R>(
         &self,
         target: Target<'_>,
         request: R,
         most: i16,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<R::Response, Error>
     where
         R: Request + Send + 'static,
     {
-        self.connection(target, Lane::of(R::KEY, target)).await?.call(request, most, patience).await
+        self.connection(target, Lane::of(R::KEY, target)).await?.call(request, most, timeout).await
     }
 
     /// Sends a request to a broker without waiting for the answer. Requests that are started one after the other
@@ -408,10 +408,10 @@ impl Client {
         let mut silent = self.inner.silent.lock().unwrap();
         let Some(known) = silent.iter_mut().find(|it| it.address == *address) else { return error };
         let silent_for = known.since.elapsed();
-        let is_running = answers_elsewhere && silent_for >= REFUSES_FOR_GOOD;
+        let is_running = answers_elsewhere && silent_for >= REFUSAL_IS_PERMANENT_AFTER;
         let error = Error::Misadvertised { broker, address: address.to_string(), reason, is_running };
-        if !is_running && silent_for >= TOLD_AFTER && !known.is_told {
-            known.is_told = true;
+        if !is_running && silent_for >= WARN_AFTER && !known.has_warned {
+            known.has_warned = true;
             (self.inner.options.on_misadvertised)(&error);
         }
         error
@@ -463,7 +463,7 @@ impl Client {
                     let known =
                         silent.iter().position(|it| it.address == address).map(|at| silent.remove(at));
                     if opened.is_err() {
-                        silent.push(known.unwrap_or(Silent { address, since: began, is_told: false }));
+                        silent.push(known.unwrap_or(Silent { address, since: began, has_warned: false }));
                     }
                 }
                 let opened = opened?;

@@ -126,30 +126,20 @@ impl Connection {
 
     /// Sends `request` in the highest common version up to `most`, and returns once it is queued. The answer may take
     /// the request time-out or `timeout`, whichever is longer.
-    pub(crate) async fn start<R>(
-        &self,
-        request: R,
-        most: i16,
-        patience: Duration,
-    ) -> Result<Pending<R>, Error>
+    pub(crate) async fn start<R>(&self, request: R, most: i16, timeout: Duration) -> Result<Pending<R>, Error>
     where
         R: Request + Send + 'static,
     {
         let version = self.version(R::KEY, most)?;
-        self.shared.start(request, version, patience).await
+        self.shared.start(request, version, timeout).await
     }
 
     /// As [`Connection::start`], and waits for the answer.
-    pub(crate) async fn call<R>(
-        &self,
-        request: R,
-        most: i16,
-        patience: Duration,
-    ) -> Result<R::Response, Error>
+    pub(crate) async fn call<R>(&self, request: R, most: i16, timeout: Duration) -> Result<R::Response, Error>
     where
         R: Request + Send + 'static,
     {
-        self.start(request, most, patience).await?.answer().await
+        self.start(request, most, timeout).await?.answer().await
     }
 
     /// Sends a request that is not answered (Produce with acks=0) and waits until the operating system has taken it.
@@ -220,12 +210,12 @@ impl Shared {
         self: &Arc<Self>,
         request: R,
         version: i16,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Pending<R>, Error>
     where
         R: Request + Send + 'static,
     {
-        let after = self.request_timeout.max(patience);
+        let after = self.request_timeout.max(timeout);
         let deadline = Instant::now() + after;
         let (answer, answered) = oneshot::channel();
         let outgoing =

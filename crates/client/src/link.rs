@@ -150,8 +150,8 @@ async fn write_requests(
             }
         }
         write_all(&mut socket, &mut bytes).await?;
-        for told in written.drain(..) {
-            let _ = oneshot::Sender::send(told, ());
+        for sender in written.drain(..) {
+            let _ = oneshot::Sender::send(sender, ());
         }
     }
     Ok(())

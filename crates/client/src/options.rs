@@ -13,11 +13,11 @@ pub struct ClientOptions {
     pub security: Security,
     /// An advertised `host:port`, and the host and port that are used in its place. For a client inside that broker.
     pub own_broker: Option<(String, (String, u16))>,
-    /// Longest that opening a connection may take, until the client is logged in.
+    /// The longest time that opening a connection may take, until the client is logged in.
     pub connect_timeout: Duration,
     /// The time-out of one response. The connection is closed afterwards, because its responses arrive in order.
     pub request_timeout: Duration,
-    /// Longest that one call may take with all its retries (`default.api.timeout.ms`).
+    /// The longest time that one call may take with all its retries (`default.api.timeout.ms`).
     pub deadline: Duration,
     /// Pause before the second try; it doubles with each further one, up to `retry_backoff_max`.
     pub retry_backoff: Duration,

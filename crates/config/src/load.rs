@@ -95,7 +95,7 @@ impl Sources {
             settings.insert("log.dirs".to_owned(), directory);
             settings.remove("metadata.log.dir");
         }
-        refuse_torn_pem(&settings)?;
+        refuse_split_pem(&settings)?;
         // Check before resolving providers: an external secret may contain text that looks like a comment.
         let comments: Vec<String> = properties::comments_in_values(&settings).collect();
         providers::resolve(&mut settings, outside)?;
@@ -108,7 +108,7 @@ impl Sources {
         if self.container {
             container::add_defaults(&mut settings, bitnami, self.apache_volume);
         }
-        refuse_what_protects_in_vain(&settings)?;
+        refuse_unsupported_protection(&settings)?;
         warnings.extend(settings.keys().filter_map(|name| warning(name)));
         warnings.extend(replaced);
         warnings.extend(renamed);
@@ -177,7 +177,7 @@ fn warning(name: &str) -> Option<String> {
 
 /// Stops a start if a PEM text is spread over lines that are not joined. Each line of a private key would be logged as an
 /// unknown setting.
-fn refuse_torn_pem(settings: &Overrides) -> Result<(), Invalid> {
+fn refuse_split_pem(settings: &Overrides) -> Result<(), Invalid> {
     let torn = settings.iter().find(|(_, value)| value.contains("-----BEGIN") && !value.contains("-----END"));
     torn.map_or(Ok(()), |(name, _)| {
         Err(Invalid::Conflict(format!(
@@ -187,7 +187,7 @@ fn refuse_torn_pem(settings: &Overrides) -> Result<(), Invalid> {
 }
 
 /// Stops a start whose settings ask for a protection that this broker does not have.
-fn refuse_what_protects_in_vain(settings: &Overrides) -> Result<(), StartError> {
+fn refuse_unsupported_protection(settings: &Overrides) -> Result<(), StartError> {
     for (name, text) in settings {
         let Some((_, _, setting)) = tables::broker(name) else { continue };
         let Effect::Refused(why) = setting.effect else { continue };

@@ -19,8 +19,9 @@ pub(crate) fn replace(settings: &mut Overrides) -> Result<Vec<String>, StartErro
     let host_or_any = host.as_deref().unwrap_or_default().trim();
     let port_or_default = port.unwrap_or(DEFAULT_PORT);
     let own = format!("PLAINTEXT://{}", join_address(host_or_any, port_or_default));
-    let told_host = advertised_host.as_deref().map_or(host_or_any, str::trim);
-    let told = format!("PLAINTEXT://{}", join_address(told_host, advertised_port.unwrap_or(port_or_default)));
+    let endpoint_host = advertised_host.as_deref().map_or(host_or_any, str::trim);
+    let advertised_listener =
+        format!("PLAINTEXT://{}", join_address(endpoint_host, advertised_port.unwrap_or(port_or_default)));
     let mut lines = Vec::new();
     for (older, is_given, newer, value) in [
         ("host.name and port", host.is_some() || port.is_some(), LISTENERS, own),
@@ -28,7 +29,7 @@ pub(crate) fn replace(settings: &mut Overrides) -> Result<Vec<String>, StartErro
             "advertised.host.name and advertised.port",
             advertised_host.is_some() || advertised_port.is_some(),
             ADVERTISED_LISTENERS,
-            told,
+            advertised_listener,
         ),
     ] {
         if !is_given {
@@ -37,7 +38,9 @@ pub(crate) fn replace(settings: &mut Overrides) -> Result<Vec<String>, StartErro
         let line = match settings.get(newer) {
             Some(_) => format!("{older} are ignored, as {newer} is given"),
             None => {
-                format!("{older} were removed in Kafka 3.0 and are read as {newer}={value}: write that instead")
+                format!(
+                    "{older} were removed in Kafka 3.0 and are read as {newer}={value}: write that instead"
+                )
             }
         };
         settings.entry(newer.to_owned()).or_insert(value);

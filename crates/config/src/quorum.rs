@@ -69,8 +69,9 @@ impl Quorum {
             (None, None) => None,
         };
         let inter_broker = listeners.advertised_for(&listeners.inter_broker);
-        let is_told = listeners.controller.is_empty() && quorum.listen.is_some();
-        quorum.host = inter_broker.filter(|it| is_told && !it.host.is_empty()).map(|it| it.host.clone());
+        let has_own_listener = listeners.controller.is_empty() && quorum.listen.is_some();
+        quorum.host =
+            inter_broker.filter(|it| has_own_listener && !it.host.is_empty()).map(|it| it.host.clone());
         Ok(quorum)
     }
 }

@@ -233,11 +233,11 @@ mod tests {
             (DEAD_LETTER_QUEUE, "__consumer_offsets", Some("must not begin with __")),
         ] {
             let next = Overrides::from([(name.to_owned(), value.to_owned())]);
-            let said = GroupConfig::validate_change(&Overrides::new(), &next, &broker)
+            let outcome = GroupConfig::validate_change(&Overrides::new(), &next, &broker)
                 .err()
                 .map(|it| it.to_string());
-            let fits = said.as_ref().map(|said| complaint.is_some_and(|it| said.contains(it)));
-            assert_eq!(fits, complaint.map(|_| true), "{name}={value}: {said:?}");
+            let fits = outcome.as_ref().map(|outcome| complaint.is_some_and(|it| outcome.contains(it)));
+            assert_eq!(fits, complaint.map(|_| true), "{name}={value}: {outcome:?}");
             assert_eq!(GroupConfig::validate_change(&next, &next, &broker), Ok(()), "stored: {name}={value}");
         }
         assert_eq!(

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use crate::record::name;
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// Pause between two commits, and between two fetches of the committed offset.
 const COMMIT_PAUSE: Duration = Duration::from_millis(5);
@@ -33,7 +33,12 @@ pub fn outcome(result: &Result<(), Error>) -> Outcome {
 }
 
 /// Commits ascending offsets for a group without members, each when the one before is answered.
-pub async fn commit(client: Client, shape: Shape, recorder: Arc<Recorder>, signal: watch::Receiver<bool>) {
+pub async fn commit(
+    client: Client,
+    shape: LoadShape,
+    recorder: Arc<Recorder>,
+    signal: watch::Receiver<bool>,
+) {
     let group = committers_group(&shape.topic);
     for offset in 1.. {
         if !*signal.borrow() {
@@ -90,7 +95,7 @@ fn committers_group(topic: &str) -> String {
 /// Fetches the committer's offset repeatedly until the signal.
 pub async fn ask_committed(
     client: Client,
-    shape: Shape,
+    shape: LoadShape,
     recorder: Arc<Recorder>,
     signal: watch::Receiver<bool>,
 ) {

@@ -44,11 +44,11 @@ impl Cut {
     /// The rules of a broker's firewall that cut it off from these addresses.
     fn rules(self, hosts: &[String]) -> Vec<String> {
         let both = matches!(self, Self::Full | Self::Link | Self::Flapping);
-        let (hears, speaks) = (both || self == Self::OneWayIn, both || self == Self::OneWayOut);
+        let (drops_input, drops_output) = (both || self == Self::OneWayIn, both || self == Self::OneWayOut);
         let of = |host: &String| {
-            let heard = hears.then(|| format!("-A INPUT -s {host} -j DROP"));
-            let said = speaks.then(|| format!("-A OUTPUT -d {host} -j DROP"));
-            [heard, said].into_iter().flatten()
+            let input = drops_input.then(|| format!("-A INPUT -s {host} -j DROP"));
+            let output = drops_output.then(|| format!("-A OUTPUT -d {host} -j DROP"));
+            [input, output].into_iter().flatten()
         };
         hosts.iter().flat_map(of).collect()
     }
@@ -101,12 +101,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_drop_what_is_heard_what_is_said_or_both() {
+    fn rules_drop_input_output_or_both() {
         let hosts = ["10.0.0.2".to_owned()];
-        let (heard, said) = ("-A INPUT -s 10.0.0.2 -j DROP", "-A OUTPUT -d 10.0.0.2 -j DROP");
-        assert_eq!(Cut::Full.rules(&hosts), [heard, said]);
-        assert_eq!(Cut::Link.rules(&hosts), [heard, said]);
-        assert_eq!(Cut::OneWayIn.rules(&hosts), [heard]);
-        assert_eq!(Cut::OneWayOut.rules(&hosts), [said]);
+        let (input, output) = ("-A INPUT -s 10.0.0.2 -j DROP", "-A OUTPUT -d 10.0.0.2 -j DROP");
+        assert_eq!(Cut::Full.rules(&hosts), [input, output]);
+        assert_eq!(Cut::Link.rules(&hosts), [input, output]);
+        assert_eq!(Cut::OneWayIn.rules(&hosts), [input]);
+        assert_eq!(Cut::OneWayOut.rules(&hosts), [output]);
     }
 }

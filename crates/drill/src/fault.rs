@@ -54,7 +54,7 @@ pub enum Aim {
 
 /// The environment in which a drill's brokers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ground {
+pub enum EnvironmentKind {
     /// Directories of this machine, on loopback.
     Plain,
     /// Each broker in a network namespace.
@@ -100,17 +100,17 @@ impl Fault {
     }
 
     /// The environment that this fault needs.
-    pub fn ground(self) -> Ground {
+    pub fn environment_kind(self) -> EnvironmentKind {
         match self {
-            Self::Partition => Ground::Networks,
-            Self::PowerLossOne | Self::SlowDisk => Ground::Images,
-            Self::DiskFull => Ground::SmallDisks,
-            _ => Ground::Plain,
+            Self::Partition => EnvironmentKind::Networks,
+            Self::PowerLossOne | Self::SlowDisk => EnvironmentKind::Images,
+            Self::DiskFull => EnvironmentKind::SmallDisks,
+            _ => EnvironmentKind::Plain,
         }
     }
 }
 
-impl Ground {
+impl EnvironmentKind {
     /// Why this environment is not available here, if it is not.
     pub fn obstacle(self) -> Option<String> {
         let tools: &[&str] = match self {

@@ -15,7 +15,7 @@ const BAR: Micros = 10_000;
 
 /// How long a partition was unavailable.
 #[derive(Debug, Serialize)]
-pub struct PartitionSeen {
+pub struct PartitionOutage {
     /// Its number.
     pub index: i32,
     /// Whether the victim led it; a dead follower holds up acknowledgements too, until it is out of the ISR.
@@ -97,11 +97,11 @@ pub fn partitions(
     victim: Option<i32>,
     fault_at: Micros,
     server: &BTreeMap<i32, Micros>,
-) -> Vec<PartitionSeen> {
+) -> Vec<PartitionOutage> {
     let seen = |partition: &Partition| {
         let name = record::name(&topic.name, partition.index);
         let windows = check::windows(history, &name, |producer| producer == PRODUCER);
-        PartitionSeen {
+        PartitionOutage {
             index: partition.index,
             led_by_victim: victim.is_none() || partition.leader == victim,
             client_us: check::longest_window(&windows, fault_at).map(|(_, beyond)| beyond),
@@ -132,12 +132,12 @@ fn bars(history: &History, partition: &str) -> Vec<(Micros, Micros)> {
 }
 
 /// Latencies by phase. The longest outage that the producer or the probes saw defines the phases.
-pub fn latencies(history: &History, partitions: &[PartitionSeen], fault_at: Micros) -> Latency {
-    let felt = partitions.iter().filter_map(|it| it.client_us.max(it.server_us)).max().unwrap_or(0);
-    let over = fault_at + felt;
-    let spread = |felt: fn(Micros, Micros, Micros, Micros) -> bool| {
+pub fn latencies(history: &History, partitions: &[PartitionOutage], fault_at: Micros) -> Latency {
+    let recovery = partitions.iter().filter_map(|it| it.client_us.max(it.server_us)).max().unwrap_or(0);
+    let over = fault_at + recovery;
+    let spread = |recovery: fn(Micros, Micros, Micros, Micros) -> bool| {
         let of_phase =
-            acked(history).filter(|(_, began, latency)| felt(*began, began + latency, fault_at, over));
+            acked(history).filter(|(_, began, latency)| recovery(*began, began + latency, fault_at, over));
         Spread::of(of_phase.map(|(.., latency)| latency))
     };
     // Records in flight when the fault began count as during the fault.

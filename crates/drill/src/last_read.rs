@@ -9,7 +9,7 @@ use milena_check::{Driven, EndOffset, Event, Isolation};
 use milena_client::{Client, Consumer, OffsetSpec};
 
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 use crate::{reader, record};
 
 /// Its number among the consumers of the history, if it reads everything.
@@ -19,20 +19,25 @@ const LAST_COMMITTED_READER: u32 = 98;
 
 /// Reads every partition from its start to its end; once more with `read_committed`, if there were transactions.
 /// Nothing is written any more.
-pub async fn last_read(client: &Client, shape: &Shape, recorder: &Recorder, patience: Duration) -> Outcome {
-    read_all(client, shape, Isolation::Uncommitted, recorder, patience).await?;
+pub async fn last_read(
+    client: &Client,
+    shape: &LoadShape,
+    recorder: &Recorder,
+    timeout: Duration,
+) -> Outcome {
+    read_all(client, shape, Isolation::Uncommitted, recorder, timeout).await?;
     match shape.transactional {
-        true => read_all(client, shape, Isolation::Committed, recorder, patience).await,
+        true => read_all(client, shape, Isolation::Committed, recorder, timeout).await,
         false => Ok(()),
     }
 }
 
 async fn read_all(
     client: &Client,
-    shape: &Shape,
+    shape: &LoadShape,
     isolation: Isolation,
     recorder: &Recorder,
-    patience: Duration,
+    timeout: Duration,
 ) -> Outcome {
     let number = match isolation {
         Isolation::Uncommitted => LAST_READER,
@@ -41,7 +46,7 @@ async fn read_all(
     let partitions: Vec<TopicPartition> =
         (0..shape.partitions).map(|it| TopicPartition::new(shape.topic.as_str(), it)).collect();
     let began = recorder.now();
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let ends = loop {
         client.refresh(&[&shape.topic]).await?;
         match offsets::all_at(client, &partitions, offsets::at::LATEST).await {

@@ -2,13 +2,14 @@
 
 mod access;
 pub mod check;
+mod cluster;
 mod committer;
 mod cut;
+mod environment;
 mod fault;
 mod figures;
-mod ground;
-mod harm;
 mod html;
+mod injector;
 mod last_read;
 mod load;
 mod member;
@@ -20,9 +21,8 @@ mod record;
 mod recorder;
 mod report;
 mod round;
-mod seen;
+mod setup;
 mod shape;
-mod stage;
 mod stats;
 mod system;
 mod transactor;
@@ -38,12 +38,12 @@ use milena_tool_common::security::SecurityArgs;
 
 use access::Access;
 use cut::Cut;
-use ground::Land;
+use environment::Environment;
 use fault::{Aim, Fault};
 use nodes::Nodes;
-use plan::{Field, Plan};
+use plan::{ClusterUnderTest, Plan};
 use report::Report;
-use shape::Shape;
+use shape::LoadShape;
 
 /// Breaks something in a cluster under load, heals it, and checks that nothing was lost.
 ///
@@ -80,12 +80,12 @@ pub struct DrillArgs {
     /// Writes in transactions, too, and reads what is committed.
     #[arg(long)]
     transactional: bool,
-    /// Longest that the load's clients wait for one answer. Clients of Kafka wait 30s.
+    /// The longest time that the load's clients wait for one answer. Clients of Kafka wait 30s.
     #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = time::parse_span)]
     request_timeout: Duration,
-    /// Longest wait for anything that ought to happen.
-    #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = time::parse_span)]
-    patience: Duration,
+    /// The longest wait for anything that ought to happen.
+    #[arg(long = "patience", value_name = "SPAN", default_value = "60s", value_parser = time::parse_span)]
+    timeout: Duration,
     /// How the result is printed.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -144,26 +144,26 @@ impl DrillArgs {
     }
 
     async fn drill(self) -> Outcome {
-        let (land, mut nodes) = match &self.foreign.bootstrap {
+        let (environment, mut nodes) = match &self.foreign.bootstrap {
             Some(bootstrap) => (None, self.find_cluster(bootstrap).await?),
             None => {
-                let land = self.prepare()?;
-                let mut nodes = Nodes::start(self.own.brokers, &self.own.set, &land)?;
+                let environment = self.prepare()?;
+                let mut nodes = Nodes::start(self.own.brokers, &self.own.set, &environment)?;
                 // Otherwise a login in the environment, meant for another cluster, would fail the drill.
                 if self.own.set.iter().any(|pair| pair.starts_with("listener.security.protocol.map=")) {
                     nodes.access.security = self.security.read()?;
                 }
-                (Some(land), nodes)
+                (Some(environment), nodes)
             }
         };
         // A drill that is interrupted takes its brokers, mounts and networks down too.
         let outcome = tokio::select! {
-            outcome = self.rounds(&mut nodes, land.as_ref()) => outcome,
+            outcome = self.rounds(&mut nodes, environment.as_ref()) => outcome,
             () = interrupted() => Err(Failure::new("interrupted")),
         };
         if outcome.is_err() {
             for node in &nodes.list {
-                let words = node.last_words();
+                let words = node.log_tail();
                 if !words.is_empty() {
                     complain!("the last log lines of broker {}:\n{words}\n", node.id);
                 }
@@ -171,30 +171,30 @@ impl DrillArgs {
         }
         // Stop the brokers before removing their mounts and networks.
         drop(nodes);
-        drop(land);
+        drop(environment);
         outcome
     }
 
-    fn prepare(&self) -> Outcome<Land> {
-        let ground = self.fault.ground();
-        if let Some(obstacle) = ground.obstacle() {
+    fn prepare(&self) -> Outcome<Environment> {
+        let kind = self.fault.environment_kind();
+        if let Some(obstacle) = kind.obstacle() {
             return Err(Failure::new(format!("{} is not possible here: {obstacle}", self.fault.name())));
         }
         let parent = self.own.directory.clone().unwrap_or_else(std::env::temp_dir);
         let root = parent.join(format!("milena-drill-{}", std::process::id()));
         std::fs::create_dir_all(&root)?;
-        let mut land = Land::prepare(ground, root.clone(), self.own.brokers)?;
-        land.keep = self.own.keep;
+        let mut environment = Environment::prepare(kind, root.clone(), self.own.brokers)?;
+        environment.keep = self.own.keep;
         if self.own.keep {
             complain!("the brokers' directories are in {}", root.display());
         }
-        Ok(land)
+        Ok(environment)
     }
 
     async fn find_cluster(&self, bootstrap: &str) -> Outcome<Nodes> {
         let security = self.security.read()?;
         let mut access = Access { bootstrap: vec![bootstrap.to_owned()], security };
-        let client = seen::wait_for_brokers(&access, 1, self.patience).await?;
+        let client = cluster::wait_for_brokers(&access, 1, self.timeout).await?;
         let metadata = client.metadata();
         let ids: Vec<i32> = metadata.brokers.keys().copied().collect();
         access.bootstrap = metadata.brokers.values().map(|it| format!("{}:{}", it.host, it.port)).collect();
@@ -202,15 +202,15 @@ impl DrillArgs {
         Ok(Nodes::foreign(&ids, access, pid_file, self.foreign.start_command.as_deref()))
     }
 
-    async fn rounds(&self, nodes: &mut Nodes, land: Option<&Land>) -> Outcome {
+    async fn rounds(&self, nodes: &mut Nodes, environment: Option<&Environment>) -> Outcome {
         let count = nodes.list.len();
-        let client = seen::wait_for_brokers(&nodes.access, count, self.patience).await?;
+        let client = cluster::wait_for_brokers(&nodes.access, count, self.timeout).await?;
         let plan = self.plan();
         let mut rounds = Vec::new();
         let mut ended_early = None;
         for number in 1..=self.count as usize {
-            let mut field = Field { nodes: &mut *nodes, land, client: &client };
-            match round::run(&plan, number, &mut field).await {
+            let mut under_test = ClusterUnderTest { nodes: &mut *nodes, environment, client: &client };
+            match round::run(&plan, number, &mut under_test).await {
                 Ok(round) => {
                     complain!("{}", one_line(&round));
                     let lost = round.whole_at.is_none();
@@ -225,7 +225,7 @@ impl DrillArgs {
             if ended_early.is_some() {
                 break;
             }
-            if !round::all_alive(nodes, self.patience).await {
+            if !round::all_alive(nodes, self.timeout).await {
                 ended_early = Some("a broker's process has ended by itself".into());
                 break;
             }
@@ -258,7 +258,7 @@ impl DrillArgs {
                 fault => fault.lasts(),
             }),
             partitions: self.partitions,
-            shape: Shape {
+            shape: LoadShape {
                 topic: String::new(),
                 partitions: self.partitions,
                 every: self.every,
@@ -266,7 +266,7 @@ impl DrillArgs {
                 request_timeout: self.request_timeout,
                 transactional: self.transactional,
             },
-            patience: self.patience,
+            timeout: self.timeout,
             history_file: self.history.clone(),
         }
     }
@@ -297,7 +297,7 @@ async fn interrupted() {
 }
 
 fn one_line(round: &round::Round) -> String {
-    let worst = |pick: fn(&figures::PartitionSeen) -> Option<u64>| {
+    let worst = |pick: fn(&figures::PartitionOutage) -> Option<u64>| {
         round.partitions.iter().filter_map(pick).max().map_or("-".to_owned(), stats::span)
     };
     let victim = round.victim.map_or("no broker alone".to_owned(), |it| format!("broker {it}"));

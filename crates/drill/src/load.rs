@@ -15,7 +15,7 @@ use crate::member::share;
 use crate::reader::read;
 use crate::record::name;
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 use crate::transactor::transact;
 use crate::writer::{MAX_WAITING, settle, write};
 
@@ -29,13 +29,13 @@ pub struct Load {
     settlers: JoinSet<()>,
     writing: watch::Sender<bool>,
     reading: watch::Sender<bool>,
-    patient: watch::Sender<bool>,
+    is_waiting: watch::Sender<bool>,
     producer: Arc<Producer>,
     recorder: Arc<Recorder>,
 }
 
 /// Options of clients that behave as Kafka's own: the same back-offs.
-fn options(shape: &Shape) -> ClientOptions {
+fn options(shape: &LoadShape) -> ClientOptions {
     ClientOptions {
         client_id: "milena-drill-load".into(),
         connect_timeout: shape.request_timeout,
@@ -47,7 +47,7 @@ fn options(shape: &Shape) -> ClientOptions {
 
 impl Load {
     /// Starts all clients.
-    pub async fn start(access: &Access, shape: &Shape, recorder: &Arc<Recorder>) -> Result<Self, Error> {
+    pub async fn start(access: &Access, shape: &LoadShape, recorder: &Arc<Recorder>) -> Result<Self, Error> {
         let client = access.connect(options(shape)).await?;
         let how = ProducerOptions { linger: Duration::ZERO, ..ProducerOptions::default() };
         let producer = Arc::new(Producer::start(&client, how).await?);
@@ -57,7 +57,7 @@ impl Load {
             settlers: JoinSet::new(),
             writing: watch::Sender::new(true),
             reading: watch::Sender::new(true),
-            patient: watch::Sender::new(true),
+            is_waiting: watch::Sender::new(true),
             producer,
             recorder: recorder.clone(),
         };
@@ -66,7 +66,7 @@ impl Load {
             let writer = write(load.producer.clone(), shape.clone(), partition, recorder.clone(), sent);
             load.writers.spawn(while_true(load.writing.subscribe(), writer));
             let partition = name(&shape.topic, partition);
-            load.settlers.spawn(settle(recorder.clone(), partition, settled, load.patient.subscribe()));
+            load.settlers.spawn(settle(recorder.clone(), partition, settled, load.is_waiting.subscribe()));
         }
         let reading = |load: &Self| load.reading.subscribe();
         let all = [Isolation::Uncommitted, Isolation::Committed];
@@ -99,19 +99,19 @@ impl Load {
     }
 
     /// Stops sending, waits up to `timeout` for the records in flight, and stops everything else.
-    pub async fn stop(mut self, patience: Duration) {
+    pub async fn stop(mut self, timeout: Duration) {
         self.writing.send_replace(false);
         while self.writers.join_next().await.is_some() {}
         let producer = self.producer.clone();
-        let _ = tokio::time::timeout(patience, producer.flush()).await;
-        self.patient.send_replace(false);
+        let _ = tokio::time::timeout(timeout, producer.flush()).await;
+        self.is_waiting.send_replace(false);
         while self.settlers.join_next().await.is_some() {}
         for (name, count) in producer.refusals() {
             self.recorder.errors("producer", name, count);
         }
         self.reading.send_replace(false);
         let ended = async { while self.readers.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout(patience, ended).await;
+        let _ = tokio::time::timeout(timeout, ended).await;
     }
 }
 

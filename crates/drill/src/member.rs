@@ -10,10 +10,10 @@ use crate::committer::outcome;
 use crate::reader::{POLL, reading};
 use crate::record::{name, value_of};
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// A member of a group: reads its share and commits each time it has read something.
-pub async fn share(client: Client, shape: Shape, number: u32, recorder: Arc<Recorder>) {
+pub async fn share(client: Client, shape: LoadShape, number: u32, recorder: Arc<Recorder>) {
     let group = format!("{}-group", shape.topic);
     loop {
         let how = GroupOptions { auto_commit: None, ..GroupOptions::new(group.clone()) };

@@ -11,11 +11,11 @@ use milena_tool_common::platform;
 use rustix::process::Signal;
 
 use crate::access::Access;
-use crate::ground::Land;
+use crate::environment::Environment;
 use crate::system::{self, wait_until};
 
-/// Longest that a process may take to end after a signal that asks it to.
-const STOP_PATIENCE: Duration = Duration::from_secs(60);
+/// The longest time that a process may take to end after a signal that asks it to.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A broker's process.
 pub struct Node {
@@ -42,19 +42,19 @@ pub struct Nodes {
 
 impl Nodes {
     /// Starts `count` brokers of this binary. They are not waited for.
-    pub fn start(count: i32, settings: &[String], land: &Land) -> Outcome<Self> {
+    pub fn start(count: i32, settings: &[String], environment: &Environment) -> Outcome<Self> {
         let program = platform::own_program()?.display().to_string();
         let ports = free_ports(2 * count as usize)?;
         let port = |id: i32, which: usize| ports[2 * (id as usize - 1) + which];
         let voters: Vec<String> =
-            (1..=count).map(|id| format!("{id}@{}:{}", land.host(id), port(id, 1))).collect();
+            (1..=count).map(|id| format!("{id}@{}:{}", environment.host(id), port(id, 1))).collect();
         let mut nodes = Self { list: Vec::new(), access: Access::default() };
         for id in 1..=count {
-            let host = land.host(id);
+            let host = environment.host(id);
             let client = format!("{host}:{}", port(id, 0));
-            let mut command = land.wrapper(id);
+            let mut command = environment.wrapper(id);
             command.extend([program.clone(), "serve".into()]);
-            command.extend(["--data-dir".into(), land.data_dir(id).display().to_string()]);
+            command.extend(["--data-dir".into(), environment.data_dir(id).display().to_string()]);
             let mut set =
                 |key: &str, value: String| command.extend(["--set".into(), format!("{key}={value}")]);
             set("node.id", id.to_string());
@@ -66,7 +66,7 @@ impl Nodes {
             for pair in settings {
                 command.extend(["--set".into(), pair.clone()]);
             }
-            let log = land.log(id);
+            let log = environment.log(id);
             let mut node = Node { id, launch: Launch::Own { command, log }, child: None };
             node.start()?;
             nodes.list.push(node);
@@ -142,21 +142,20 @@ impl Node {
         system::signal(self.pid()?, signal)
     }
 
-
     /// Waits until the process has ended.
     pub async fn ended(&mut self) -> Outcome {
-        match wait_until(STOP_PATIENCE, || !self.is_alive()).await {
+        match wait_until(STOP_TIMEOUT, || !self.is_alive()).await {
             true => Ok(()),
             false => Err(Failure::new(format!(
                 "broker {} has not ended within {} s",
                 self.id,
-                STOP_PATIENCE.as_secs()
+                STOP_TIMEOUT.as_secs()
             ))),
         }
     }
 
     /// The last lines of its log; empty for a broker that the drill did not start.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let Launch::Own { log, .. } = &self.launch else { return String::new() };
         let text = std::fs::read_to_string(log).unwrap_or_default();
         let lines: Vec<_> = text.lines().collect();

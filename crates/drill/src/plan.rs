@@ -5,10 +5,10 @@ use std::time::Duration;
 use milena_client::Client;
 
 use crate::cut::Cut;
+use crate::environment::Environment;
 use crate::fault::{Aim, Fault};
-use crate::ground::Land;
 use crate::nodes::Nodes;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// What all rounds have in common.
 pub struct Plan {
@@ -23,19 +23,19 @@ pub struct Plan {
     /// Partitions of the load.
     pub partitions: i32,
     /// The rest of the load; the topic's name is set for each round.
-    pub shape: Shape,
-    /// Longest wait for anything that ought to happen.
-    pub patience: Duration,
+    pub shape: LoadShape,
+    /// The longest wait for anything that ought to happen.
+    pub timeout: Duration,
     /// Where the history of each round goes, with its number in the name; nowhere if none.
     pub history_file: Option<std::path::PathBuf>,
 }
 
 /// What a round works on.
-pub struct Field<'a> {
+pub struct ClusterUnderTest<'a> {
     /// The brokers.
     pub nodes: &'a mut Nodes,
     /// Their directories, mounts and networks; `None` for an existing cluster.
-    pub land: Option<&'a Land>,
+    pub environment: Option<&'a Environment>,
     /// The client for metadata and admin requests.
     pub client: &'a Client,
 }

@@ -29,14 +29,14 @@ const PAUSES: [(Duration, Duration); 3] = [
     (Duration::from_secs(5), Duration::from_millis(10)),
     (Duration::MAX, Duration::from_millis(50)),
 ];
-/// Longest that one try may take.
+/// The longest time that one try may take.
 pub const TRY: Duration = Duration::from_millis(500);
-/// Longest that a probe takes to connect, before the fault.
+/// The longest time that a probe takes to connect, before the fault.
 const OPENING: Duration = Duration::from_secs(20);
-/// Longest wait for the answer of a broker that is stopped.
-pub const ZOMBIE_PATIENCE: Duration = Duration::from_secs(300);
+/// The longest wait for the answer of a broker that is stopped.
+pub const ZOMBIE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Pause between two records to a broker that may be deposed.
-const POKE: Duration = Duration::from_millis(20);
+const ZOMBIE_WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// The last version that names topics by name.
 const PRODUCE_BY_NAME: i16 = 12;
 /// The kind of a topic among resources.
@@ -57,12 +57,12 @@ pub struct Probe {
     recorder: Arc<Recorder>,
 }
 
-fn options(patience: Duration) -> ClientOptions {
+fn options(timeout: Duration) -> ClientOptions {
     ClientOptions {
         client_id: "milena-drill-probe".into(),
         connect_timeout: TRY,
-        request_timeout: patience,
-        deadline: patience,
+        request_timeout: timeout,
+        deadline: timeout,
         // More than are ever sent to a broker that is paused.
         max_in_flight: 1024,
         ..ClientOptions::default()
@@ -79,10 +79,10 @@ impl Probe {
         partitions: &[i32],
         producer: u32,
         recorder: &Arc<Recorder>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, Error> {
         let connect = || async {
-            let client = access.connect(options(patience)).await?;
+            let client = access.connect(options(timeout)).await?;
             client.versions(Target::Broker(broker)).await.map(|_| client)
         };
         // A broker that has just got a thousand partitions may be slow: that is not what the drill is about.
@@ -117,7 +117,7 @@ impl Probe {
 
     /// Sends to a broker that may be deposed without knowing it, without waiting for answers in between, until it is
     /// dropped. What it acknowledges is in the history.
-    pub async fn poke(self) {
+    pub async fn write_to_zombie(self) {
         let this = Arc::new(self);
         let mut under_way = JoinSet::new();
         for number in 1.. {
@@ -125,7 +125,7 @@ impl Probe {
             // Answers are awaited concurrently, because a paused broker sends them all at once.
             under_way.spawn(async move { probe.attempt(number).await });
             while under_way.try_join_next().is_some() {}
-            sleep(POKE).await;
+            sleep(ZOMBIE_WRITE_INTERVAL).await;
         }
     }
 

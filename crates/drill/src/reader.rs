@@ -9,11 +9,11 @@ use tokio::time::sleep;
 
 use crate::record::{name, value_of};
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// Consumer numbers in the history: the `read_uncommitted` reader and the `read_committed` reader.
 const READERS: [u32; 2] = [1, 2];
-/// Longest that a poll waits.
+/// The longest time that a poll waits.
 pub const POLL: Duration = Duration::from_millis(100);
 
 /// The options of the readers. They skip no record silently.
@@ -23,7 +23,7 @@ pub fn reading(isolation: Isolation) -> ConsumerOptions {
 }
 
 /// Reads every partition from its start, and resumes at its position after a failure.
-pub async fn read(client: Client, shape: Shape, isolation: Isolation, recorder: Arc<Recorder>) {
+pub async fn read(client: Client, shape: LoadShape, isolation: Isolation, recorder: Arc<Recorder>) {
     let number = READERS[usize::from(isolation == Isolation::Committed)];
     let mut positions: Vec<i64> = vec![0; shape.partitions as usize];
     loop {

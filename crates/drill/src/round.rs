@@ -14,24 +14,24 @@ use tokio::task::JoinSet;
 use crate::access::Access;
 use crate::cut::Cut;
 use crate::fault::Fault;
-use crate::figures::{self, Latency, PartitionSeen, Transactions};
-use crate::harm::Harm;
+use crate::figures::{self, Latency, PartitionOutage, Transactions};
+use crate::injector::FaultInjector;
 use crate::last_read::last_read;
 use crate::load::Load;
 use crate::nodes::Nodes;
-use crate::plan::{Field, Plan};
+use crate::plan::{ClusterUnderTest, Plan};
 use crate::probe::{Probe, first_change};
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 use crate::system::wait_until;
-use crate::{committer, seen, stage};
+use crate::{cluster, committer, setup};
 
 /// Minimum time and number of ticks that the load runs before the fault, to establish a baseline.
 const WARM_UP: Duration = Duration::from_millis(1_000);
 const WARM_UP_TICKS: u32 = 4;
 /// The load runs for this long after the cluster has recovered.
 const COOL_DOWN: Duration = Duration::from_millis(500);
-/// Longest wait for a change of metadata once all partitions acknowledge writes again.
+/// The longest wait for a change of metadata once all partitions acknowledge writes again.
 const CHANGE: Duration = Duration::from_secs(10);
 /// Capacity of the channel for the probes' acknowledgements.
 const ACKS: usize = 1_024;
@@ -54,7 +54,7 @@ pub struct Round {
     /// From the fault to the first change of metadata, where that was tried.
     pub control_us: Option<Micros>,
     /// Each partition of the load.
-    pub partitions: Vec<PartitionSeen>,
+    pub partitions: Vec<PartitionOutage>,
     /// From a record's `send` to its acknowledgement.
     pub latency: Latency,
     /// Transactions, if there were any.
@@ -69,72 +69,72 @@ pub struct Round {
 }
 
 /// Runs one round.
-pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<Round> {
-    let client = field.client;
-    let ids: Vec<i32> = field.nodes.list.iter().map(|it| it.id).collect();
-    let controller = seen::controller(client).await?;
+pub async fn run(plan: &Plan, number: usize, under_test: &mut ClusterUnderTest<'_>) -> Outcome<Round> {
+    let client = under_test.client;
+    let ids: Vec<i32> = under_test.nodes.list.iter().map(|it| it.id).collect();
+    let controller = cluster::controller(client).await?;
     let victim = match plan.fault {
         Fault::RollingRestart | Fault::Nothing => None,
-        _ => Some(stage::choose_victim(plan.aim, controller, &ids, number)),
+        _ => Some(setup::choose_victim(plan.aim, controller, &ids, number)),
     };
     let topic = format!("drill-{number}-{}", std::process::id());
-    stage::create_topic(client, plan, &topic, &ids, victim).await?;
-    let shape = Shape { topic: topic.clone(), ..plan.shape.clone() };
+    setup::create_topic(client, plan, &topic, &ids, victim).await?;
+    let shape = LoadShape { topic: topic.clone(), ..plan.shape.clone() };
     let recorder = Arc::new(Recorder::start());
-    let led = seen::topic(client, &topic).await?;
-    let access = field.nodes.access.clone();
+    let led = cluster::topic(client, &topic).await?;
+    let access = under_test.nodes.access.clone();
     let load = Load::start(&access, &shape, &recorder).await?;
-    let (probes, pokes) = stage::open_probes(plan, &led, victim, &ids, &access, &recorder).await?;
+    let (probes, zombie_probes) = setup::open_probes(plan, &led, victim, &ids, &access, &recorder).await?;
     // Vary the fault's timing relative to the brokers' periodic work.
     let odd = Duration::from_micros((recorder.now().wrapping_mul(7_919)) % 300_000);
     tokio::time::sleep(WARM_UP.max(plan.shape.every * WARM_UP_TICKS) + odd).await;
 
-    let mut harm = Harm { plan, field, recorder: &recorder };
+    let mut injector = FaultInjector { plan, under_test, recorder: &recorder };
     let fault_at = recorder.now();
-    let mut felt = Felt::default();
+    let mut recovery = Recovery::default();
     let mut disturbances = Vec::new();
-    let mut poking = JoinSet::new();
+    let mut zombie_writes = JoinSet::new();
     let healed_at = match (victim, plan.fault) {
         (Some(victim), _) => {
-            let firewall = harm.firewall(victim, controller, &ids)?;
-            harm.inject(victim, firewall.as_ref()).await?;
+            let firewall = injector.firewall(victim, controller, &ids)?;
+            injector.inject(victim, firewall.as_ref()).await?;
             let began = Instant::now();
             let mut flapping = JoinSet::new();
             if let Some(firewall) = firewall.clone().filter(|_| plan.cut == Cut::Flapping) {
                 flapping.spawn(firewall.flap(began + plan.lasts));
             }
-            pokes.into_iter().for_each(|poke| drop(poking.spawn(poke.poke())));
+            zombie_probes.into_iter().for_each(|probe| drop(zombie_writes.spawn(probe.write_to_zombie())));
             let survivors = ids.iter().zip(&access.bootstrap).filter(|(id, _)| **id != victim);
             let bootstrap = survivors.map(|(_, at)| at.clone()).collect();
             let survivors = Access { bootstrap, ..access };
-            felt = feel(plan, probes, &survivors, &topic, &recorder).await;
+            recovery = await_recovery(plan, probes, &survivors, &topic, &recorder).await;
             tokio::time::sleep(plan.lasts.saturating_sub(began.elapsed())).await;
             if let Some(Ok(flapped)) = flapping.join_next().await {
                 flapped?;
             }
             let healed_at = recorder.now();
-            harm.heal(victim, firewall.as_ref(), number).await?;
+            injector.heal(victim, firewall.as_ref(), number).await?;
             healed_at
         }
         (None, Fault::Nothing) => {
-            disturbances = seen::disturbances(client, &topic, plan.lasts).await?;
+            disturbances = cluster::disturbances(client, &topic, plan.lasts).await?;
             recorder.now()
         }
         (None, _) => {
-            harm.roll(&topic, &ids).await?;
+            injector.roll(&topic, &ids).await?;
             recorder.now()
         }
     };
-    let whole = seen::wait_for_topic(client, &topic, plan.patience, seen::is_whole).await;
+    let whole = cluster::wait_for_topic(client, &topic, plan.timeout, cluster::is_in_sync).await;
     let whole_at = whole.then(|| recorder.now());
     if let Some(at) = whole_at {
         recorder.record(Event::Fault(check::Fault { at, what: "all replicas are in sync".into() }));
     }
     // Give the victim time to answer the requests sent during the fault.
     tokio::time::sleep(COOL_DOWN).await;
-    poking.shutdown().await;
-    load.stop(plan.patience).await;
-    last_read(client, &shape, &recorder, plan.patience).await?;
+    zombie_writes.shutdown().await;
+    load.stop(plan.timeout).await;
+    last_read(client, &shape, &recorder, plan.timeout).await?;
     let _ = committer::fetch_committed(client, &topic, &recorder).await;
     let _ = topics::delete(client, std::slice::from_ref(&topic)).await;
 
@@ -143,7 +143,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
         std::fs::write(file.with_extension(format!("{number}.jsonl")), history.to_json_lines())?;
     }
     let verdict = check::check(&history);
-    let server = felt.at_servers.iter().map(|(partition, at)| (*partition, at - fault_at)).collect();
+    let server = recovery.at_servers.iter().map(|(partition, at)| (*partition, at - fault_at)).collect();
     let partitions = figures::partitions(&history, &led, victim, fault_at, &server);
     let latency = figures::latencies(&history, &partitions, fault_at);
     Ok(Round {
@@ -153,7 +153,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
         fault_at,
         healed_at,
         whole_at,
-        control_us: felt.by_the_controller.map(|at| at - fault_at),
+        control_us: recovery.by_the_controller.map(|at| at - fault_at),
         partitions,
         latency,
         transactions: Transactions::of(&history),
@@ -165,7 +165,7 @@ pub async fn run(plan: &Plan, number: usize, field: &mut Field<'_>) -> Outcome<R
 
 /// When the probes saw the outage end, in microseconds of the round.
 #[derive(Default)]
-struct Felt {
+struct Recovery {
     /// The first acknowledgement of each partition that is probed.
     at_servers: BTreeMap<i32, Micros>,
     /// The first change of metadata.
@@ -173,16 +173,16 @@ struct Felt {
 }
 
 /// Asks every partition, and the controller, until each has answered or the time limit has passed.
-async fn feel(
+async fn await_recovery(
     plan: &Plan,
     probes: Vec<Probe>,
     survivors: &Access,
     topic: &str,
     recorder: &Arc<Recorder>,
-) -> Felt {
+) -> Recovery {
     let began = Instant::now();
-    let left = || plan.patience.saturating_sub(began.elapsed());
-    let mut felt = Felt::default();
+    let left = || plan.timeout.saturating_sub(began.elapsed());
+    let mut recovery = Recovery::default();
     let mut probing = JoinSet::new();
     let (found, mut acks) = mpsc::channel(ACKS);
     for probe in probes {
@@ -190,23 +190,23 @@ async fn feel(
     }
     drop(found);
     let mut changes = JoinSet::new();
-    if let Ok(admin) = survivors.connect(seen::curious()).await {
+    if let Ok(admin) = survivors.connect(cluster::probing_options()).await {
         changes.spawn(first_change(admin, topic.to_owned(), recorder.clone()));
     }
     let all = if survivors.bootstrap.is_empty() { 0 } else { plan.partitions as usize };
-    while felt.at_servers.len() < all && !left().is_zero() {
+    while recovery.at_servers.len() < all && !left().is_zero() {
         match tokio::time::timeout(left(), acks.recv()).await {
-            Ok(Some((partition, at))) => drop(felt.at_servers.entry(partition).or_insert(at)),
+            Ok(Some((partition, at))) => drop(recovery.at_servers.entry(partition).or_insert(at)),
             _ => break,
         }
     }
     probing.shutdown().await;
     let change = tokio::time::timeout(left().min(CHANGE), changes.join_next()).await;
-    felt.by_the_controller = change.ok().flatten().and_then(Result::ok);
-    felt
+    recovery.by_the_controller = change.ok().flatten().and_then(Result::ok);
+    recovery
 }
 
 /// Waits until every broker's process runs.
-pub async fn all_alive(nodes: &mut Nodes, patience: Duration) -> bool {
-    wait_until(patience, || nodes.list.iter_mut().all(super::nodes::Node::is_alive)).await
+pub async fn all_alive(nodes: &mut Nodes, timeout: Duration) -> bool {
+    wait_until(timeout, || nodes.list.iter_mut().all(super::nodes::Node::is_alive)).await
 }

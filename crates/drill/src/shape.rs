@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// What a load is made of.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct LoadShape {
     /// The topic.
     pub topic: String,
     /// Its partitions.
@@ -13,7 +13,7 @@ pub struct Shape {
     pub every: Duration,
     /// Bytes of a record's value.
     pub record_size: usize,
-    /// Longest that the load's clients wait for an answer.
+    /// The longest time that the load's clients wait for an answer.
     pub request_timeout: Duration,
     /// Whether the load includes transactions and a `read_committed` consumer.
     pub transactional: bool,

@@ -51,8 +51,8 @@ fn process(pid: u32) -> Outcome<Pid> {
 }
 
 /// Polls `holds` every few milliseconds. Returns whether it became true in time.
-pub async fn wait_until(patience: Duration, mut holds: impl FnMut() -> bool) -> bool {
-    let end = Instant::now() + patience;
+pub async fn wait_until(timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let end = Instant::now() + timeout;
     loop {
         if holds() {
             return true;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::record::{self, name, payload};
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// Its number among the producers of the history.
 pub const TRANSACTOR: u32 = 2;
@@ -30,7 +30,7 @@ const ABORTED: u64 = 8;
 /// Pause between two tries, and between two transactions.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long a record is retried. Its transaction is given up after that.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The versions of KIP-890: without AddPartitionsToTxn, and topics by name.
 const PRODUCE: i16 = 12;
 const END: i16 = 5;
@@ -39,7 +39,7 @@ const INIT: i16 = 5;
 /// A producer with an identity.
 struct Transactor {
     client: Client,
-    shape: Shape,
+    shape: LoadShape,
     recorder: Arc<Recorder>,
     transactional_id: String,
     id: ProducerId,
@@ -50,7 +50,12 @@ struct Transactor {
 }
 
 /// Goes from transaction to transaction until `signal`; the last one is ended, too.
-pub async fn transact(client: Client, shape: Shape, recorder: Arc<Recorder>, signal: watch::Receiver<bool>) {
+pub async fn transact(
+    client: Client,
+    shape: LoadShape,
+    recorder: Arc<Recorder>,
+    signal: watch::Receiver<bool>,
+) {
     let transactional_id = format!("{}-transactor", shape.topic);
     let mut it = Transactor {
         client,
@@ -105,17 +110,17 @@ impl Transactor {
     async fn transaction(&mut self) -> bool {
         self.begun += 1;
         let number = self.begun;
-        let mut is_whole = true;
+        let mut is_in_sync = true;
         let first = number as i32 % self.shape.partitions;
         for partition in 0..PARTITIONS.min(self.shape.partitions) {
             let partition = (first + partition) % self.shape.partitions;
             for sequence in 0..RECORDS {
-                is_whole = is_whole && self.record(number, partition, sequence).await;
+                is_in_sync = is_in_sync && self.record(number, partition, sequence).await;
             }
         }
         let began = self.recorder.now();
         // A transaction with a failed write is never committed. The next epoch aborts it.
-        let (settled, goes_on) = match (is_whole, number.is_multiple_of(ABORTED)) {
+        let (settled, goes_on) = match (is_in_sync, number.is_multiple_of(ABORTED)) {
             (false, _) => (Settled::Aborted, false),
             (true, true) => (Settled::Aborted, self.end(false).await),
             (true, false) => match self.end(true).await {
@@ -149,7 +154,7 @@ impl Transactor {
     }
 
     async fn acknowledged(&self, partition: i32, sequence: i32, value: u64) -> Outcome {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             let error = match self.attempt(partition, sequence, value).await {
                 Ok(acked) => return acked,

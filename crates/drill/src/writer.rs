@@ -10,7 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::record::{payload, value};
 use crate::recorder::Recorder;
-use crate::shape::Shape;
+use crate::shape::LoadShape;
 
 /// Number of the load's producer in the history; probes have others.
 pub const PRODUCER: u32 = 1;
@@ -30,7 +30,7 @@ pub struct Sent {
 /// Sends to one partition, and passes each record on to the task that awaits its result.
 pub async fn write(
     producer: Arc<Producer>,
-    shape: Shape,
+    shape: LoadShape,
     partition: i32,
     recorder: Arc<Recorder>,
     sent: mpsc::Sender<Sent>,
@@ -69,13 +69,13 @@ pub async fn settle(
     recorder: Arc<Recorder>,
     partition: String,
     mut sent: mpsc::Receiver<Sent>,
-    mut patient: watch::Receiver<bool>,
+    mut is_waiting: watch::Receiver<bool>,
 ) {
     while let Some(Sent { began, number, value, delivery }) = sent.recv().await {
         let result = tokio::select! {
             biased;
             result = delivery.wait() => result,
-            _ = patient.wait_for(|on| !on) => Err(Error::Closed),
+            _ = is_waiting.wait_for(|on| !on) => Err(Error::Closed),
         };
         let outcome = match result {
             Ok(it) => Outcome::Acked {

@@ -11,11 +11,11 @@ pub struct Settings {
     pub max_session_timeout_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: most members of one group.
+    /// `group.max.size`: the maximum number of members of one group.
     pub max_group_size: usize,
-    /// `group.consumer.max.size`: most members of one consumer group.
+    /// `group.consumer.max.size`: the maximum number of members of one consumer group.
     pub max_consumer_group_size: usize,
-    /// `group.share.max.size`: most members of one share group.
+    /// `group.share.max.size`: the maximum number of members of one share group.
     pub max_share_group_size: usize,
     /// `group.consumer.assignors`; the first is the default.
     pub consumer_assignors: Vec<Assignor>,
@@ -30,21 +30,21 @@ pub struct Settings {
     /// How long a join of a member that the group has not seen before may wait. Kafka has it fixed at five
     /// minutes.
     pub new_member_join_timeout_ms: u64,
-    /// Most requests waiting for an answer, over all groups. Kafka has no such limit.
+    /// The maximum number of requests waiting for an answer, over all groups. Kafka has no such limit.
     pub max_waiting_requests: usize,
-    /// Most member ids given out and not yet used, over all groups. Kafka has no such limit.
+    /// The maximum number of member ids given out and not yet used, over all groups. Kafka has no such limit.
     pub max_pending_members: usize,
-    /// Most bytes in one entry of the log for the members of a group, for their assignments, or for one OffsetCommit.
+    /// The maximum number of bytes in one entry of the log for the members of a group, for their assignments, or for one OffsetCommit.
     /// The group's names and the framing are not counted. This is not a setting of Kafka.
     pub max_entry_bytes: usize,
-    /// Most bytes of offset commits that wait for the log. Kafka has no such limit.
+    /// The maximum number of bytes of offset commits that wait for the log. Kafka has no such limit.
     pub max_queued_commit_bytes: usize,
-    /// Most OffsetCommit requests in one entry of the log.
+    /// The maximum number of OffsetCommit requests in one entry of the log.
     pub max_batch_commits: usize,
-    /// Most batches of commits in flight. Further commits wait, so their batch grows. A change of membership sends them
+    /// The maximum number of batches of commits in flight. Further commits wait, so their batch grows. A change of membership sends them
     /// regardless, because it must not overtake them.
     pub max_batches_in_flight: usize,
-    /// Most bytes of a batch of commits, unless it is a single one.
+    /// The maximum number of bytes of a batch of commits, unless it is a single one.
     pub max_batch_bytes: usize,
 }
 

@@ -96,7 +96,7 @@ impl State {
             cluster: self.image.level(),
             found: format!("entry {index} of the metadata log: {error}"),
         })?;
-        if command.decided_at != self.image.index && !is_taken_all_the_same(&command) {
+        if command.decided_at != self.image.index && !applies_although_stale(&command) {
             return Ok(Outcome::Stale);
         }
         if let Some(cluster) = command.raises_to().filter(|level| !level.is_known()) {
@@ -112,6 +112,6 @@ impl State {
 }
 
 /// Whether a command takes effect although it was decided on another state. True only with an injected bug.
-fn is_taken_all_the_same(command: &Command) -> bool {
+fn applies_although_stale(command: &Command) -> bool {
     is_on(Bug::ApplyStaleIsrChange) && command.records.iter().all(Record::is_of_partition)
 }

@@ -17,7 +17,7 @@ pub const OPEN_EPOCH: i32 = 0;
 /// The epoch that closes a session.
 pub const CLOSE_EPOCH: i32 = -1;
 
-/// Most partitions of all sessions together. A client may name partitions that do not exist.
+/// The maximum number of partitions of all sessions together. A client may name partitions that do not exist.
 const MAX_PARTITIONS: usize = 1_000_000;
 
 /// A member of a share group.

@@ -23,7 +23,7 @@ pub struct ConnectionArgs {
         default_value = "localhost:9092"
     )]
     pub bootstrap_server: String,
-    /// Longest that a request may take, with all that is tried again.
+    /// The longest time that a request may take, with all that is tried again.
     #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = time::parse_span)]
     pub timeout: Duration,
     /// Encryption and login.

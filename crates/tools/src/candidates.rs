@@ -9,8 +9,8 @@ use milena_client::Client;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::runtime::block_on;
 
-/// Longest that a shell waits for names from the cluster.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The longest time that a shell waits for names from the cluster.
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Completes names of topics.
 pub fn topics() -> ArgValueCandidates {
@@ -47,7 +47,7 @@ fn names(ask: impl AsyncFnOnce(Client) -> Vec<String>) -> Vec<CompletionCandidat
             let connection = Environment::try_parse_from(["milena"]).ok()?.connection;
             Some(ask(connection.open().await.ok()?).await)
         };
-        tokio::time::timeout(PATIENCE, asked).await.ok().flatten().unwrap_or_default()
+        tokio::time::timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_default()
     });
     names.into_iter().map(CompletionCandidate::new).collect()
 }

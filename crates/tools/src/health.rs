@@ -44,7 +44,7 @@ pub struct HealthArgs {
         default_value = "localhost:9092"
     )]
     bootstrap_server: String,
-    /// Longest wait for the answer.
+    /// The longest wait for the answer.
     #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = time::parse_span)]
     timeout: Duration,
     #[command(flatten)]

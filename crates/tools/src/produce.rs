@@ -20,7 +20,7 @@ use crate::candidates;
 use crate::each::Each;
 
 /// This many failed records are printed one by one. The rest are only counted.
-const TOLD: usize = 10;
+const MAX_PRINTED_FAILURES: usize = 10;
 
 /// Write records, one a line of standard input.
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub struct ProduceArgs {
     /// The acknowledgement to wait for.
     #[arg(long, value_enum, default_value_t)]
     acks: AcksArg,
-    /// Longest that a record waits for others to share its batch.
+    /// The longest time that a record waits for others to share its batch.
     #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = time::parse_span)]
     linger: Duration,
     /// An empty line is a record without a value, which deletes its key from a compacted topic.
@@ -153,8 +153,8 @@ impl ProduceArgs {
         work.settle();
         let Work { each, sent, failed, progress, .. } = work;
         drop(progress);
-        if failed > TOLD {
-            each_more(failed - TOLD);
+        if failed > MAX_PRINTED_FAILURES {
+            each_more(failed - MAX_PRINTED_FAILURES);
         }
         if !self.quiet {
             complain!("{} written", counted(sent, "record"));
@@ -263,7 +263,7 @@ impl Work {
             }
             Err(error) => {
                 self.failed += 1;
-                if self.failed <= TOLD {
+                if self.failed <= MAX_PRINTED_FAILURES {
                     let failure: Failure = error.into();
                     self.each.failed(failure.at(&format!("line {}", sent.line)));
                 }

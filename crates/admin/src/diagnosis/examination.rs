@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_client::{Client, Error};
 use milena_reports::{EventFilter, HostReport, ReportQuery, TimelineEvent};
 
-use crate::cluster::{self, Ailing, MIN_ISR, Members, Quorum};
+use crate::cluster::{self, MIN_ISR, Members, Quorum, UnhealthyPartitions};
 use crate::conditions::{self, Fenced};
 use crate::configs::{self, Entry, Kind};
 use crate::reports;
@@ -65,9 +65,9 @@ impl Examination {
         value_of(self.topic_settings.get(&topic.name), MIN_ISR).and_then(|it| it.parse().ok()).unwrap_or(1)
     }
 
-    pub(crate) fn unhealthy(&self) -> Ailing {
+    pub(crate) fn unhealthy(&self) -> UnhealthyPartitions {
         let minimums = self.topics.iter().map(|it| (it.name.clone(), self.min_isr(it))).collect();
-        Ailing::of(&self.topics, &minimums, &self.moves)
+        UnhealthyPartitions::of(&self.topics, &minimums, &self.moves)
     }
 
     async fn ask(client: &Client, members: Members, only: Option<&[i32]>) -> Self {
@@ -115,7 +115,7 @@ impl Examination {
         what: &str,
         answer: impl Future<Output = Result<T, Error>>,
     ) -> Option<T> {
-        let answer = tokio::time::timeout(reports::PATIENCE, answer).await;
+        let answer = tokio::time::timeout(reports::TIMEOUT, answer).await;
         self.known(
             what,
             answer.map_or(Err("no answer in time".to_owned()), |it| it.map_err(|error| error.to_string())),

@@ -117,8 +117,8 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
 /// A disk that has free space again, perhaps only because the balancer has taken replicas off it.
 fn was_full(found: &Examination, id: i32, host: &HostReport, out: &mut Diagnosis) {
     let is_about_it = |it: &&TimelineEvent| it.node == id && it.message == DISK_FULL_EVENT;
-    let has_room = host.dirs.iter().all(|dir| dir.level == 0);
-    if let Some(event) = found.events.iter().rfind(is_about_it).filter(|_| has_room) {
+    let has_space = host.dirs.iter().all(|dir| dir.level == 0);
+    if let Some(event) = found.events.iter().rfind(is_about_it).filter(|_| has_space) {
         let when = time::rfc3339(event.time_ms);
         let problem =
             format!("a disk of broker {id} was full at {when} and refused producers; it has room again");

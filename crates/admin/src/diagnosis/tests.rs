@@ -66,8 +66,8 @@ fn events(kind: &str, count: usize) -> Vec<TimelineEvent> {
 
 #[test]
 fn each_fault_has_its_finding_and_no_other() {
-    type Harm = fn(&mut Examination);
-    let cases: &[(&str, Harm)] = &[
+    type Damage = fn(&mut Examination);
+    let cases: &[(&str, Damage)] = &[
         ("", |_| ()),
         ("open-files", |it| host(it).open_files_limit = Some(1_024)),
         ("open-files", |it| host(it).open_files = Some(4_000)),
@@ -111,9 +111,9 @@ fn each_fault_has_its_finding_and_no_other() {
         }),
         ("slow-requests", |it| it.events = events("slow-request", 30)),
     ];
-    for (at, (want, harm)) in cases.iter().enumerate() {
+    for (at, (want, damage)) in cases.iter().enumerate() {
         let mut found = healthy();
-        harm(&mut found);
+        damage(&mut found);
         let checks: Vec<_> = super::of(&found).findings.iter().map(|it| it.check).collect();
         assert_eq!(checks.join(","), *want, "case {at}");
     }

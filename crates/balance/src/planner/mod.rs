@@ -19,7 +19,7 @@ const MAX_FETCHED: usize = 2;
 const MAX_SENT: usize = 4;
 /// The limit for concurrent copies that are small enough to finish together within a round.
 const MAX_SMALL: usize = 32;
-/// Most moves for even load in one plan; each makes clients refresh their metadata.
+/// The maximum number of moves for even load in one plan; each makes clients refresh their metadata.
 const MAX_MOVES: usize = 200;
 /// The weight of spreading each topic. The number, size and traffic of replicas each have the weight 1.
 const TOPIC_WEIGHT: f64 = 0.25;

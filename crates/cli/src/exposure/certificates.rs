@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use milena_tls::Certificate;
 
 use super::finding::Finding;
-use super::node::{Held, Node};
+use super::node::{ListenerCertificate, Node};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// A certificate gets a warning this many days before it expires, as in the broker's log.
@@ -15,14 +15,14 @@ const RENEW: &str = "write a renewed one to the same file; the broker uses it wi
 /// A finding for each certificate that clients refuse, or soon will.
 pub(super) fn findings(node: &Node<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
-    for Held { listener, certificate, lacks } in &node.certificates {
+    for ListenerCertificate { listener, certificate, missing_hosts } in &node.certificates {
         if let Some(problem) = expiry(certificate, node.now) {
             found.push(
                 Finding::warning(format!("the certificate of listener {listener} {problem}")).hint(RENEW),
             );
         }
-        if !lacks.is_empty() {
-            let hosts = lacks.join(", ");
+        if !missing_hosts.is_empty() {
+            let hosts = missing_hosts.join(", ");
             let problem = format!(
                 "advertised.listeners sends clients of listener {listener} to {hosts}, for which its certificate is not valid"
             );

@@ -6,7 +6,7 @@ use milena_config::listeners::{Listener, SecurityProtocol};
 
 use super::finding::Finding;
 use super::node::Node;
-use super::ports::{Port, Stranger, has_authorizer, is_anonymous_super};
+use super::ports::{AnonymousAccess, Port, has_authorizer, is_anonymous_super};
 use super::{certificates, passwords};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -16,7 +16,7 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     let ports = Port::all(node.config, node.node_port);
     let mut found = Vec::new();
     found.extend(nodes(node, &ports));
-    found.extend(strangers(node.config, &ports));
+    found.extend(excessive_access(node.config, &ports));
     found.extend(passwords::findings(node));
     found.extend(logins_in_clear(node.config));
     found.extend(keys_in_clear(node.config));
@@ -30,7 +30,7 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
 /// Reports a port for other nodes that admits every connection.
 fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "nodes")?;
-    if port.local || port.stranger != Stranger::Everything {
+    if port.local || port.anonymous_access != AnonymousAccess::Everything {
         return None;
     }
     let problem = format!(
@@ -51,15 +51,15 @@ fn nodes(node: &Node<'_>, ports: &[Port]) -> Option<Finding> {
 }
 
 /// Reports listeners at which clients may do too much, with or without a login.
-fn strangers(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
-    let open = |wanted: Stranger| {
+fn excessive_access(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
+    let open = |wanted: AnonymousAccess| {
         let found = ports.iter().filter(|port| {
-            !port.local && port.stranger == wanted && !["nodes", "http"].contains(&&*port.name)
+            !port.local && port.anonymous_access == wanted && !["nodes", "http"].contains(&&*port.name)
         });
         let names: Vec<&str> = found.map(|port| port.name.as_str()).collect();
         (!names.is_empty()).then(|| names.join(", "))
     };
-    if let Some(names) = open(Stranger::Everything) {
+    if let Some(names) = open(AnonymousAccess::Everything) {
         let everyone = format!("everyone who reaches listener {names} can do everything");
         if has_authorizer(config) && is_anonymous_super(config) {
             let users = config.super_users().split(';').map(str::trim);
@@ -77,7 +77,7 @@ fn strangers(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
             }
         });
     }
-    if let Some(names) = open(Stranger::WhatHasNoEntry) {
+    if let Some(names) = open(AnonymousAccess::WhatHasNoEntry) {
         let problem =
             format!("everyone who reaches listener {names} can use what no access control list is for");
         return Some(Finding::open(problem).add("allow.everyone.if.no.acl.found=false"));
@@ -131,13 +131,13 @@ fn keys_in_clear(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
 fn metrics(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "http" && !port.local)?;
     let address = &port.address;
-    if matches!(port.stranger, Stranger::ReadRecords | Stranger::Everything) {
+    if matches!(port.anonymous_access, AnonymousAccess::ReadRecords | AnonymousAccess::Everything) {
         let finding = Finding::open(format!(
             "everyone who reaches {address} can use the console, which shows all records"
         ));
         return Some(finding.add("milena.console.trust=loopback"));
     }
-    if port.stranger == Stranger::ReadMetrics {
+    if port.anonymous_access == AnonymousAccess::ReadMetrics {
         let finding = Finding::warning(format!(
             "everyone who reaches {address} can read metrics, which name topics and groups"
         ));

@@ -16,6 +16,6 @@ mod tests;
 
 pub use finding::{Finding, Severity};
 pub use findings::findings;
-pub use node::{Held, Node};
+pub use node::{ListenerCertificate, Node};
 pub use ports::{Port, open_to_everyone};
 pub use running::in_force;

@@ -18,7 +18,7 @@ pub struct Node<'a> {
     /// Name and text of the file with logins, if there is one.
     pub jaas_file: Option<(&'a str, &'a str)>,
     /// The certificates of encrypted listeners.
-    pub certificates: Vec<Held>,
+    pub certificates: Vec<ListenerCertificate>,
     /// For certificates that expire.
     pub now: SystemTime,
     /// Makes random texts, for settings that need a new secret.
@@ -27,11 +27,11 @@ pub struct Node<'a> {
 
 /// The certificate of a listener.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct ListenerCertificate {
     /// Name of the listener.
     pub listener: String,
     /// What the certificate says.
     pub certificate: Certificate,
     /// The advertised hosts for which it is not valid.
-    pub lacks: Vec<String>,
+    pub missing_hosts: Vec<String>,
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 /// What a client can do without a login and without a trusted certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Stranger {
+pub enum AnonymousAccess {
     /// It is not let in.
     Nothing,
     /// It can ask whether the node is alive and ready.
@@ -29,9 +29,9 @@ pub enum Stranger {
     Everything,
 }
 
-impl Stranger {
+impl AnonymousAccess {
     /// For people.
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Nothing => "nothing",
             Self::Probe => "ask whether the node is ready",
@@ -58,7 +58,8 @@ pub struct Port {
     /// The clients that it admits, and their principal.
     pub admits: &'static str,
     /// What all others can do.
-    pub stranger: Stranger,
+    #[serde(rename = "stranger")]
+    pub anonymous_access: AnonymousAccess,
 }
 
 impl Port {
@@ -76,9 +77,17 @@ impl Port {
         let is_private = !config.is_set("listeners") && !config.is_set("advertised.listeners");
         let port = |listener: &Listener| {
             let host = if is_private && listener.host.is_empty() { "localhost" } else { &listener.host };
-            let (admits, lets_strangers_in) = admits(config, listener);
-            let stranger = if lets_strangers_in { anonymous(config) } else { Stranger::Nothing };
-            Self::new(&listener.name, host, listener.port, listener.protocol.is_tls(), admits, stranger)
+            let (admits, admits_anonymous) = admits(config, listener);
+            let anonymous_access =
+                if admits_anonymous { anonymous(config) } else { AnonymousAccess::Nothing };
+            Self::new(
+                &listener.name,
+                host,
+                listener.port,
+                listener.protocol.is_tls(),
+                admits,
+                anonymous_access,
+            )
         };
         config.listeners().bind.iter().map(port).collect()
     }
@@ -93,22 +102,30 @@ impl Port {
             NodePort::Closing(_) => "everyone, until all nodes recognise each other",
             NodePort::Open(_) => "everyone, as a node",
         };
-        let stranger = if node_port.is_closed() { Stranger::Nothing } else { Stranger::Everything };
-        Some(Self::new("nodes", host, *port, stranger == Stranger::Nothing, admits, stranger))
+        let anonymous_access =
+            if node_port.is_closed() { AnonymousAccess::Nothing } else { AnonymousAccess::Everything };
+        Some(Self::new(
+            "nodes",
+            host,
+            *port,
+            anonymous_access == AnonymousAccess::Nothing,
+            admits,
+            anonymous_access,
+        ))
     }
 
     fn for_http(config: &BrokerConfig) -> Option<Self> {
         let (host, port) = split_address(config.http_listener())?;
         let is_console_open = config.console_trust() == "all" && !crate::console::needs_login(config);
-        let (admits, stranger) = match config.http_auth() {
-            Some("basic") => ("users who may describe the cluster", Stranger::Probe),
-            None if has_authorizer(config) => ("programs on this machine", Stranger::Probe),
-            _ if is_console_open && config.console() == "full" => ("everyone", Stranger::Everything),
-            _ if is_console_open && config.console() == "read" => ("everyone", Stranger::ReadRecords),
-            _ => ("everyone", Stranger::ReadMetrics),
+        let (admits, anonymous_access) = match config.http_auth() {
+            Some("basic") => ("users who may describe the cluster", AnonymousAccess::Probe),
+            None if has_authorizer(config) => ("programs on this machine", AnonymousAccess::Probe),
+            _ if is_console_open && config.console() == "full" => ("everyone", AnonymousAccess::Everything),
+            _ if is_console_open && config.console() == "read" => ("everyone", AnonymousAccess::ReadRecords),
+            _ => ("everyone", AnonymousAccess::ReadMetrics),
         };
         let encrypted = config.http_security().eq_ignore_ascii_case("SSL");
-        Some(Self::new("http", &host, port, encrypted, admits, stranger))
+        Some(Self::new("http", &host, port, encrypted, admits, anonymous_access))
     }
 
     fn new(
@@ -117,17 +134,20 @@ impl Port {
         port: u16,
         encrypted: bool,
         admits: &'static str,
-        stranger: Stranger,
+        anonymous_access: AnonymousAccess,
     ) -> Self {
         let address = join_address(if is_any(host) { "*" } else { host }, port);
-        Self { name: name.to_owned(), address, local: is_local(host), encrypted, admits, stranger }
+        Self { name: name.to_owned(), address, local: is_local(host), encrypted, admits, anonymous_access }
     }
 }
 
 /// Names of the listeners at which clients from other machines can do everything without a login.
 pub fn open_to_everyone(config: &BrokerConfig) -> Vec<String> {
     let ports = Port::for_clients(config).into_iter();
-    ports.filter(|port| !port.local && port.stranger == Stranger::Everything).map(|port| port.name).collect()
+    ports
+        .filter(|port| !port.local && port.anonymous_access == AnonymousAccess::Everything)
+        .map(|port| port.name)
+        .collect()
 }
 
 /// Whether there are rules for what clients may do.
@@ -157,12 +177,12 @@ fn admits(config: &BrokerConfig, listener: &Listener) -> (&'static str, bool) {
 }
 
 /// What a client without a login may do.
-fn anonymous(config: &BrokerConfig) -> Stranger {
+fn anonymous(config: &BrokerConfig) -> AnonymousAccess {
     match has_authorizer(config) {
-        false => Stranger::Everything,
-        true if is_anonymous_super(config) => Stranger::Everything,
-        true if config.allow_everyone_if_no_acl_found() => Stranger::WhatHasNoEntry,
-        true => Stranger::WhatListsAllow,
+        false => AnonymousAccess::Everything,
+        true if is_anonymous_super(config) => AnonymousAccess::Everything,
+        true if config.allow_everyone_if_no_acl_found() => AnonymousAccess::WhatHasNoEntry,
+        true => AnonymousAccess::WhatListsAllow,
     }
 }
 

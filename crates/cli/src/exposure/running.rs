@@ -9,7 +9,7 @@ use milena_broker::NodePort;
 use milena_config::BrokerConfig;
 use milena_config::listeners::is_any;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// What a client of HTTP/2 without TLS begins with: the preface, and a frame of no settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Type of the frame that a server begins with.
@@ -17,7 +17,8 @@ const SETTINGS: u8 = 4;
 
 /// The state of the port according to the settings, or open if the running node serves a connection without proof.
 pub fn in_force(config: &BrokerConfig, expected: NodePort) -> NodePort {
-    let is_open = || own_addresses(config).iter().any(|address| serves_strangers(address).unwrap_or(false));
+    let is_open =
+        || own_addresses(config).iter().any(|address| serves_without_proof(address).unwrap_or(false));
     match expected {
         NodePort::Closed(proof) if is_open() => NodePort::Open(Some(proof)),
         NodePort::Unused if is_open() => NodePort::Open(None),
@@ -32,9 +33,9 @@ fn own_addresses(config: &BrokerConfig) -> Vec<SocketAddr> {
     addresses.into_iter().flatten().filter(|address| UdpSocket::bind((address.ip(), 0)).is_ok()).collect()
 }
 
-fn serves_strangers(address: &SocketAddr) -> io::Result<bool> {
-    let mut stream = TcpStream::connect_timeout(address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+fn serves_without_proof(address: &SocketAddr) -> io::Result<bool> {
+    let mut stream = TcpStream::connect_timeout(address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(GREETING)?;
     let mut frame_header = [0; 9];
     stream.read_exact(&mut frame_header)?;

@@ -5,7 +5,7 @@ use milena_broker::{EarlierRun, NodePort};
 use milena_config::load::{Loaded, Sources};
 use milena_tls::Certificate;
 
-use super::ports::Stranger;
+use super::ports::AnonymousAccess;
 use super::*;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -40,8 +40,8 @@ fn found(node: &Node<'_>) -> Vec<String> {
 }
 
 #[test]
-fn strangers_are_let_in_by_what_protects_nothing() {
-    use Stranger::{Everything, Nothing, WhatHasNoEntry, WhatListsAllow};
+fn anonymous_access_follows_from_the_settings() {
+    use AnonymousAccess::{Everything, Nothing, WhatHasNoEntry, WhatListsAllow};
     let plain = "listeners=PLAINTEXT://:9092";
     for (settings, want) in [
         (&[][..], ("localhost:9092", true, Everything)),
@@ -62,7 +62,7 @@ fn strangers_are_let_in_by_what_protects_nothing() {
     ] {
         let loaded = load(settings);
         let ports = Port::for_clients(&loaded.broker);
-        let got = (ports[0].address.as_str(), ports[0].local, ports[0].stranger);
+        let got = (ports[0].address.as_str(), ports[0].local, ports[0].anonymous_access);
         assert_eq!(got, want, "{settings:?}");
         let is_open = !want.1 && want.2 == Everything;
         assert_eq!(open_to_everyone(&loaded.broker).is_empty(), !is_open, "{settings:?}");
@@ -223,15 +223,15 @@ fn passwords_of_examples_are_found_and_not_repeated() {
 #[test]
 fn certificates_are_valid_for_a_month_and_for_what_is_advertised() {
     let loaded = load(&["listeners=SASL_SSL://:9092", LOGINS, KEY, AUTHORIZER]);
-    let certificate = |begins: i32, ends: i32, lacks: &[&str]| {
+    let certificate = |begins: i32, ends: i32, missing_hosts: &[&str]| {
         let day = |day: i32| SystemTime::UNIX_EPOCH + DAY * (20_000 + day) as u32;
         let (begins, expires) = (day(begins), day(ends));
         let certificate = Certificate { subject: "CN=a".to_owned(), begins, expires, names: BTreeSet::new() };
-        let lacks = lacks.iter().map(|host| (*host).to_owned()).collect();
-        Held { listener: "SASL_SSL".to_owned(), certificate, lacks }
+        let missing_hosts = missing_hosts.iter().map(|host| (*host).to_owned()).collect();
+        ListenerCertificate { listener: "SASL_SSL".to_owned(), certificate, missing_hosts }
     };
     let of = "warning: the certificate of listener SASL_SSL";
-    for (held, want) in [
+    for (read_certificate, want) in [
         (certificate(-1, 30, &[]), vec![]),
         (certificate(-1, 29, &[]), vec![format!("{of} expires in 29 days")]),
         (certificate(-9, -1, &[]), vec![format!("{of} has expired: clients refuse to connect")]),
@@ -245,7 +245,7 @@ fn certificates_are_valid_for_a_month_and_for_what_is_advertised() {
             ],
         ),
     ] {
-        let node = Node { certificates: vec![held], ..node(&loaded) };
+        let node = Node { certificates: vec![read_certificate], ..node(&loaded) };
         assert_eq!(found(&node), want);
     }
 }

@@ -38,8 +38,7 @@ impl BrokerProcess {
     /// paths.
     pub fn load(self) -> Result<Loaded, String> {
         let pid = self.pid;
-        let unreadable =
-            |error| format!("cannot read the environment of the broker, process {pid}: {error}");
+        let unreadable = |error| format!("cannot read the environment of the broker, process {pid}: {error}");
         let mut variables = outside::variables_of(pid).map_err(unreadable)?;
         if let Some(directory) = platform::working_directory(pid) {
             std::env::set_current_dir(directory).map_err(unreadable)?;

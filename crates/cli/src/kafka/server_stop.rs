@@ -13,7 +13,7 @@ const USAGE: &str = "Usage: kafka-server-stop [--process-role=value] [--node-id=
 
 /// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
-    let Some(wanted) = Wanted::parse(arguments) else {
+    let Some(wanted) = BrokerFilter::parse(arguments) else {
         complain!("{USAGE}");
         return ExitCode::FAILURE;
     };
@@ -40,14 +40,14 @@ pub fn main(arguments: &[String]) -> ExitCode {
 
 /// The brokers to stop; all, if no flag is given.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Wanted {
+struct BrokerFilter {
     role: Option<String>,
     node_id: Option<String>,
 }
 
-impl Wanted {
+impl BrokerFilter {
     fn parse(arguments: &[String]) -> Option<Self> {
-        let mut wanted = Wanted::default();
+        let mut wanted = BrokerFilter::default();
         for argument in arguments {
             let (name, value) = argument.split_once('=')?;
             match name {
@@ -60,7 +60,7 @@ impl Wanted {
     }
 
     fn includes(&self, broker: &BrokerProcess) -> bool {
-        if *self == Wanted::default() {
+        if *self == BrokerFilter::default() {
             return true;
         }
         let file =
@@ -89,11 +89,11 @@ mod tests {
         std::fs::write(&file, "process.roles=broker,controller\nnode.id=3\n").unwrap();
         let mut broker = BrokerProcess::default();
         broker.flags.config = Some(file);
-        let wanted = |line: &str| Wanted::parse(&[line.to_owned()]).unwrap();
+        let wanted = |line: &str| BrokerFilter::parse(&[line.to_owned()]).unwrap();
         assert!(wanted("--node-id=3").includes(&broker));
         assert!(!wanted("--node-id=4").includes(&broker));
         assert!(wanted("--process-role=broker,controller").includes(&broker));
         assert!(!wanted("--process-role=broker").includes(&broker));
-        assert_eq!(Wanted::parse(&["--bogus=1".to_owned()]), None);
+        assert_eq!(BrokerFilter::parse(&["--bogus=1".to_owned()]), None);
     }
 }

@@ -78,7 +78,7 @@ fn records_before_the_position_are_left_out() {
 }
 
 #[test]
-fn markers_are_passed_over_and_aborted_records_only_by_those_who_read_committed() {
+fn markers_are_always_skipped_and_aborted_records_with_read_committed() {
     let log = Log::default()
         .transactional(1, &["a"])
         .transactional(2, &["b"])

@@ -13,22 +13,22 @@ pub type TopicMatcher = Box<dyn Fn(&Topic) -> bool + Send + Sync>;
 pub(crate) struct Following {
     matches: TopicMatcher,
     every: Duration,
-    looked_at: Option<Instant>,
+    refreshed_at: Option<Instant>,
 }
 
 impl Following {
     pub(crate) fn new(matches: TopicMatcher, every: Duration) -> Self {
-        Self { matches, every, looked_at: None }
+        Self { matches, every, refreshed_at: None }
     }
 
     /// The topics that match now; `None` if it is too early to look again.
-    pub(crate) async fn look(&mut self, client: &Client) -> Result<Option<Subscription>, Error> {
-        if self.looked_at.is_some_and(|at| at.elapsed() < self.every) {
+    pub(crate) async fn refresh_if_due(&mut self, client: &Client) -> Result<Option<Subscription>, Error> {
+        if self.refreshed_at.is_some_and(|at| at.elapsed() < self.every) {
             return Ok(None);
         }
         let asked = std::time::Instant::now();
         let metadata = client.refresh_all().await?;
-        self.looked_at = Some(Instant::now());
+        self.refreshed_at = Some(Instant::now());
         // Topics cached before this request may have been deleted since.
         let present = metadata.topics().filter(|it| it.learnt >= asked);
         Ok(Some(present.filter(|it| (self.matches)(it)).map(|it| it.name.clone()).collect()))

@@ -150,8 +150,8 @@ impl Membership {
                 })
                 .collect(),
         };
-        let patience = self.options.rebalance_timeout + JOIN_GRACE;
-        let synced = self.client.send_patiently(self.target(), request, i16::MAX, patience).await?;
+        let timeout = self.options.rebalance_timeout + JOIN_GRACE;
+        let synced = self.client.send_with_timeout(self.target(), request, i16::MAX, timeout).await?;
         match synced.error_code {
             0 => decode_assignment(synced.assignment).ok_or_else(|| {
                 self.refused("read the assignment of", ErrorCode::InconsistentGroupProtocol.code())
@@ -173,8 +173,8 @@ impl Membership {
             protocols: vec![protocol],
             reason: None,
         };
-        let patience = self.options.rebalance_timeout + JOIN_GRACE;
-        self.client.send_patiently(self.target(), request, i16::MAX, patience).await
+        let timeout = self.options.rebalance_timeout + JOIN_GRACE;
+        self.client.send_with_timeout(self.target(), request, i16::MAX, timeout).await
     }
 
     /// As group leader, assigns partitions to all members. Topics that do not exist are skipped.
@@ -251,12 +251,12 @@ impl Drop for Membership {
 /// Sends heartbeats until the member must join again.
 async fn heartbeats(client: Client, options: GroupOptions, request: HeartbeatRequest, signal: Arc<Signal>) {
     let target = Target::Group(&options.group_id);
-    let mut heard = Instant::now();
+    let mut last_response = Instant::now();
     loop {
         sleep(options.heartbeat_interval).await;
         let error = match client.send_once(target, request.clone(), i16::MAX).await {
             Ok(answer) if answer.error_code == 0 => {
-                heard = Instant::now();
+                last_response = Instant::now();
                 continue;
             }
             Ok(answer) => Error::refused("heartbeat", answer.error_code, None),
@@ -265,7 +265,7 @@ async fn heartbeats(client: Client, options: GroupOptions, request: HeartbeatReq
         match error.code() {
             Some(ErrorCode::RebalanceInProgress) => return signal.raise(false),
             Some(code) if !code.is_retriable() => return signal.raise(true),
-            _ if heard.elapsed() > options.session_timeout => return signal.raise(true),
+            _ if last_response.elapsed() > options.session_timeout => return signal.raise(true),
             _ => client.forget_route(target, &error),
         }
     }

@@ -93,13 +93,13 @@ impl Consumer {
     ///
     /// As a member of a group this also joins and rejoins it, which may take as long as a rebalance takes; `timeout`
     /// counts from its end.
-    pub async fn poll(&mut self, patience: Duration) -> Result<Vec<Fetched>, Error> {
-        let mut deadline = Instant::now() + patience;
+    pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<Fetched>, Error> {
+        let mut deadline = Instant::now() + timeout;
         loop {
             self.commit_if_due().await?;
-            self.look_for_topics().await?;
+            self.refresh_topics().await?;
             if self.rejoin_if_due().await? {
-                deadline = Instant::now() + patience;
+                deadline = Instant::now() + timeout;
             }
             let Some(signal) = self.membership.as_ref().map(Membership::signal) else {
                 return self.fetcher.next(deadline).await;
@@ -171,9 +171,9 @@ impl Consumer {
     }
 
     /// Rejoins if the set of matching topics has changed.
-    async fn look_for_topics(&mut self) -> Result<(), Error> {
+    async fn refresh_topics(&mut self) -> Result<(), Error> {
         if let (Some(following), Some(membership)) = (&mut self.following, &mut self.membership)
-            && let Some(topics) = following.look(&self.client).await?
+            && let Some(topics) = following.refresh_if_due(&self.client).await?
         {
             membership.subscribe(topics);
         }

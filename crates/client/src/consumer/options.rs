@@ -51,11 +51,11 @@ impl OffsetReset {
 pub struct ConsumerOptions {
     /// Bytes for which the broker waits before it answers.
     pub min_bytes: usize,
-    /// Longest that it waits for them.
+    /// The longest time that it waits for them.
     pub max_wait: Duration,
-    /// Most bytes in one answer, unless the first batch is larger.
+    /// The maximum number of bytes in one answer, unless the first batch is larger.
     pub max_bytes: usize,
-    /// Most bytes of one partition in one answer, unless the first batch is larger.
+    /// The maximum number of bytes of one partition in one answer, unless the first batch is larger.
     pub partition_max_bytes: usize,
     /// Leaves out records of aborted transactions and does not read past open ones.
     pub read_committed: bool,
@@ -63,7 +63,7 @@ pub struct ConsumerOptions {
     pub reset: OffsetReset,
     /// Verifies the checksum of each batch.
     pub check_crcs: bool,
-    /// Most bytes that one batch may inflate to.
+    /// The maximum number of bytes that one batch may inflate to.
     pub inflated_limit: usize,
 }
 
@@ -93,7 +93,7 @@ pub struct GroupOptions {
     pub session_timeout: Duration,
     /// Time between two heartbeats.
     pub heartbeat_interval: Duration,
-    /// Longest that a rebalance waits for this member (`max.poll.interval.ms`).
+    /// The longest time that a rebalance waits for this member (`max.poll.interval.ms`).
     pub rebalance_timeout: Duration,
     /// Commits what was returned by earlier polls this often; `None` leaves it to [`commit`](crate::Consumer::commit).
     pub auto_commit: Option<Duration>,

@@ -161,7 +161,7 @@ fn failed_batches_go_first_and_alone_in_their_old_order() {
 }
 
 #[test]
-fn a_request_is_no_larger_than_allowed_and_nobody_is_always_left_out() {
+fn a_request_is_no_larger_than_allowed_and_no_partition_starves() {
     let options =
         ProducerOptions { linger: NOW, batch_size: 50, max_request_size: 500, ..Default::default() };
     let mut test = Test::new(options);
@@ -199,7 +199,7 @@ fn what_is_not_delivered_in_time_is_given_back() {
 }
 
 #[test]
-fn sequences_begin_anew_and_doubtful_batches_are_told() {
+fn sequences_restart_and_batches_of_unknown_outcome_are_returned() {
     let options = ProducerOptions { linger: NOW, batch_size: 50, ..Default::default() };
     let mut test = Test::new(options);
     for _ in 0..3 {

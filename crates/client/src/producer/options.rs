@@ -42,7 +42,7 @@ pub struct ProducerOptions {
     pub compression: Compression,
     /// Compression level.
     pub level: CompressionLevel,
-    /// Longest that a record waits for others to share its batch.
+    /// The longest time that a record waits for others to share its batch.
     pub linger: Duration,
     /// Bytes, before compression, at which a batch is full.
     pub batch_size: usize,
@@ -54,7 +54,7 @@ pub struct ProducerOptions {
     pub buffer_memory: usize,
     /// Longest from `send` to the acknowledgement, retries included.
     pub delivery_timeout: Duration,
-    /// Longest that the leader waits for its replicas (`request.timeout.ms` of a Produce request).
+    /// The longest time that the leader waits for its replicas (`request.timeout.ms` of a Produce request).
     pub replication_timeout: Duration,
 }
 

@@ -31,7 +31,7 @@ pub struct ProducerRecord<'a> {
 }
 
 impl ProducerRecord<'_> {
-    /// Most bytes that it takes in a batch.
+    /// The maximum number of bytes that it takes in a batch.
     pub(crate) fn size(&self) -> usize {
         let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers = self.headers.iter().map(|it| HEADER_OVERHEAD + it.key.len() + length(it.value));

@@ -64,9 +64,9 @@ pub(super) async fn run(shared: Arc<Shared>, mut identity: Option<Identity>) {
     let mut lookups = JoinSet::new();
     let mut outdated = BTreeSet::new();
     // Ends when the last request to a broker was sent.
-    let mut turns = HashMap::new();
+    let mut orders = HashMap::new();
     loop {
-        let wake_at = start_requests(&shared, identity, &mut requests, &mut outdated, &mut turns);
+        let wake_at = start_requests(&shared, identity, &mut requests, &mut outdated, &mut orders);
         if lookups.is_empty() {
             for topic in std::mem::take(&mut outdated) {
                 lookups.spawn(look_up(shared.client.clone(), topic));
@@ -107,7 +107,7 @@ fn start_requests(
     identity: Option<Identity>,
     requests: &mut JoinSet<Finished>,
     outdated: &mut BTreeSet<String>,
-    turns: &mut HashMap<i32, oneshot::Receiver<()>>,
+    orders: &mut HashMap<i32, oneshot::Receiver<()>>,
 ) -> Option<Instant> {
     loop {
         let metadata = shared.client.metadata();
@@ -129,14 +129,14 @@ fn start_requests(
         }
         for drained in round.drained {
             let (next, sent) = oneshot::channel();
-            let turn = Turn { before: turns.insert(drained.broker, sent), next };
-            requests.spawn(send(shared.client.clone(), shared.options.clone(), identity, drained, turn));
+            let order = SendOrder { before: orders.insert(drained.broker, sent), next };
+            requests.spawn(send(shared.client.clone(), shared.options.clone(), identity, drained, order));
         }
     }
 }
 
 /// Orders a request among those to the same broker.
-struct Turn {
+struct SendOrder {
     /// Ends when the request before was sent.
     before: Option<oneshot::Receiver<()>>,
     /// Dropped when this one is sent.
@@ -150,7 +150,7 @@ async fn send(
     options: ProducerOptions,
     identity: Option<Identity>,
     drained: Drained,
-    turn: Turn,
+    order: SendOrder,
 ) -> Finished {
     let Drained { broker, mut batches } = drained;
     let mut topics: HashMap<&str, Vec<PartitionProduceData>> = HashMap::new();
@@ -173,7 +173,7 @@ async fn send(
         timeout_ms: options.replication_timeout.as_millis().try_into().unwrap_or(i32::MAX),
         topic_data,
     };
-    if let Some(before) = turn.before {
+    if let Some(before) = order.before {
         let _ = before.await;
     }
     let most = if options.transactional_id.is_some() { PRODUCE_TO_ADDED } else { PRODUCE_BY_NAME };
@@ -181,7 +181,7 @@ async fn send(
         Acks::None => client.send_unanswered(Target::Broker(broker), request, most).await.map(|()| None),
         _ => match client.start(broker, request, most).await {
             Ok(pending) => {
-                drop(turn.next);
+                drop(order.next);
                 pending.answer().await.map(Some)
             }
             Err(error) => Err(error),

@@ -26,7 +26,7 @@ type PartitionId = (Uuid, i32);
 pub struct ShareOptions {
     /// Name of the group.
     pub group_id: String,
-    /// Most records that one fetch acquires (`max.poll.records`).
+    /// The maximum number of records that one fetch acquires (`max.poll.records`).
     pub max_records: u32,
     /// Forbids the broker to exceed `max_records` up to the end of a batch (KIP-1206).
     pub is_strict: bool,
@@ -101,8 +101,8 @@ impl ShareConsumer {
     ///
     /// Sends the acknowledgements of the previous poll's records, and releases the records that have none. May be
     /// dropped at any time without losing records.
-    pub async fn poll(&mut self, patience: Duration) -> Result<Vec<Fetched>, Error> {
-        let deadline = Instant::now() + patience;
+    pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<Fetched>, Error> {
+        let deadline = Instant::now() + timeout;
         loop {
             let Ok(started) = timeout_at(deadline, self.start_requests()).await else {
                 return Ok(Vec::new());

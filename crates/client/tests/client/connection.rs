@@ -32,7 +32,7 @@ fn answer(code: ErrorCode) -> ListGroupsResponse {
 }
 
 #[tokio::test]
-async fn nobody_listening_is_said_with_what_to_do() {
+async fn a_refused_connection_is_reported_with_advice() {
     let (_held, address) = nobody();
     let refused = Client::connect(std::slice::from_ref(&address), options()).await.err().unwrap();
     let want = format!(
@@ -135,7 +135,7 @@ async fn requests_are_pipelined_and_answers_find_their_requests() {
 }
 
 #[tokio::test]
-async fn lost_connections_are_told_or_tried_again() {
+async fn lost_connections_are_reported_or_retried() {
     type Ending = fn(&RequestHeader) -> Reply;
     let endings: [(&str, Ending); 4] = [
         ("closed by the broker; it closes on requests and versions that it does not serve", |_| {

@@ -31,11 +31,11 @@ use milena_wire::{ApiKey, ErrorCode, Message};
 const LOG: std::ops::Range<i64> = 5..9;
 
 /// The requests that the broker received, in order, without the fetches.
-type Told = Arc<Mutex<Vec<String>>>;
+type RequestsSeen = Arc<Mutex<Vec<String>>>;
 
 struct Broker {
     port: u16,
-    told: Told,
+    requests_seen: RequestsSeen,
     /// Codes for the next fetches, instead of data.
     refusals: Vec<ErrorCode>,
     committed: i64,
@@ -46,14 +46,14 @@ struct Broker {
 impl Broker {
     fn reply(&mut self, (header, mut body): Request<'_>) -> Reply {
         let version = header.api_version;
-        let tell = |what: String| self.told.lock().unwrap().push(what);
+        let note = |what: String| self.requests_seen.lock().unwrap().push(what);
         match header.api().unwrap() {
             ApiKey::ApiVersions => Reply::to(header, &versions(|_| None)),
             ApiKey::Metadata => Reply::to(header, &metadata(self.port, &[("t", 1)])),
             ApiKey::ListOffsets => {
                 let request = ListOffsetsRequest::decode(&mut body, version).unwrap();
                 let timestamp = request.topics[0].partitions[0].timestamp;
-                tell(format!("offset at {timestamp}"));
+                note(format!("offset at {timestamp}"));
                 let offset = match timestamp {
                     -2 => LOG.start,
                     -1 => LOG.end,
@@ -94,7 +94,7 @@ impl Broker {
             }
             ApiKey::JoinGroup => {
                 let request = JoinGroupRequest::decode(&mut body, version).unwrap();
-                tell(format!("join as {:?}", request.member_id));
+                note(format!("join as {:?}", request.member_id));
                 let mut answer = JoinGroupResponse { member_id: "m".into(), ..Default::default() };
                 if request.member_id.is_empty() {
                     answer.error_code = ErrorCode::MemberIdRequired.code();
@@ -115,7 +115,7 @@ impl Broker {
             }
             ApiKey::SyncGroup => {
                 let request = SyncGroupRequest::decode(&mut body, version).unwrap();
-                tell(format!("sync generation {}", request.generation_id));
+                note(format!("sync generation {}", request.generation_id));
                 let assignment = request.assignments[0].assignment.clone();
                 Reply::to(header, &SyncGroupResponse { assignment, ..Default::default() })
             }
@@ -145,7 +145,7 @@ impl Broker {
                 let request = OffsetCommitRequest::decode(&mut body, version).unwrap();
                 self.committed = request.topics[0].partitions[0].committed_offset;
                 let generation = request.generation_id_or_member_epoch;
-                tell(format!("commit {} in generation {generation}", self.committed));
+                note(format!("commit {} in generation {generation}", self.committed));
                 let topic = OffsetCommitResponseTopic {
                     name: "t".into(),
                     partitions: vec![OffsetCommitResponsePartition::default()],
@@ -155,7 +155,7 @@ impl Broker {
             }
             ApiKey::LeaveGroup => {
                 let request = LeaveGroupRequest::decode(&mut body, version).unwrap();
-                tell(format!("leave as {:?}", request.members[0].member_id));
+                note(format!("leave as {:?}", request.members[0].member_id));
                 Reply::to(header, &LeaveGroupResponse::default())
             }
             other => panic!("a consumer does not need {other}"),
@@ -176,10 +176,16 @@ fn data(offset: i64) -> PartitionData {
     PartitionData { high_watermark: LOG.end, records: Some(records.into()), ..Default::default() }
 }
 
-async fn start(refusals: Vec<ErrorCode>) -> (Fake, Client, Told, Arc<Mutex<Broker>>) {
-    let told = Told::default();
-    let broker =
-        Broker { port: 0, told: told.clone(), refusals, committed: -1, generation: 0, rebalance: false };
+async fn start(refusals: Vec<ErrorCode>) -> (Fake, Client, RequestsSeen, Arc<Mutex<Broker>>) {
+    let requests_seen = RequestsSeen::default();
+    let broker = Broker {
+        port: 0,
+        requests_seen: requests_seen.clone(),
+        refusals,
+        committed: -1,
+        generation: 0,
+        rebalance: false,
+    };
     let broker = Arc::new(Mutex::new(broker));
     let answering = broker.clone();
     let fake = Fake::start(move |request| Some(answering.lock().unwrap().reply(request))).await;
@@ -187,7 +193,7 @@ async fn start(refusals: Vec<ErrorCode>) -> (Fake, Client, Told, Arc<Mutex<Broke
     let backoff = Duration::from_millis(1);
     let options = ClientOptions { retry_backoff: backoff, retry_backoff_max: backoff, ..Default::default() };
     let client = Client::connect(&fake.bootstrap(), options).await.unwrap();
-    (fake, client, told, broker)
+    (fake, client, requests_seen, broker)
 }
 
 const LONG: Duration = Duration::from_secs(20);
@@ -203,7 +209,7 @@ fn place(spec: OffsetSpec) -> [((String, i32), OffsetSpec); 1] {
 }
 
 #[tokio::test]
-async fn reading_starts_where_it_is_told_to() {
+async fn reading_starts_at_the_given_position() {
     for (spec, want, asked) in [
         (OffsetSpec::Earliest, vec![5, 6, 7, 8], &["offset at -2"][..]),
         (OffsetSpec::At(7), vec![7, 8], &[]),
@@ -211,7 +217,7 @@ async fn reading_starts_where_it_is_told_to() {
         (OffsetSpec::Timestamp(1_000), vec![], &["offset at 1000", "offset at -1"]),
         (OffsetSpec::Latest, vec![], &["offset at -1"]),
     ] {
-        let (fake, client, told, _) = start(vec![]).await;
+        let (fake, client, requests_seen, _) = start(vec![]).await;
         let mut consumer = Consumer::assign(&client, ConsumerOptions::default(), place(spec));
         // The second fetch says that the first brought nothing.
         let asked_again = async {
@@ -225,19 +231,19 @@ async fn reading_starts_where_it_is_told_to() {
         };
         let read: Vec<_> = fetched.iter().flat_map(|it| it.iter()).map(|it| it.unwrap().offset.0).collect();
         assert_eq!(read, want, "{spec:?}");
-        assert_eq!(*told.lock().unwrap(), asked, "{spec:?}");
+        assert_eq!(*requests_seen.lock().unwrap(), asked, "{spec:?}");
         assert_eq!(consumer.positions().into_values().collect::<Vec<_>>(), [9], "{spec:?}");
     }
 }
 
 #[tokio::test]
-async fn out_of_range_resets_as_it_is_told_to() {
+async fn out_of_range_resets_as_configured() {
     let place = || place(OffsetSpec::At(1_000));
-    let (_fake, client, told, _) = start(vec![]).await;
+    let (_fake, client, requests_seen, _) = start(vec![]).await;
     let options = ConsumerOptions { reset: OffsetReset::Earliest, ..Default::default() };
     let mut consumer = Consumer::assign(&client, options, place());
     assert_eq!(poll(&mut consumer).await, Ok(vec![5, 6, 7, 8]));
-    assert_eq!(*told.lock().unwrap(), ["offset at -2"]);
+    assert_eq!(*requests_seen.lock().unwrap(), ["offset at -2"]);
 
     let options = ConsumerOptions { reset: OffsetReset::None, ..Default::default() };
     let mut consumer = Consumer::assign(&client, options, place());
@@ -246,7 +252,7 @@ async fn out_of_range_resets_as_it_is_told_to() {
 }
 
 #[tokio::test]
-async fn a_leader_that_moves_is_looked_for_and_other_refusals_are_told() {
+async fn a_moved_leader_is_looked_up_and_other_refusals_are_reported() {
     let moved =
         [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch, ErrorCode::UnknownTopicOrPartition];
     let (fake, client, _, _) = start(moved.to_vec()).await;
@@ -276,27 +282,33 @@ async fn seeking_goes_back_and_only_where_the_consumer_reads() {
 
 #[tokio::test]
 async fn a_member_joins_commits_rejoins_and_leaves() {
-    let (_fake, client, told, broker) = start(vec![]).await;
+    let (_fake, client, requests_seen, broker) = start(vec![]).await;
     let options = ConsumerOptions { reset: OffsetReset::Earliest, ..Default::default() };
     let group = GroupOptions { heartbeat_interval: Duration::from_millis(5), ..GroupOptions::new("g") };
     let mut consumer = Consumer::subscribe(&client, options, group, ["t".to_owned()]);
     assert_eq!(poll(&mut consumer).await, Ok(vec![5, 6, 7, 8]));
     assert_eq!(consumer.assignment(), [("t".into(), 0)]);
-    assert_eq!(*told.lock().unwrap(), ["join as \"\"", "join as \"m\"", "sync generation 1", "offset at -2"]);
-    told.lock().unwrap().clear();
+    assert_eq!(
+        *requests_seen.lock().unwrap(),
+        ["join as \"\"", "join as \"m\"", "sync generation 1", "offset at -2"]
+    );
+    requests_seen.lock().unwrap().clear();
 
     // Another member joins. The heartbeat reports the rebalance; the consumer commits and continues from there.
     broker.lock().unwrap().rebalance = true;
-    let patience = Duration::from_millis(100);
+    let timeout = Duration::from_millis(100);
     while broker.lock().unwrap().generation < 2 {
-        assert!(consumer.poll(patience).await.unwrap().is_empty());
+        assert!(consumer.poll(timeout).await.unwrap().is_empty());
     }
-    assert_eq!(*told.lock().unwrap(), ["commit 9 in generation 1", "join as \"m\"", "sync generation 2"]);
-    told.lock().unwrap().clear();
+    assert_eq!(
+        *requests_seen.lock().unwrap(),
+        ["commit 9 in generation 1", "join as \"m\"", "sync generation 2"]
+    );
+    requests_seen.lock().unwrap().clear();
 
     consumer.seek(&("t".into(), 0), OffsetSpec::At(7)).unwrap();
     consumer.close().await.unwrap();
-    assert_eq!(*told.lock().unwrap(), ["commit 7 in generation 2", "leave as \"m\""]);
+    assert_eq!(*requests_seen.lock().unwrap(), ["commit 7 in generation 2", "leave as \"m\""]);
 }
 
 #[tokio::test]

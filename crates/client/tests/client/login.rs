@@ -36,11 +36,11 @@ impl Accounts for Users {
 /// A broker that offers `enabled`, and the mechanisms that clients have asked for.
 async fn broker(enabled: &'static [Mechanism], users: Users) -> (Fake, Arc<Mutex<Vec<String>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
-    let (told, mut login) = (asked.clone(), None);
+    let (recorded, mut login) = (asked.clone(), None);
     let fake = Fake::start(move |(header, mut body)| match header.api()? {
         ApiKey::SaslHandshake => {
             let request = SaslHandshakeRequest::decode(&mut body, header.api_version).unwrap();
-            told.lock().unwrap().push(request.mechanism.to_string());
+            recorded.lock().unwrap().push(request.mechanism.to_string());
             let found = enabled.iter().find(|it| it.name() == &*request.mechanism);
             login = found.map(|it| ServerLogin::new(*it, [9; milena_security::RANDOM_BYTES]));
             let code = if found.is_some() { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };

@@ -114,17 +114,19 @@ fn produce(logs: &Logs, fault: Fault, (header, mut body): Request<'_>) -> Reply 
 /// A leader of all partitions of topic `t`, whose n-th Produce meets the n-th of the faults `of` gives.
 async fn leader(partitions: i32, logs: Logs, mut of: impl FnMut() -> Fault + Send + 'static) -> Fake {
     let port = Arc::new(Mutex::new(0));
-    let told = port.clone();
+    let shared_port = port.clone();
     let fake = Fake::start(move |(header, body)| {
         Some(match header.api().unwrap() {
             ApiKey::ApiVersions => Reply::to(header, &versions(|_| None)),
-            ApiKey::Metadata => Reply::to(header, &metadata(*told.lock().unwrap(), &[("t", partitions)])),
+            ApiKey::Metadata => {
+                Reply::to(header, &metadata(*shared_port.lock().unwrap(), &[("t", partitions)]))
+            }
             ApiKey::InitProducerId => {
                 Reply::to(header, &InitProducerIdResponse { producer_id: 5, ..Default::default() })
             }
             ApiKey::Produce => produce(&logs, of(), (header, body)),
             ApiKey::FindCoordinator => {
-                let (host, port) = ("127.0.0.1".into(), (*told.lock().unwrap()).into());
+                let (host, port) = ("127.0.0.1".into(), (*shared_port.lock().unwrap()).into());
                 let coordinator =
                     Coordinator { key: "x".into(), node_id: 1, host, port, ..Default::default() };
                 let answer =

@@ -18,7 +18,7 @@ use milena_wire::share_group_heartbeat::{
 };
 use milena_wire::{ApiKey, ErrorCode, Message, Uuid};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Broker 1 coordinates the group; the leader of partition 0 of topic `t` is either it or broker 2.
 #[derive(Default)]
@@ -31,7 +31,7 @@ struct Cluster {
     heartbeats: VecDeque<ErrorCode>,
     acknowledge_code: i16,
     /// Every ShareFetch and ShareAcknowledge: broker, session epoch, acknowledgements.
-    told: Vec<String>,
+    requests_seen: Vec<String>,
     member_epochs: Vec<i32>,
 }
 
@@ -72,7 +72,7 @@ impl Cluster {
                     .flat_map(|it| &it.acknowledgement_batches);
                 let runs: Vec<_> =
                     runs.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types[0])).collect();
-                self.told.push(format!("{broker}: fetch {} {runs:?}", request.share_session_epoch));
+                self.requests_seen.push(format!("{broker}: fetch {} {runs:?}", request.share_session_epoch));
                 let answer = self.fetches.pop_front().unwrap_or_default();
                 if answer == moved() {
                     self.leader = 2;
@@ -88,7 +88,8 @@ impl Cluster {
                     .flat_map(|it| &it.acknowledgement_batches);
                 let runs: Vec<_> =
                     runs.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types[0])).collect();
-                self.told.push(format!("{broker}: acknowledge {} {runs:?}", request.share_session_epoch));
+                self.requests_seen
+                    .push(format!("{broker}: acknowledge {} {runs:?}", request.share_session_epoch));
                 Reply::to(
                     header,
                     &ShareAcknowledgeResponse { error_code: self.acknowledge_code, ..Default::default() },
@@ -162,11 +163,11 @@ async fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
         acquiring(&[batch(30)], &[(30, 32, 1)]),
     ];
     let (mut consumer, cluster) = subscribe(Cluster { fetches: fetches.into(), ..Cluster::default() }).await;
-    let fetched = consumer.poll(PATIENCE).await.unwrap();
+    let fetched = consumer.poll(TIMEOUT).await.unwrap();
     assert_eq!(delivered(&fetched), [(1, 2), (2, 1), (10, 1), (11, 1)]);
     consumer.acknowledge(&fetched[2], 11, Acknowledgement::Reject);
     consumer.acknowledge_rest(Acknowledgement::Accept);
-    let fetched = consumer.poll(PATIENCE).await.unwrap();
+    let fetched = consumer.poll(TIMEOUT).await.unwrap();
     consumer.acknowledge(&fetched[0], 30, Acknowledgement::Accept);
     assert_eq!(consumer.close().await, Ok(()));
     let cluster = cluster.lock().unwrap();
@@ -175,7 +176,7 @@ async fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
         "1: fetch 1 [(1, 2, 1), (3, 9, 0), (10, 10, 1), (11, 11, 3), (20, 21, 0)]",
         "1: acknowledge -1 [(30, 30, 1), (31, 32, 2)]",
     ];
-    assert_eq!(cluster.told, want);
+    assert_eq!(cluster.requests_seen, want);
     assert_eq!(cluster.member_epochs.last(), Some(&-1));
 }
 
@@ -183,10 +184,10 @@ async fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
 async fn offsets_of_a_truncated_batch_are_no_gaps() {
     let fetches = [acquiring(&[batch(0), batch(3).slice(..65)], &[(0, 5, 1)])];
     let (mut consumer, cluster) = subscribe(Cluster { fetches: fetches.into(), ..Cluster::default() }).await;
-    assert_eq!(delivered(&consumer.poll(PATIENCE).await.unwrap()), [(0, 1), (1, 1), (2, 1)]);
+    assert_eq!(delivered(&consumer.poll(TIMEOUT).await.unwrap()), [(0, 1), (1, 1), (2, 1)]);
     consumer.acknowledge_rest(Acknowledgement::Accept);
     assert_eq!(consumer.close().await, Ok(()));
-    assert_eq!(cluster.lock().unwrap().told[1..], ["1: acknowledge -1 [(0, 2, 1)]"]);
+    assert_eq!(cluster.lock().unwrap().requests_seen[1..], ["1: acknowledge -1 [(0, 2, 1)]"]);
 }
 
 #[tokio::test]
@@ -196,12 +197,14 @@ async fn a_lost_session_is_opened_anew_and_a_new_leader_is_followed() {
     let fetches = [acquiring(&[batch(0)], &[(0, 0, 1)]), lost, moved(), acquiring(&[batch(0)], &[(0, 0, 2)])];
     let (mut consumer, cluster) = subscribe(Cluster { fetches: fetches.into(), ..Cluster::default() }).await;
     for deliveries in [1, 2] {
-        assert_eq!(delivered(&consumer.poll(PATIENCE).await.unwrap()), [(0, deliveries)]);
+        assert_eq!(delivered(&consumer.poll(TIMEOUT).await.unwrap()), [(0, deliveries)]);
         consumer.acknowledge_rest(Acknowledgement::Accept);
     }
     assert_eq!(consumer.close().await, Ok(()));
     let cluster = cluster.lock().unwrap();
-    let at = |broker: &str| cluster.told.iter().filter_map(|it| it.strip_prefix(broker)).collect::<Vec<_>>();
+    let at = |broker: &str| {
+        cluster.requests_seen.iter().filter_map(|it| it.strip_prefix(broker)).collect::<Vec<_>>()
+    };
     assert_eq!(at("1: "), ["fetch 0 []", "fetch 1 [(0, 0, 1)]", "fetch 0 []", "acknowledge -1 []"]);
     assert_eq!(at("2: "), ["fetch 0 []", "acknowledge -1 [(0, 0, 1)]"]);
 }
@@ -211,7 +214,7 @@ async fn close_reports_acknowledgements_that_failed() {
     let acknowledge_code = ErrorCode::ShareSessionNotFound.code();
     let fetches = [acquiring(&[batch(0)], &[(0, 2, 1)])].into();
     let (mut consumer, _) = subscribe(Cluster { fetches, acknowledge_code, ..Cluster::default() }).await;
-    consumer.poll(PATIENCE).await.unwrap();
+    consumer.poll(TIMEOUT).await.unwrap();
     consumer.acknowledge_rest(Acknowledgement::Accept);
     assert_eq!(consumer.close().await, Err(Error::refused("acknowledge records", acknowledge_code, None)));
 }
@@ -221,7 +224,7 @@ async fn a_fenced_member_joins_again_and_a_refused_one_fails() {
     let refusal = ErrorCode::GroupMaxSizeReached;
     let heartbeats = [ErrorCode::None, ErrorCode::FencedMemberEpoch, refusal].into();
     let (mut consumer, cluster) = subscribe(Cluster { heartbeats, ..Cluster::default() }).await;
-    let error = consumer.poll(PATIENCE).await.unwrap_err();
+    let error = consumer.poll(TIMEOUT).await.unwrap_err();
     assert_eq!(error, Error::refused("join share group g", refusal.code(), None));
     assert_eq!(cluster.lock().unwrap().member_epochs, [0, 7, 0]);
 }

@@ -100,7 +100,7 @@ fn log_dirs_win_over_log_dir() {
 
 /// As with Kafka's own `server.properties`, which sets 0; Kafka without a file waits 3 s.
 #[test]
-fn a_first_group_waits_only_if_it_is_told_to() {
+fn a_first_group_waits_only_if_that_is_configured() {
     for (pairs, want) in [(&[][..], 0), (&[("group.initial.rebalance.delay.ms", "3000")], 3_000)] {
         assert_eq!(broker(pairs).group_initial_rebalance_delay_ms(), want);
     }

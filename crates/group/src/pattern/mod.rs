@@ -6,9 +6,9 @@ mod tests;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// Most bytes of an expression.
+/// The maximum number of bytes of an expression.
 const MAX_LENGTH: usize = 8 << 10;
-/// Most bytes of a compiled expression.
+/// The maximum number of bytes of a compiled expression.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 
 /// A regular expression for whole topic names.

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-/// One thing that happens. `who` picks among the members that any answer has named so far.
+/// One thing that happens. `actor` picks among the members that any answer has named so far.
 #[derive(Debug, Clone)]
 pub enum Act {
     JoinNew {
@@ -12,20 +12,20 @@ pub enum Act {
         skips: bool,
     },
     Rejoin {
-        who: usize,
+        actor: usize,
         sticky: bool,
     },
     Sync {
-        who: usize,
+        actor: usize,
     },
     Heartbeat {
-        who: usize,
+        actor: usize,
     },
     Leave {
-        who: usize,
+        actor: usize,
     },
     Commit {
-        who: usize,
+        actor: usize,
         partition: i32,
     },
     CommitSimple {
@@ -56,15 +56,15 @@ pub enum Act {
 }
 
 pub fn act() -> impl Strategy<Value = Act> {
-    let who = 0usize..8;
+    let actor = 0usize..8;
     prop_oneof![
         4 => (0u8..2, proptest::option::of(0u8..2), any::<bool>(), any::<bool>())
             .prop_map(|(group, instance, knows, skips)| Act::JoinNew { group, instance, knows, skips }),
-        6 => (who.clone(), any::<bool>()).prop_map(|(who, sticky)| Act::Rejoin { who, sticky }),
-        6 => who.clone().prop_map(|who| Act::Sync { who }),
-        3 => who.clone().prop_map(|who| Act::Heartbeat { who }),
-        1 => who.clone().prop_map(|who| Act::Leave { who }),
-        4 => (who, 0..2).prop_map(|(who, partition)| Act::Commit { who, partition }),
+        6 => (actor.clone(), any::<bool>()).prop_map(|(actor, sticky)| Act::Rejoin { actor, sticky }),
+        6 => actor.clone().prop_map(|actor| Act::Sync { actor }),
+        3 => actor.clone().prop_map(|actor| Act::Heartbeat { actor }),
+        1 => actor.clone().prop_map(|actor| Act::Leave { actor }),
+        4 => (actor, 0..2).prop_map(|(actor, partition)| Act::Commit { actor, partition }),
         1 => (0u8..2, 0..2).prop_map(|(group, partition)| Act::CommitSimple { group, partition }),
         1 => (0u8..2).prop_map(|group| Act::Delete { group }),
         1 => (0u64..100).prop_map(|request| Act::Disconnect { request }),

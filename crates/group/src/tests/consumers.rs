@@ -212,13 +212,13 @@ fn member_is_at_rest_while_it_knows_its_target_and_its_group_does_not_change() {
 }
 
 #[test]
-fn member_that_does_not_revoke_is_told_again_and_then_removed() {
+fn member_that_does_not_revoke_gets_its_assignment_again_and_is_then_removed() {
     let mut group = Consumers::new(2);
     assert_eq!(group.accepted(join("a")).heartbeat_interval_ms, 1_000);
     assert_eq!(group.accepted(join("b")).heartbeat_interval_ms, 250);
-    for (after_ms, told) in [(1_000, Some(1)), (4_999, None), (1, Some(1)), (4_999, None)] {
+    for (after_ms, received) in [(1_000, Some(1)), (4_999, None), (1, Some(1)), (4_999, None)] {
         group.pass(after_ms);
-        assert_eq!(group.accepted(beat("a", 2)).assignment.map(|it| it.len()), told);
+        assert_eq!(group.accepted(beat("a", 2)).assignment.map(|it| it.len()), received);
         assert_eq!(group.accepted(beat("b", 2)).assignment, None);
     }
     group.pass(1);

@@ -24,7 +24,7 @@ pub struct Lab {
     pub log: Vec<(u64, Vec<u8>)>,
     /// Stored pairs, as the quorum would keep them.
     pub pairs: BTreeMap<Bytes, Bytes>,
-    /// What happened, in order; whoever reads it takes it.
+    /// What happened, in order; reading it clears it.
     pub trace: Vec<Trace>,
     pub answered: BTreeSet<RequestId>,
     /// Proposals that are not committed until [`Lab::release`].
@@ -158,7 +158,7 @@ impl Lab {
         self.set_clock(until);
     }
 
-    /// Time passes and nobody looks at the deadlines.
+    /// Advances the time without handling the deadlines.
     pub fn stand_still(&mut self, for_ms: u64) {
         self.set_clock(self.now.monotonic_ms + for_ms);
         self.step(Event::Tick);

@@ -1,4 +1,4 @@
-//! Offsets of transactions: when they show, when they go, and who may not commit them.
+//! Offsets of transactions: when they become visible, when they are dropped, and which commits are fenced.
 
 use std::collections::BTreeMap;
 use std::thread::spawn;
@@ -17,7 +17,7 @@ const U: TopicId = TopicId([2; 16]);
 
 /// Groups and what is stored of them, without a coordinator.
 #[derive(Default)]
-struct Desk {
+struct Fixture {
     groups: Groups,
     pairs: BTreeMap<Bytes, Bytes>,
     index: u64,
@@ -51,7 +51,7 @@ fn member(member_id: &str, generation: i32) -> CommitInTransaction {
     CommitInTransaction { member_id: member_id.to_owned(), generation, ..nobody(1, vec![place(T, 0, 5)]) }
 }
 
-impl Desk {
+impl Fixture {
     fn store(&mut self, mut changes: Changes) {
         for (key, value) in changes.take() {
             match value {
@@ -141,41 +141,41 @@ impl Desk {
 
 #[test]
 fn offsets_show_when_their_transaction_commits() {
-    let mut desk = Desk::default();
-    desk.commit(place(T, 0, 1));
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5), place(U, 3, 6)])), Ok(()));
-    assert_eq!((desk.offset(T, 0), desk.offset(U, 3)), (Some(1), None));
-    assert!(desk.groups.has_pending("g", T, 0) && desk.groups.has_pending("g", U, 3));
-    assert!(!desk.groups.has_pending("g", T, 3) && !desk.groups.has_pending("h", T, 0));
-    desk.settle(2, 0, true);
-    assert!(desk.groups.has_pending("g", T, 0));
-    desk.settle(1, 0, true);
-    assert_eq!((desk.offset(T, 0), desk.offset(U, 3)), (Some(5), Some(6)));
-    assert!(!desk.groups.has_pending("g", T, 0) && !desk.groups.has_pending("g", U, 3));
-    let committed = desk.groups.offset("g", U, 3).expect("committed");
+    let mut fixture = Fixture::default();
+    fixture.commit(place(T, 0, 1));
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5), place(U, 3, 6)])), Ok(()));
+    assert_eq!((fixture.offset(T, 0), fixture.offset(U, 3)), (Some(1), None));
+    assert!(fixture.groups.has_pending("g", T, 0) && fixture.groups.has_pending("g", U, 3));
+    assert!(!fixture.groups.has_pending("g", T, 3) && !fixture.groups.has_pending("h", T, 0));
+    fixture.settle(2, 0, true);
+    assert!(fixture.groups.has_pending("g", T, 0));
+    fixture.settle(1, 0, true);
+    assert_eq!((fixture.offset(T, 0), fixture.offset(U, 3)), (Some(5), Some(6)));
+    assert!(!fixture.groups.has_pending("g", T, 0) && !fixture.groups.has_pending("g", U, 3));
+    let committed = fixture.groups.offset("g", U, 3).expect("committed");
     assert_eq!((committed.metadata.as_str(), committed.leader_epoch, committed.commit_time_ms), ("m6", 4, 7));
 }
 
 #[test]
 fn offsets_of_an_aborted_transaction_go() {
-    let mut desk = Desk::default();
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-    desk.settle(1, 0, false);
-    assert_eq!(desk.offset(T, 0), None);
-    assert!(!desk.groups.has_pending("g", T, 0));
+    let mut fixture = Fixture::default();
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+    fixture.settle(1, 0, false);
+    assert_eq!(fixture.offset(T, 0), None);
+    assert!(!fixture.groups.has_pending("g", T, 0));
     // Left by another epoch: not this transaction's.
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-    desk.settle(1, 1, true);
-    assert_eq!(desk.offset(T, 0), None);
-    assert!(!desk.groups.has_pending("g", T, 0));
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+    fixture.settle(1, 1, true);
+    assert_eq!(fixture.offset(T, 0), None);
+    assert!(!fixture.groups.has_pending("g", T, 0));
 }
 
 #[test]
 fn a_member_of_another_generation_may_not_commit() {
-    let mut desk = Desk::default();
-    assert_eq!(desk.pend(member("m3", 3)), Err(Refusal::IllegalGeneration));
-    assert!(!desk.groups.contains("g"));
-    desk.form(3, true);
+    let mut fixture = Fixture::default();
+    assert_eq!(fixture.pend(member("m3", 3)), Err(Refusal::IllegalGeneration));
+    assert!(!fixture.groups.contains("g"));
+    fixture.form(3, true);
     let instance = |it: CommitInTransaction| CommitInTransaction { instance_id: Some("i".to_owned()), ..it };
     for (commit, want) in [
         (member("m3", 3), Ok(())),
@@ -186,45 +186,45 @@ fn a_member_of_another_generation_may_not_commit() {
         (member("m2", 3), Err(Refusal::UnknownMemberId)),
         (member("", 3), Err(Refusal::UnknownMemberId)),
         (instance(member("m2", 3)), Err(Refusal::FencedInstanceId)),
-        // Older clients say nothing, and nobody is fenced.
+        // Older clients send no member id, and are not fenced.
         (member("", -1), Ok(())),
     ] {
-        assert_eq!(desk.pend(commit.clone()), want, "{commit:?}");
+        assert_eq!(fixture.pend(commit.clone()), want, "{commit:?}");
     }
     // Unlike a plain commit: while the leader computes the assignment.
-    desk.form(4, false);
-    assert_eq!(desk.pend(member("m4", 4)), Ok(()));
-    assert_eq!(desk.pend(member("m3", 3)), Err(Refusal::UnknownMemberId));
+    fixture.form(4, false);
+    assert_eq!(fixture.pend(member("m4", 4)), Ok(()));
+    assert_eq!(fixture.pend(member("m3", 3)), Err(Refusal::UnknownMemberId));
 }
 
 #[test]
 fn of_two_offsets_the_one_committed_last_counts() {
-    let mut desk = Desk::default();
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-    assert_eq!(desk.pend(nobody(2, vec![place(T, 0, 6)])), Ok(()));
-    desk.settle(2, 0, true);
-    desk.settle(1, 0, true);
-    assert_eq!(desk.offset(T, 0), Some(6));
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 7)])), Ok(()));
-    desk.commit(place(T, 0, 8));
-    desk.settle(1, 0, true);
-    assert_eq!(desk.offset(T, 0), Some(8));
+    let mut fixture = Fixture::default();
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+    assert_eq!(fixture.pend(nobody(2, vec![place(T, 0, 6)])), Ok(()));
+    fixture.settle(2, 0, true);
+    fixture.settle(1, 0, true);
+    assert_eq!(fixture.offset(T, 0), Some(6));
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 7)])), Ok(()));
+    fixture.commit(place(T, 0, 8));
+    fixture.settle(1, 0, true);
+    assert_eq!(fixture.offset(T, 0), Some(8));
 }
 
 #[test]
 fn what_is_pending_does_not_expire() {
-    let mut desk = Desk::default();
-    desk.commit(place(T, 0, 1));
-    desk.commit(place(T, 1, 1));
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-    assert_eq!(desk.expire(1_000), Answer::Removed { offsets: 1, groups: 0 });
-    assert_eq!((desk.offset(T, 0), desk.offset(T, 1)), (Some(1), None));
-    desk.settle(1, 0, false);
-    assert_eq!(desk.expire(1_000), Answer::Removed { offsets: 1, groups: 1 });
+    let mut fixture = Fixture::default();
+    fixture.commit(place(T, 0, 1));
+    fixture.commit(place(T, 1, 1));
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+    assert_eq!(fixture.expire(1_000), Answer::Removed { offsets: 1, groups: 0 });
+    assert_eq!((fixture.offset(T, 0), fixture.offset(T, 1)), (Some(1), None));
+    fixture.settle(1, 0, false);
+    assert_eq!(fixture.expire(1_000), Answer::Removed { offsets: 1, groups: 1 });
 
-    assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-    assert_eq!(desk.expire(1_000), Answer::Removed { offsets: 0, groups: 0 });
-    assert!(desk.groups.contains("g"));
+    assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+    assert_eq!(fixture.expire(1_000), Answer::Removed { offsets: 0, groups: 0 });
+    assert!(fixture.groups.contains("g"));
 }
 
 #[test]
@@ -237,13 +237,13 @@ fn deletion_takes_what_is_pending_too() {
         Kind::DeleteOffsets(stored::DeleteOffsets { group, partitions }),
     ];
     for deletion in deletions {
-        let mut desk = Desk::default();
-        assert_eq!(desk.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
-        assert_eq!(desk.groups.topic_ids().into_iter().collect::<Vec<_>>(), [T]);
-        desk.apply(deletion.clone());
-        assert!(!desk.groups.has_pending("g", T, 0), "{deletion:?}");
-        desk.settle(1, 0, true);
-        assert_eq!(desk.offset(T, 0), None, "{deletion:?}");
+        let mut fixture = Fixture::default();
+        assert_eq!(fixture.pend(nobody(1, vec![place(T, 0, 5)])), Ok(()));
+        assert_eq!(fixture.groups.topic_ids().into_iter().collect::<Vec<_>>(), [T]);
+        fixture.apply(deletion.clone());
+        assert!(!fixture.groups.has_pending("g", T, 0), "{deletion:?}");
+        fixture.settle(1, 0, true);
+        assert_eq!(fixture.offset(T, 0), None, "{deletion:?}");
     }
 }
 
@@ -252,9 +252,9 @@ fn metadata_that_is_too_long_is_refused_alone() {
     let commit = nobody(1, vec![place(T, 0, 100), place(T, 1, 1)]);
     let (command, verdicts) = Command::commit_in_transaction(commit, 7, 3);
     assert_eq!(verdicts, [Err(Refusal::OffsetMetadataTooLarge), Ok(())]);
-    let mut desk = Desk::default();
-    desk.apply(command.0);
-    assert_eq!(desk.groups.pending("g").collect::<Vec<_>>(), [(T, 1, 1)]);
+    let mut fixture = Fixture::default();
+    fixture.apply(command.0);
+    assert_eq!(fixture.groups.pending("g").collect::<Vec<_>>(), [(T, 1, 1)]);
 }
 
 /// One thing that happens to the offsets of `g`.
@@ -284,9 +284,9 @@ fn act() -> impl Strategy<Value = Act> {
 /// Plays against a list of everything that was committed, in order. Each producer's epoch grows with its
 /// transactions.
 fn play(acts: &[Act]) {
-    let mut desk = Desk::default();
+    let mut fixture = Fixture::default();
     let mut generation = 1;
-    desk.form(generation, true);
+    fixture.form(generation, true);
     let mut epochs: BTreeMap<i64, i16> = BTreeMap::new();
     // Partition, offset, whose, and whether it counts: unknown while the transaction is open.
     let mut history: Vec<(i32, i64, i64, Option<bool>)> = Vec::new();
@@ -302,7 +302,7 @@ fn play(acts: &[Act]) {
                     offsets: vec![place(T, partition, offset)],
                     ..member(&format!("m{claimed}"), claimed)
                 };
-                if desk.pend(commit).is_ok() {
+                if fixture.pend(commit).is_ok() {
                     assert_eq!(
                         claimed, generation,
                         "a member of generation {claimed} commits in {generation}"
@@ -319,12 +319,12 @@ fn play(acts: &[Act]) {
                     ..stored::CommitItem::default()
                 };
                 let batch = stored::CommitBatch { leader_time_ms: 7, items: vec![item] };
-                assert_eq!(desk.apply(Kind::CommitBatch(batch)), Answer::Commits(vec![Ok(())]));
+                assert_eq!(fixture.apply(Kind::CommitBatch(batch)), Answer::Commits(vec![Ok(())]));
                 history.push((partition, offset, 0, Some(true)));
             }
             Act::Settle { producer, commit } => {
                 let epoch = epochs.entry(producer).or_default();
-                desk.settle(producer, *epoch, commit);
+                fixture.settle(producer, *epoch, commit);
                 *epoch += 1;
                 for it in history.iter_mut().filter(|it| it.2 == producer && it.3.is_none()) {
                     it.3 = Some(commit);
@@ -332,10 +332,10 @@ fn play(acts: &[Act]) {
             }
             Act::Rebalance => {
                 generation += 1;
-                desk.form(generation, true);
+                fixture.form(generation, true);
             }
             Act::Forget => {
-                desk.apply(Kind::DeleteTopics(stored::DeleteTopics { topic_ids: vec![T.to_stored()] }));
+                fixture.apply(Kind::DeleteTopics(stored::DeleteTopics { topic_ids: vec![T.to_stored()] }));
                 history.clear();
             }
         }
@@ -343,13 +343,13 @@ fn play(acts: &[Act]) {
             let all = history.iter().filter(|it| it.0 == partition);
             let visible = all.clone().rfind(|it| it.3 == Some(true)).map(|it| it.1);
             assert_eq!(
-                desk.offset(T, partition),
+                fixture.offset(T, partition),
                 visible,
                 "partition {partition} after {act:?}: {history:?}"
             );
             // What may still change the visible offset: of a later commit than it.
             let unstable = all.clone().any(|it| it.3.is_none() && Some(it.1) > visible);
-            assert_eq!(desk.groups.has_pending("g", T, partition), unstable, "partition {partition}");
+            assert_eq!(fixture.groups.has_pending("g", T, partition), unstable, "partition {partition}");
         }
     }
 }

@@ -68,9 +68,9 @@ impl World {
         request
     }
 
-    fn pick(&self, who: usize) -> Option<Known> {
+    fn pick(&self, actor: usize) -> Option<Known> {
         let len = self.known.len();
-        (len > 0).then(|| self.known[who % len].clone())
+        (len > 0).then(|| self.known[actor % len].clone())
     }
 
     fn perform(&mut self, act: Act) {
@@ -84,28 +84,28 @@ impl World {
                 };
                 self.join(known, knows, skips, false);
             }
-            Act::Rejoin { who, sticky } => {
-                if let Some(known) = self.pick(who) {
+            Act::Rejoin { actor, sticky } => {
+                if let Some(known) = self.pick(actor) {
                     self.join(known, true, true, sticky);
                 }
             }
-            Act::Sync { who } => self.sync(who),
-            Act::Heartbeat { who } => {
-                let Some(Known { group, member_id, generation, instance_id }) = self.pick(who) else {
+            Act::Sync { actor } => self.sync(actor),
+            Act::Heartbeat { actor } => {
+                let Some(Known { group, member_id, generation, instance_id }) = self.pick(actor) else {
                     return;
                 };
                 let request = self.ask(Asked::Other);
                 let heartbeat = Heartbeat { group, member_id, instance_id, generation };
                 self.lab.step(Event::Heartbeat(request, heartbeat));
             }
-            Act::Leave { who } => {
-                let Some(Known { group, member_id, instance_id, .. }) = self.pick(who) else { return };
+            Act::Leave { actor } => {
+                let Some(Known { group, member_id, instance_id, .. }) = self.pick(actor) else { return };
                 let request = self.ask(Asked::Other);
                 let members = vec![LeavingMember { member_id, instance_id }];
                 self.lab.step(Event::Leave(request, Leave { group, members }));
             }
-            Act::Commit { who, partition } => {
-                if let Some(known) = self.pick(who) {
+            Act::Commit { actor, partition } => {
+                if let Some(known) = self.pick(actor) {
                     self.commit(known, partition);
                 }
             }
@@ -143,9 +143,9 @@ impl World {
         }
         self.lab.advance(1_000, |_| {});
         self.observe();
-        for who in 0..self.known.len() {
-            if self.known[who].group == group {
-                self.sync(who);
+        for actor in 0..self.known.len() {
+            if self.known[actor].group == group {
+                self.sync(actor);
             }
         }
     }
@@ -186,8 +186,8 @@ impl World {
         self.lab.step(Event::Join(request, join));
     }
 
-    fn sync(&mut self, who: usize) {
-        let Some(Known { group, member_id, generation, instance_id }) = self.pick(who) else { return };
+    fn sync(&mut self, actor: usize) {
+        let Some(Known { group, member_id, generation, instance_id }) = self.pick(actor) else { return };
         let asked = Asked::Sync { group: group.clone(), generation, member_id: member_id.clone() };
         let request = self.ask(asked);
         // Each attempt assigns something else, so that two assignments of one generation would show.

@@ -52,7 +52,7 @@ impl Shares {
     }
 
     /// The member's epoch, and its partitions if it is sent them.
-    fn told(&mut self, member: &str, member_epoch: i32) -> (i32, Option<Vec<i32>>) {
+    fn received(&mut self, member: &str, member_epoch: i32) -> (i32, Option<Vec<i32>>) {
         let update = self.beat(member, member_epoch).unwrap();
         (update.member_epoch, update.assignment.map(|it| it.into_iter().map(|it| it.1).collect()))
     }
@@ -93,14 +93,14 @@ impl Shares {
 #[test]
 fn members_share_partitions_and_only_changes_are_written() {
     let mut group = Shares::new(2);
-    assert_eq!(group.told("a", 0), (2, Some(vec![0, 1])));
+    assert_eq!(group.received("a", 0), (2, Some(vec![0, 1])));
     group.lab.advance(1_000, |_| {});
-    assert_eq!(group.told("b", 0), (3, Some(vec![1])));
+    assert_eq!(group.received("b", 0), (3, Some(vec![1])));
     let entries = group.lab.log.len();
-    assert_eq!(group.told("a", 2), (3, Some(vec![0])));
-    assert_eq!(group.told("a", 2), (3, Some(vec![0])), "the answer was lost");
-    assert_eq!(group.told("a", 3), (3, None));
-    assert_eq!(group.told("b", 0), (3, Some(vec![1])), "a repeated join");
+    assert_eq!(group.received("a", 2), (3, Some(vec![0])));
+    assert_eq!(group.received("a", 2), (3, Some(vec![0])), "the answer was lost");
+    assert_eq!(group.received("a", 3), (3, None));
+    assert_eq!(group.received("b", 0), (3, Some(vec![1])), "a repeated join");
     assert_eq!(group.beat("a", 4), Err(Refusal::FencedMemberEpoch));
     assert_eq!(group.lab.log.len(), entries);
 
@@ -121,7 +121,7 @@ fn start_is_chosen_once_and_each_change_has_a_higher_state_epoch() {
     group.grow(3);
     group.lab.advance(1_000, |_| {});
     let starts = [Some((3, Setting)), Some((2, Offset(7))), Some((3, Beginning))];
-    assert_eq!((group.told("a", 2).1, group.starts()), (Some(vec![0, 1, 2]), starts));
+    assert_eq!((group.received("a", 2).1, group.starts()), (Some(vec![0, 1, 2]), starts));
     assert_eq!(group.change(&[(0, 0)], &[]), Reply::ShareOffsets(Err(Refusal::NonEmptyGroup)));
 
     group.beat("a", -1).unwrap();

@@ -81,7 +81,7 @@ fn commands_and_pairs_keep_their_bytes() {
 }
 
 #[test]
-fn pairs_that_nobody_wrote_are_refused() {
+fn pairs_that_no_release_wrote_are_refused() {
     let offset_key = [b"o/g/".as_slice(), &[7; 16], &[0; 4]].concat();
     let cases: Vec<(Vec<u8>, Vec<u8>, IsExpected)> = vec![
         (b"x/g".to_vec(), vec![], |it| matches!(it, RestoreError::UnknownKey(_))),

@@ -39,7 +39,7 @@ enum Command {
         /// Brokers that there must be.
         #[arg(value_name = "EXPECTED_BROKERS")]
         expected: usize,
-        /// Longest wait in seconds.
+        /// The longest wait in seconds.
         #[arg(value_name = "TIMEOUT")]
         timeout: u64,
     },

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn every_failure_is_told() {
+    fn every_failure_is_reported() {
         assert_eq!(outcome(Vec::new()), Ok(()));
         let refused = |words: &str| Error::refused("alter".to_owned(), 42, Some(words.to_owned()));
         let failed = vec![("topic t".to_owned(), refused("one")), ("broker 2".to_owned(), refused("two"))];

@@ -18,8 +18,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 pub async fn await_topic(
     client: &Client,
     topic: &str,
-    patience: Option<Duration>,
-    who: &str,
+    timeout: Option<Duration>,
+    client_name: &str,
 ) -> Result<bool, Error> {
     let started = Instant::now();
     let mut pause = Duration::from_millis(100);
@@ -39,12 +39,12 @@ pub async fn await_topic(
             other => return Err(Error::refused(format!("find topic {topic}"), other.code(), None)),
         }
         let message = format!(
-            "{who} The metadata response from the cluster reported a recoverable issue: {{{topic}={}}}",
+            "{client_name} The metadata response from the cluster reported a recoverable issue: {{{topic}={}}}",
             code.name()
         );
         java::log("WARN", &message, "org.apache.kafka.clients.NetworkClient");
-        if patience.is_some_and(|patience| started.elapsed() + pause >= patience) {
-            tokio::time::sleep(patience.unwrap_or_default().saturating_sub(started.elapsed())).await;
+        if timeout.is_some_and(|timeout| started.elapsed() + pause >= timeout) {
+            tokio::time::sleep(timeout.unwrap_or_default().saturating_sub(started.elapsed())).await;
             return Ok(false);
         }
         tokio::time::sleep(pause).await;

@@ -8,7 +8,7 @@ use super::exception::Exception;
 
 /// How often a member of a group looks for new topics unless `metadata.max.age.ms` says otherwise. Kafka's consumer takes
 /// five minutes.
-pub const LOOK_AGAIN: Duration = Duration::from_secs(5);
+pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Compiles an include list: commas separate alternatives, blanks and surrounding quotes are dropped, and
 /// a name has to match as a whole.

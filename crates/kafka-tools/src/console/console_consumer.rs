@@ -201,7 +201,7 @@ async fn consumer(
             };
             let max_age =
                 property(&settings.properties, "metadata.max.age.ms").and_then(|it| it.parse().ok());
-            let every = max_age.map_or(topic_filter::LOOK_AGAIN, Duration::from_millis);
+            let every = max_age.map_or(topic_filter::REFRESH_INTERVAL, Duration::from_millis);
             let matches = Box::new(move |it: &Topic| !it.is_internal && include.is_match(&it.name));
             Ok(Ok(Consumer::subscribe_matching(client, consumer_options, group_options, matches, every)))
         }
@@ -230,12 +230,10 @@ async fn consumer(
 async fn topics_are_there(
     options: &Options,
     client: &Client,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<bool, Refusal> {
     match options.value("topic")? {
-        Some(topic) => {
-            Ok(await_topic(client, topic, patience, "[Consumer clientId=console-consumer]").await?)
-        }
+        Some(topic) => Ok(await_topic(client, topic, timeout, "[Consumer clientId=console-consumer]").await?),
         None => Ok(true),
     }
 }

@@ -191,9 +191,9 @@ struct Target<'a> {
 impl Target<'_> {
     /// Waits for the topic, as long as sending a record may block.
     async fn find(&mut self) -> Result<(), Exception> {
-        let patience = Some(Duration::from_millis(self.max_block_ms));
-        let who = "[Producer clientId=console-producer]";
-        self.found = self.found || await_topic(self.client, self.topic, patience, who).await?;
+        let timeout = Some(Duration::from_millis(self.max_block_ms));
+        let client_name = "[Producer clientId=console-producer]";
+        self.found = self.found || await_topic(self.client, self.topic, timeout, client_name).await?;
         match self.found {
             true => Ok(()),
             false => {

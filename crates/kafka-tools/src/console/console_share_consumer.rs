@@ -93,8 +93,8 @@ async fn work(options: Options) -> Result<(), Refusal> {
     let topic = options.value("topic")?.unwrap_or_default();
     let bootstrap = options.value("bootstrap-server")?.unwrap_or_default();
     let client = tool::connect_to(bootstrap, &properties, NAME, "metadata").await?;
-    let who = format!("[ShareConsumer clientId={NAME}]");
-    let (count, stopped) = match await_topic(&client, topic, limits.idle, &who).await? {
+    let client_name = format!("[ShareConsumer clientId={NAME}]");
+    let (count, stopped) = match await_topic(&client, topic, limits.idle, &client_name).await? {
         true => {
             let consumer = ShareConsumer::subscribe(&client, share_options, [topic.to_owned()]);
             reading::read(SharedSource { consumer, acknowledgement }, &limits, &mut printer).await

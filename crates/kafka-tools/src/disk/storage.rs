@@ -140,7 +140,7 @@ fn format(args: &FormatArgs) -> Result<(), Refusal> {
         users: users.map_err(Refusal::Usage)?,
     };
     let dir = Path::new(config.metadata_dir());
-    let said = match formatting::format(&config, dir, &formatting) {
+    let line = match formatting::format(&config, dir, &formatting) {
         Ok(()) => {
             format!("Formatting {directory} directory {} with metadata.version {RELEASE}.", dir.display())
         }
@@ -165,7 +165,7 @@ fn format(args: &FormatArgs) -> Result<(), Refusal> {
         }
         Err(error) => return Err(unusable(&error).into()),
     };
-    print(&[said])
+    print(&[line])
 }
 
 /// A directory that cannot be read or written.

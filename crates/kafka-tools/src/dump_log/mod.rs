@@ -43,7 +43,7 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// Most bytes that the records of a batch may inflate to.
+/// The maximum number of bytes that the records of a batch may inflate to.
 const INFLATED_LIMIT: usize = 1 << 30;
 
 /// Runs the tool.

@@ -17,7 +17,7 @@ use crate::common::{java, topic_filter};
 
 const CLIENT_ID: &str = "perf-consumer-client";
 
-/// Longest wait for records before the time-out is looked at.
+/// The longest wait for records before the time-out is looked at.
 const POLL: Duration = Duration::from_millis(100);
 
 const FLAGS: &[Flag] = &[
@@ -155,13 +155,13 @@ async fn work(options: Options) -> Result<(), Refusal> {
     let (mut consumer, client_id) = consumer(&options).await?;
     let start_time = now();
     let start = Mark { at: Instant::now(), records: 0, bytes: 0, joining: Duration::ZERO };
-    let (mut mark, mut reported, mut heard) = (start, start, start.at);
-    while mark.records < wanted && heard.elapsed() <= Duration::from_millis(timeout_ms) {
+    let (mut mark, mut reported, mut last_record_at) = (start, start, start.at);
+    while mark.records < wanted && last_record_at.elapsed() <= Duration::from_millis(timeout_ms) {
         let generation = consumer.generation().map(|(it, _)| it);
         // Without partitions the poll is spent on joining alone.
-        let patience = if consumer.assignment().is_empty() { Duration::ZERO } else { POLL };
+        let timeout = if consumer.assignment().is_empty() { Duration::ZERO } else { POLL };
         let began = Instant::now();
-        let fetched = consumer.poll(patience).await?;
+        let fetched = consumer.poll(timeout).await?;
         mark.at = Instant::now();
         if consumer.generation().map(|(it, _)| it) != generation {
             mark.joining += mark.at - began;
@@ -170,7 +170,7 @@ async fn work(options: Options) -> Result<(), Refusal> {
             let record = record?;
             mark.records += 1;
             mark.bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
-            heard = mark.at;
+            last_record_at = mark.at;
         }
         if mark.at - reported.at >= interval {
             if is_detailed {
@@ -246,7 +246,13 @@ async fn consumer(options: &Options) -> Result<(Consumer, String), Refusal> {
         Some(include) => {
             let include = topic_filter::compile(include)?;
             let matches = Box::new(move |it: &Topic| !it.is_internal && include.is_match(&it.name));
-            Consumer::subscribe_matching(&client, consumer_options, group, matches, topic_filter::LOOK_AGAIN)
+            Consumer::subscribe_matching(
+                &client,
+                consumer_options,
+                group,
+                matches,
+                topic_filter::REFRESH_INTERVAL,
+            )
         }
         None => {
             let topics = options.values("topic").map(str::to_owned);

@@ -36,7 +36,7 @@ const SPEC: Spec = Spec {
 };
 
 /// How long a leader waits for its followers to delete the records too.
-const PATIENCE_MS: i32 = 30_000;
+const TIMEOUT_MS: i32 = 30_000;
 
 /// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
@@ -133,7 +133,7 @@ async fn delete(
         }
     }
     for (leader, partitions) in of_leader {
-        let request = DeleteRecordsRequest { topics: topics(partitions), timeout_ms: PATIENCE_MS };
+        let request = DeleteRecordsRequest { topics: topics(partitions), timeout_ms: TIMEOUT_MS };
         for topic in client.send_to(Target::Broker(leader), request).await?.topics {
             for answer in &topic.partitions {
                 let at = TopicPartition::new(topic.name.as_str(), answer.partition_index);

@@ -16,8 +16,11 @@ pub fn create(image: &Image, entries: &[Acl]) -> Decision<()> {
 pub fn delete(image: &Image, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
     let find = |filter| image.acls().find(filter).into_iter().cloned().collect::<Vec<_>>();
     let answer: Vec<_> = filters.iter().map(find).collect();
-    let mut doomed: Vec<&Acl> = answer.iter().flatten().collect();
-    doomed.sort_unstable();
-    doomed.dedup();
-    Decision { records: doomed.into_iter().map(|entry| AclRemoved(entry.clone()).into()).collect(), answer }
+    let mut to_delete: Vec<&Acl> = answer.iter().flatten().collect();
+    to_delete.sort_unstable();
+    to_delete.dedup();
+    Decision {
+        records: to_delete.into_iter().map(|entry| AclRemoved(entry.clone()).into()).collect(),
+        answer,
+    }
 }

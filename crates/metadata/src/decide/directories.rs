@@ -56,12 +56,12 @@ pub fn found_damaged(
 /// the ISR and copies the log again. Otherwise it stays in the ISR and only hands over leadership: the new leader may
 /// have those batches for a replica that is catching up. It does so only once, because the other copy may be corrupt
 /// too; `true` means that it has already tried. The rest of the log stays readable.
-pub fn found_rotten(
+pub fn found_corrupt(
     image: &Image,
     config: &BrokerConfig,
     id: BrokerId,
     epoch: BrokerEpoch,
-    rotten: &BTreeMap<(Uuid, i32), bool>,
+    corrupt: &BTreeMap<(Uuid, i32), bool>,
 ) -> Result<Decision<()>, Refusal> {
     check_epoch(image, id, epoch)?;
     let is_active = |other: BrokerId| other != id && image.is_active(other);
@@ -71,7 +71,7 @@ pub fn found_rotten(
     };
     let concerned = |topic, index, partition: &Partition| {
         partition.leader == Some(id)
-            && rotten.get(&(topic, index)).is_some_and(|has_tried| !has_tried || is_enough(partition))
+            && corrupt.get(&(topic, index)).is_some_and(|has_tried| !has_tried || is_enough(partition))
             && partition.isr.iter().any(|member| is_active(*member))
     };
     let change = |change: &mut PartitionChange<'_>| {
@@ -95,7 +95,7 @@ pub(super) fn register(
     if request.absent.is_empty() && !image.all_partitions().any(|(_, _, it)| it.is_lost(id)) {
         return Vec::new();
     }
-    let image = &decided.foresee(image);
+    let image = &decided.preview(image);
     let is_lost = |topic: Uuid, index: i32, partition: &Partition| {
         partition.leader.is_none()
             && partition.replicas.contains(&id)
@@ -120,3 +120,7 @@ fn step_out(change: &mut PartitionChange<'_>, id: BrokerId) {
     change.isr.retain(|member| *member != id);
     change.unclean_shutdown = Some(id);
 }
+
+/// The name of [`found_corrupt`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::found_corrupt as found_rotten;

@@ -2,7 +2,7 @@
 //!
 //! A caller proposes the records as one [`crate::Command`] that carries the index of the image they were decided on, one
 //! command at a time; several requests may be decided in a row by applying each decision's records to a copy of the
-//! image ([`Decision::foresee`]) before the next.
+//! image ([`Decision::preview`]) before the next.
 
 pub mod acls;
 pub mod broker_lists;
@@ -43,8 +43,14 @@ impl<T> Decision<T> {
 
     /// The image after this decision is applied. The next request of the same command is decided on it. Its
     /// [`Image::index`] is still the one that the command must carry.
-    pub fn foresee(&self, image: &Image) -> Image {
+    pub fn preview(&self, image: &Image) -> Image {
         image.with(image.index(), &self.records)
+    }
+
+    /// The name of [`Self::preview`] in release 0.5.0.
+    #[doc(hidden)]
+    pub fn foresee(&self, image: &Image) -> Image {
+        self.preview(image)
     }
 }
 

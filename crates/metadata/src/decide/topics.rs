@@ -11,7 +11,7 @@ use crate::decide::{Decision, Random, configs, placement};
 use crate::records::{ConfigSet, PartitionSet, TopicCreated, TopicDeleted};
 use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
 
-/// Most partitions that one request may create, as in Kafka: it bounds the command.
+/// The maximum number of partitions that one request may create, as in Kafka: it bounds the command.
 pub const MAX_PARTITIONS: usize = 10_000;
 /// The settings for the replication factor and for the minimum number of in-sync replicas.
 const REPLICATION: &str = "default.replication.factor";
@@ -282,14 +282,14 @@ fn topic_id(random: Random<'_>) -> Uuid {
 
 /// A topic to delete: by name, or from version 6 by id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DoomedTopic {
+pub struct TopicToDelete {
     /// Name, or null.
     pub name: Option<String>,
     /// Id, or zero.
     pub id: Uuid,
 }
 
-/// The result for one [`DoomedTopic`].
+/// The result for one [`TopicToDelete`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeletedTopic {
     /// The name, where it was given or the id is known.
@@ -304,7 +304,7 @@ pub struct DeletedTopic {
 pub fn delete(
     image: &Image,
     config: &BrokerConfig,
-    topics: &[DoomedTopic],
+    topics: &[TopicToDelete],
 ) -> Result<Decision<Vec<DeletedTopic>>, Refusal> {
     if !config.delete_topic_enable() {
         return Err(Refusal::DeletionDisabled);
@@ -320,7 +320,7 @@ pub fn delete(
         let found = if repeated {
             Err(if topic.name.is_some() { Refusal::DuplicateTopicName } else { Refusal::DuplicateTopicId })
         } else {
-            find_doomed(image, topic, topics)
+            find_to_delete(image, topic, topics)
         };
         answer.push(match found {
             Ok((name, id)) => {
@@ -334,7 +334,11 @@ pub fn delete(
 }
 
 /// The name and id of the topic that the request refers to.
-fn find_doomed(image: &Image, topic: &DoomedTopic, all: &[DoomedTopic]) -> Result<(String, Uuid), Refusal> {
+fn find_to_delete(
+    image: &Image,
+    topic: &TopicToDelete,
+    all: &[TopicToDelete],
+) -> Result<(String, Uuid), Refusal> {
     let found = match (&topic.name, topic.id) {
         (None, Uuid::ZERO) => return Err(Refusal::NeitherNameNorId),
         (Some(_), id) if !id.is_zero() => return Err(Refusal::NameAndId),
@@ -349,3 +353,7 @@ fn find_doomed(image: &Image, topic: &DoomedTopic, all: &[DoomedTopic]) -> Resul
     };
     Ok((found.name.to_string(), found.id))
 }
+
+/// The name of [`TopicToDelete`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::TopicToDelete as DoomedTopic;

@@ -18,12 +18,12 @@ pub struct Member {
     /// Its id.
     pub id: BrokerId,
     /// What it reports about its release; `None` if it does not answer.
-    pub said: Option<Said>,
+    pub said: Option<ReleaseReport>,
 }
 
 /// A node's release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Said {
+pub struct ReleaseReport {
     /// Its release; empty for the first one, which does not report it.
     pub release: String,
     /// The newest level that it knows.
@@ -35,7 +35,7 @@ pub struct Said {
 /// Why the cluster cannot write at a level yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each variant's text says what it means")]
-pub enum Hindrance {
+pub enum UpgradeBlocker {
     #[error("node {0} does not answer: start it, or unregister it (milena cluster unregister {0})")]
     Silent(BrokerId),
     #[error(
@@ -45,25 +45,25 @@ pub enum Hindrance {
 }
 
 /// The nodes that keep the cluster from writing at `level`, each with its reason.
-pub fn hindrances(image: &Image, members: &[Member], level: Level) -> Vec<Hindrance> {
-    let said = |id: BrokerId| members.iter().find(|member| member.id == id)?.said.as_ref();
-    let hindrance = |id: BrokerId| match said(id) {
-        None => Some(Hindrance::Silent(id)),
-        Some(said) if said.newest < level => Some(Hindrance::TooOld {
+pub fn blockers(image: &Image, members: &[Member], level: Level) -> Vec<UpgradeBlocker> {
+    let report = |id: BrokerId| members.iter().find(|member| member.id == id)?.said.as_ref();
+    let blocker = |id: BrokerId| match report(id) {
+        None => Some(UpgradeBlocker::Silent(id)),
+        Some(report) if report.newest < level => Some(UpgradeBlocker::TooOld {
             id,
-            release: release_of(said).to_owned(),
-            newest: said.newest,
+            release: release_of(report).to_owned(),
+            newest: report.newest,
             wanted: level.row().map_or("a later one", |row| row.release),
         }),
         Some(_) => None,
     };
-    readers(image, members).into_iter().filter_map(hindrance).collect()
+    readers(image, members).into_iter().filter_map(blocker).collect()
 }
 
 /// The release of a node, also of one that does not know levels.
-pub fn release_of(said: &Said) -> &str {
+pub fn release_of(report: &ReleaseReport) -> &str {
     let first = Level::FIRST.row().map_or("", |row| row.release);
-    if said.release.is_empty() { first } else { &said.release }
+    if report.release.is_empty() { first } else { &report.release }
 }
 
 /// All nodes that read what the cluster writes, including those that registered after `members` were asked.
@@ -81,7 +81,7 @@ pub fn awaits_founder(image: &Image) -> bool {
 
 /// How long every node must have run before the level rises automatically. Normally `configured`, which leaves time for
 /// a rollback.
-pub fn patience(image: &Image, configured: Duration) -> Duration {
+pub fn finalize_delay(image: &Image, configured: Duration) -> Duration {
     if awaits_founder(image) { Duration::ZERO } else { configured }
 }
 
@@ -90,11 +90,11 @@ pub fn patience(image: &Image, configured: Duration) -> Duration {
 /// starting.
 pub fn due(image: &Image, members: &[Member], after: Duration) -> Option<Level> {
     let (now, next) = (image.level(), Level::NEWEST);
-    let is_settled = |member: &Member| member.said.as_ref().is_some_and(|said| said.up_for >= after);
+    let is_settled = |member: &Member| member.said.as_ref().is_some_and(|report| report.up_for >= after);
     let is_due = now < next
         && (awaits_founder(image) || image.brokers().all(|broker| !broker.fenced))
         && members.iter().all(is_settled)
-        && hindrances(image, members, next).is_empty();
+        && blockers(image, members, next).is_empty();
     is_due.then_some(next)
 }
 
@@ -114,9 +114,9 @@ pub(super) fn raise(
         }
         () if update.upgrade != UpgradeType::Upgrade => "A level can only be raised.".to_owned(),
         () if wanted == now => return Ok(None),
-        () => match hindrances(image, members, wanted) {
-            hindrances if hindrances.is_empty() => return Ok(Some(finalized(wanted))),
-            hindrances => hindrances.iter().map(Hindrance::to_string).collect::<Vec<_>>().join("; "),
+        () => match blockers(image, members, wanted) {
+            blockers if blockers.is_empty() => return Ok(Some(finalized(wanted))),
+            blockers => blockers.iter().map(UpgradeBlocker::to_string).collect::<Vec<_>>().join("; "),
         },
     };
     Err(Refusal::InvalidFeatureLevel { feature: update.name.clone(), level: update.level, reason })
@@ -125,3 +125,19 @@ pub(super) fn raise(
 pub(super) fn finalized(level: Level) -> Record {
     Record::FeatureSet(FeatureSet { name: FEATURE.to_owned(), level: level.0 })
 }
+
+/// The name of [`ReleaseReport`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::ReleaseReport as Said;
+
+/// The name of [`UpgradeBlocker`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::UpgradeBlocker as Hindrance;
+
+/// The name of [`blockers`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::blockers as hindrances;
+
+/// The name of [`finalize_delay`] in release 0.5.0.
+#[doc(hidden)]
+pub use self::finalize_delay as patience;

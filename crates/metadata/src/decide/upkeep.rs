@@ -10,7 +10,7 @@ use crate::{Image, Partition};
 /// leaderless partitions for which an unclean election has been allowed meanwhile.
 pub fn upkeep(image: &Image, config: &BrokerConfig) -> Decision<()> {
     let mut decision = Decision { records: configs::settle_minimum(image, config), answer: () };
-    let next = decision.foresee(image);
+    let next = decision.preview(image);
     let is_active = |id| next.is_active(id);
     let leaderless = |_, _, partition: &Partition| partition.leader.is_none();
     decision.records.extend(changes(&next, config, leaderless, |_| (), &is_active));

@@ -47,11 +47,11 @@ fn a_number_is_taken_over_only_from_the_dead() {
 
 /// A process that died before it saw its registration confirmed has lost no more data than one that saw it.
 #[test]
-fn a_registration_that_nobody_heard_of_is_vouched_for_by_its_incarnation() {
+fn an_unconfirmed_registration_is_recognised_by_its_incarnation() {
     let shape_after = |vouches_for: &[u8]| {
         let mut lab = Lab::of(2);
         lab.assign("t", &[&[1, 2]]);
-        let heard = since(lab.epoch(1));
+        let confirmed = since(lab.epoch(1));
         lab.fence(2);
         let restarted = |incarnation: u8, kept| Registration {
             incarnation: Uuid([incarnation; 16]),
@@ -59,9 +59,9 @@ fn a_registration_that_nobody_heard_of_is_vouched_for_by_its_incarnation() {
             predecessor_is_gone: true,
             ..registration(1, None)
         };
-        lab.register(restarted(1, heard.clone())).unwrap();
+        lab.register(restarted(1, confirmed.clone())).unwrap();
         let incarnations = vouches_for.iter().map(|it| Uuid([*it; 16])).collect();
-        lab.register(restarted(9, Kept { incarnations, ..heard })).unwrap();
+        lab.register(restarted(9, Kept { incarnations, ..confirmed })).unwrap();
         let (_, isr, elr, _) = lab.shape("t", 0);
         [isr, elr].concat()
     };
@@ -114,7 +114,7 @@ fn one_command_moves_all_partitions_of_a_dead_broker() {
 }
 
 #[test]
-fn below_the_minimum_those_who_leave_stay_eligible_and_lead_again() {
+fn below_the_minimum_replicas_that_leave_stay_eligible_and_lead_again() {
     let mut lab = Lab::of(2);
     lab.create(&[NewTopic {
         configs: vec![("min.insync.replicas".into(), Some("2".into()))],
@@ -131,7 +131,7 @@ fn below_the_minimum_those_who_leave_stay_eligible_and_lead_again() {
 
 /// With the minimum lowered meanwhile, the new leader meets it alone and may advance the high watermark.
 #[test]
-fn a_leader_that_is_enough_by_itself_leaves_nobody_else_eligible() {
+fn a_leader_that_meets_the_minimum_alone_leaves_no_other_replica_eligible() {
     let mut lab = Lab::of(2);
     let min_isr = |value: &str| vec![("min.insync.replicas".to_owned(), Some(value.to_owned()))];
     lab.create(&[NewTopic { configs: min_isr("2"), ..assigned("t", &[&[1, 2]]) }]).unwrap();
@@ -181,7 +181,7 @@ fn after_a_power_cut_of_all_the_last_leader_leads() {
 }
 
 #[test]
-fn those_who_are_gone_are_not_elected_when_a_broker_restarts() {
+fn brokers_that_have_ended_are_not_elected_when_a_broker_restarts() {
     let mut lab = Lab::of(3);
     lab.assign("t", &[&[1, 2, 3]]);
     let incarnation = lab.image().broker(BrokerId(2)).unwrap().incarnation;

@@ -4,7 +4,7 @@ use super::*;
 use crate::Delta;
 use crate::Resource;
 use crate::decide::configs::{Alteration, Target, alter_incrementally};
-use crate::decide::topics::{DoomedTopic, delete};
+use crate::decide::topics::{TopicToDelete, delete};
 
 #[test]
 fn nothing_changed_between_an_image_and_itself() {
@@ -20,7 +20,7 @@ fn several_commands_make_one_delta() {
     lab.assign("kept", &[&[1, 2], &[2, 1]]);
     let before = lab.image().clone();
     let decision =
-        delete(lab.image(), &lab.config, &[DoomedTopic { name: Some("gone".into()), id: Uuid::ZERO }])
+        delete(lab.image(), &lab.config, &[TopicToDelete { name: Some("gone".into()), id: Uuid::ZERO }])
             .unwrap();
     lab.commit(decision);
     let again = lab.assign("gone", &[&[2]]);

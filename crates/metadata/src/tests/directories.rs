@@ -209,8 +209,8 @@ fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
     let mut lab = Lab::of(3);
     let all = place(&mut lab, "2", &[&[1, 2, 3], &[2, 1, 3], &[1, 2], &[1]]);
     let ask = |lab: &Lab, has_tried| {
-        let rotten = all.iter().map(|place| (*place, has_tried)).collect();
-        directories::found_rotten(lab.image(), &lab.config, BrokerId(1), lab.epoch(1), &rotten).unwrap()
+        let corrupt = all.iter().map(|place| (*place, has_tried)).collect();
+        directories::found_corrupt(lab.image(), &lab.config, BrokerId(1), lab.epoch(1), &corrupt).unwrap()
     };
     let decision = ask(&lab, true);
     lab.commit(decision);

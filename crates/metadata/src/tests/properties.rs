@@ -14,7 +14,7 @@ use crate::decide::elect::{self, ElectionType};
 use crate::decide::isr::{self, NewIsr};
 use crate::decide::partitions::{self as more, MorePartitions};
 use crate::decide::reassign::{self, Reassignment};
-use crate::decide::topics::{DoomedTopic, delete};
+use crate::decide::topics::{TopicToDelete, delete};
 use crate::records::ProducerIdsAllocated;
 
 const BROKERS: i32 = 4;
@@ -98,8 +98,8 @@ fn decide(lab: &mut Lab, event: &Event) -> Vec<Record> {
             topics::create(&image, &config, &[topic], false, &mut || lab.draw()).unwrap().records
         }
         Event::Delete { topic } => {
-            let doomed = DoomedTopic { name: Some(name(topic)), id: Uuid::ZERO };
-            delete(&image, &config, &[doomed]).unwrap().records
+            let to_delete = TopicToDelete { name: Some(name(topic)), id: Uuid::ZERO };
+            delete(&image, &config, &[to_delete]).unwrap().records
         }
         Event::Grow { topic, by } => {
             let count = image.topic(&name(topic)).map_or(0, |topic| topic.partitions.len() as i32) + by;
@@ -229,7 +229,7 @@ fn store(pairs: &mut BTreeMap<Bytes, Bytes>, changes: Vec<Change>) {
 }
 
 /// The registrations of a cluster as one command.
-fn birth_records(image: &Image) -> Vec<Record> {
+fn format_records(image: &Image) -> Vec<Record> {
     image.brokers().map(|broker| Record::BrokerRegistered((**broker).clone())).collect()
 }
 
@@ -255,7 +255,7 @@ proptest! {
         let mut lab = Lab::of(BROKERS);
         lab.random = seed;
         // Begin again from nothing, with the brokers' registrations as the first command.
-        let births = birth_records(lab.image());
+        let births = format_records(lab.image());
         lab.state = State::default();
         let mut log: Vec<(u64, Bytes)> = Vec::new();
         let mut pairs = BTreeMap::new();

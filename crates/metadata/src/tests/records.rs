@@ -18,7 +18,7 @@ fn one_of_each() -> Vec<Record> {
     let broker = (**lab.image().broker(BrokerId(1)).unwrap()).clone();
     let controller =
         DedicatedController { id: BrokerId(101), directory: Uuid([7; 16]), peer_address: "c:9093".into() };
-    let (kept, doomed) = (Uuid([1; 16]), Uuid([2; 16]));
+    let (kept, to_delete) = (Uuid([1; 16]), Uuid([2; 16]));
     let partition = {
         let mut lab = Lab::of(1);
         lab.assign("a", &[&[1]]);
@@ -39,12 +39,12 @@ fn one_of_each() -> Vec<Record> {
         controller.into(),
         ControllerUnregistered { id: BrokerId(102) }.into(),
         TopicCreated { id: kept, name: "kept".into() }.into(),
-        TopicCreated { id: doomed, name: "doomed".into() }.into(),
+        TopicCreated { id: to_delete, name: "doomed".into() }.into(),
         PartitionSet { topic: kept, index: 0, partition: partition.clone() }.into(),
-        PartitionSet { topic: doomed, index: 0, partition }.into(),
+        PartitionSet { topic: to_delete, index: 0, partition }.into(),
         set("kept").into(),
         set("doomed").into(),
-        TopicDeleted { id: doomed }.into(),
+        TopicDeleted { id: to_delete }.into(),
         FeatureSet { name: "f".into(), level: 1 }.into(),
         ProducerIdsAllocated { next: 7 }.into(),
         ClusterSecretSet("secret".into()).into(),

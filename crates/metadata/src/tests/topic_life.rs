@@ -4,7 +4,7 @@ use milena_wire::{ErrorCode, Uuid};
 
 use super::*;
 use crate::Resource;
-use crate::decide::topics::{DeletedTopic, DoomedTopic, MAX_PARTITIONS};
+use crate::decide::topics::{DeletedTopic, MAX_PARTITIONS, TopicToDelete};
 use crate::names;
 
 /// The error code and sentence of the only topic asked for.
@@ -207,7 +207,7 @@ fn a_new_partition_is_led_by_its_first_active_replica_at_epoch_zero() {
 }
 
 #[test]
-fn nobody_creates_topics_where_all_brokers_are_fenced() {
+fn no_topic_is_created_while_all_brokers_are_fenced() {
     let mut lab = Lab::of(1);
     lab.fence(1);
     assert_eq!(
@@ -265,29 +265,29 @@ fn automatic_topics_get_their_own_settings() {
     assert_eq!(lab.partition("__transaction_state", 0).min_insync_replicas, 1);
 }
 
-fn named(name: &str) -> DoomedTopic {
-    DoomedTopic { name: Some(name.into()), id: Uuid::ZERO }
+fn named(name: &str) -> TopicToDelete {
+    TopicToDelete { name: Some(name.into()), id: Uuid::ZERO }
 }
 
-fn numbered(id: Uuid) -> DoomedTopic {
-    DoomedTopic { name: None, id }
+fn numbered(id: Uuid) -> TopicToDelete {
+    TopicToDelete { name: None, id }
 }
 #[test]
 fn topics_are_deleted_by_name_or_id() {
     let mut lab = Lab::of(1);
     let (a, b, c) = (lab.assign("a", &[&[1]]), lab.assign("b", &[&[1], &[1]]), lab.assign("c", &[&[1]]));
     let absent = Uuid([7; 16]);
-    let doomed = [
+    let to_delete = [
         named("a"),
         numbered(b),
         named("no"),
         numbered(absent),
         numbered(Uuid::ZERO),
-        DoomedTopic { name: Some("c".into()), id: c },
+        TopicToDelete { name: Some("c".into()), id: c },
         named("no2"),
         named("no2"),
     ];
-    let decision = topics::delete(lab.image(), &lab.config, &doomed).unwrap();
+    let decision = topics::delete(lab.image(), &lab.config, &to_delete).unwrap();
     let gone = |name: &str, id| DeletedTopic { name: Some(name.into()), id, outcome: Ok(()) };
     let kept = |name: Option<&str>, id, refusal| DeletedTopic {
         name: name.map(str::to_owned),
@@ -311,7 +311,7 @@ fn topics_are_deleted_by_name_or_id() {
 }
 
 #[test]
-fn a_topic_meant_twice_is_deleted_once_and_said_so() {
+fn a_topic_named_twice_is_deleted_once_and_reported() {
     let mut lab = Lab::of(1);
     let id = lab.assign("a", &[&[1]]);
     let decision = topics::delete(lab.image(), &lab.config, &[named("a"), numbered(id)]).unwrap();
@@ -351,12 +351,12 @@ fn a_foreseen_image_is_what_the_command_will_give() {
     let mut lab = Lab::of(1);
     let (image, config) = (lab.image().clone(), lab.config.clone());
     let first = topics::create(&image, &config, &[sized("a", 1, 1)], false, &mut || lab.draw()).unwrap();
-    let foreseen = first.foresee(&image);
-    let second = topics::create(&foreseen, &config, &[sized("a", 1, 1)], false, &mut || lab.draw()).unwrap();
+    let previewed = first.preview(&image);
+    let second = topics::create(&previewed, &config, &[sized("a", 1, 1)], false, &mut || lab.draw()).unwrap();
     assert_eq!(second.answer[0].1, Err(Refusal::TopicExists("a".into())));
     lab.commit(first);
-    assert_eq!(lab.image().topic("a"), foreseen.topic("a"));
-    assert_eq!(foreseen.index(), image.index());
+    assert_eq!(lab.image().topic("a"), previewed.topic("a"));
+    assert_eq!(previewed.index(), image.index());
 }
 
 /// By default three brokers survive the loss of one. Explicit settings take precedence.

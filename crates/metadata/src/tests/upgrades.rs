@@ -8,7 +8,7 @@ use milena_levels::{FEATURE, LaterRelease, Level};
 use super::*;
 use crate::TooEarly;
 use crate::decide::features::{self, FeatureUpdate, UpgradeType, update};
-use crate::decide::upgrade::{Member, Said, due, patience};
+use crate::decide::upgrade::{Member, ReleaseReport, due, finalize_delay};
 use crate::records::{FeatureSet, GROUP_VERSION};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -17,7 +17,10 @@ const LATER: i16 = NEWEST + 1;
 
 fn member(id: i32, newest: i16, hours: u32) -> Member {
     let release = if newest == 1 { String::new() } else { "0.2.0".to_owned() };
-    Member { id: BrokerId(id), said: Some(Said { release, newest: Level(newest), up_for: hours * HOUR }) }
+    Member {
+        id: BrokerId(id),
+        said: Some(ReleaseReport { release, newest: Level(newest), up_for: hours * HOUR }),
+    }
 }
 
 fn silent(id: i32) -> Member {
@@ -168,7 +171,7 @@ fn cluster_whose_founder_was_late_does_not_wait_to_be_raised() {
         let image = Image::default();
         let image = image.with(1, &features::format(&image, "c", level).records);
         assert_eq!(image.level(), level.unwrap_or(Level::FIRST));
-        assert_eq!(patience(&image, configured), want, "{level:?}");
+        assert_eq!(finalize_delay(&image, configured), want, "{level:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::class::{self, Folding, LINE_TERMINATORS};
 use super::{Boundary, Groups, Part, Pattern, Step};
 
-/// Most steps for one text. Ordinary rules need a few thousand, and the text comes from a client.
+/// The maximum number of steps for one text. Ordinary rules need a few thousand, and the text comes from a client.
 const MAX_WORK: usize = 1_000_000;
 
 /// The pattern needs too many steps for this text. It may match or not.

@@ -7,7 +7,7 @@ use regex_syntax::hir::ClassUnicode;
 use super::class::{self, Folding, negated_if, range};
 use super::{Boundary, Part, Pattern, Step};
 
-/// Most steps of a pattern. A counted repetition copies the steps of its part.
+/// The maximum number of steps of a pattern. A counted repetition copies the steps of its part.
 const MAX_STEPS: usize = 20_000;
 /// Deepest nesting of groups and classes, which are read by recursion.
 const MAX_DEPTH: usize = 50;

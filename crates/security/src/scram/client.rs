@@ -10,7 +10,7 @@ use super::{MIN_ITERATIONS, ScramHash};
 use crate::Secret;
 use crate::client::ServerFault;
 
-/// Most iterations that a server may ask for; each million costs about a second.
+/// The maximum number of iterations that a server may ask for; each million costs about a second.
 const MAX_ASKED: u32 = 1_000_000;
 
 /// The header of a client without channel binding that acts as itself.

@@ -8,9 +8,9 @@ use thiserror::Error;
 
 use crate::Secret;
 
-/// Fewest iterations that Kafka accepts.
+/// The minimum number of iterations that Kafka accepts.
 pub const MIN_ITERATIONS: u32 = 4_096;
-/// Most iterations that Kafka accepts: the client does the work at each login.
+/// The maximum number of iterations that Kafka accepts: the client does the work at each login.
 pub const MAX_ITERATIONS: u32 = 16_384;
 /// The default number of iterations.
 pub const DEFAULT_ITERATIONS: u32 = 8_192;

@@ -138,7 +138,7 @@ fn users_log_in_by_the_mechanisms_that_know_them() {
 }
 
 #[test]
-fn a_refusal_does_not_tell_who_exists() {
+fn a_refusal_does_not_reveal_which_users_exist() {
     let message = |mechanism, user| log_in(&PLAIN, mechanism, user, "wrong").unwrap_err().1;
     for (mechanism, known, want) in [
         (Mechanism::Plain, "alice", "Authentication failed: Invalid username or password"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Limits, Lock, State, Window};
 
-/// Most offsets by which the last batch may exceed the limit of the window. It keeps the stored form below a MiB.
+/// The maximum number of offsets by which the last batch may exceed the limit of the window. It keeps the stored form below a MiB.
 const MAX_OVERRUN: i64 = 100_000;
 
 /// A batch of the log.
@@ -73,7 +73,7 @@ impl Window {
         }
         let mut runs = self.within(fetch.sent_until..self.end());
         let available = runs.find(|(_, state)| matches!(state, State::Available(_)));
-        let new = (self.room(limits) > 0 && fetch.sent_until <= self.end()).then(|| self.end());
+        let new = (self.capacity(limits) > 0 && fetch.sent_until <= self.end()).then(|| self.end());
         available.map(|(offsets, _)| offsets.start).or(new)
     }
 
@@ -95,9 +95,9 @@ impl Window {
         if !batch.is_deliverable {
             return 0;
         }
-        if let room @ 1.. = self.room(limits) {
-            let room = if fetch.is_strict { room } else { room + MAX_OVERRUN };
-            self.extend_to(batch.offsets.end.min(self.end().saturating_add(room)));
+        if let capacity @ 1.. = self.capacity(limits) {
+            let capacity = if fetch.is_strict { capacity } else { capacity + MAX_OVERRUN };
+            self.extend_to(batch.offsets.end.min(self.end().saturating_add(capacity)));
         }
         let lock = Lock { member: Arc::clone(&fetch.member), until_ms: now_ms + limits.lock_ms };
         let (mut count, most) = (0, if fetch.is_strict { wanted } else { i64::MAX });
@@ -131,7 +131,7 @@ impl Window {
         });
     }
 
-    fn room(&self, limits: &Limits) -> i64 {
+    fn capacity(&self, limits: &Limits) -> i64 {
         limits.window - (self.end() - self.start)
     }
 

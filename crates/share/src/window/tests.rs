@@ -34,7 +34,7 @@ impl Lab {
         fetch.acquired().iter().map(|it| (it.offsets.start, it.offsets.end, it.delivery_count)).collect()
     }
 
-    fn say(&mut self, member: &str, verdicts: &[(i64, i64, Verdict)]) -> Result<(), Refusal> {
+    fn acknowledge_one(&mut self, member: &str, verdicts: &[(i64, i64, Verdict)]) -> Result<(), Refusal> {
         let one = |(first, end, verdict): &_| Acknowledgement { offsets: *first..*end, verdict: *verdict };
         let acknowledgements: Vec<_> = verdicts.iter().map(one).collect();
         self.window.acknowledge(member, &acknowledgements, &self.limits, self.now_ms)
@@ -60,26 +60,26 @@ fn members_get_different_records_and_acquiring_writes_nothing() {
 fn start_offset_waits_for_the_first_unfinished_record() {
     let mut lab = Lab::new(&[(0, 10)]);
     lab.fetch("a", 10, false);
-    lab.say("a", &[(0, 2, Accept), (2, 3, Release), (3, 9, Reject)]).unwrap();
+    lab.acknowledge_one("a", &[(0, 2, Accept), (2, 3, Release), (3, 9, Reject)]).unwrap();
     let in_flight = InFlight { acquired: 1, released: 1, dead_letters: 0 };
     assert_eq!((lab.window.start(), lab.window.lag(0..15), lab.window.in_flight()), (2, 7, in_flight));
     assert_eq!(lab.fetch("b", 10, false), [(2, 3, 2)]);
-    lab.say("b", &[(2, 3, Accept)]).unwrap();
+    lab.acknowledge_one("b", &[(2, 3, Accept)]).unwrap();
     assert_eq!(lab.window.start(), 9);
 }
 
 #[test]
 fn verdicts_count_all_or_none_and_only_from_the_holder() {
     let mut lab = Lab::new(&[(0, 5), (5, 10)]);
-    assert_eq!(lab.say("a", &[(0, 1, Accept)]), Err(Refusal::NotHeld(0)));
+    assert_eq!(lab.acknowledge_one("a", &[(0, 1, Accept)]), Err(Refusal::NotHeld(0)));
     lab.fetch("a", 1, false);
     lab.fetch("b", 1, false);
     let before = lab.window.clone();
-    assert_eq!(lab.say("a", &[(0, 2, Accept), (4, 6, Accept)]), Err(Refusal::NotHeld(5)));
-    assert!(matches!(lab.say("b", &[(5, 11, Accept)]), Err(Refusal::Malformed(_))));
+    assert_eq!(lab.acknowledge_one("a", &[(0, 2, Accept), (4, 6, Accept)]), Err(Refusal::NotHeld(5)));
+    assert!(matches!(lab.acknowledge_one("b", &[(5, 11, Accept)]), Err(Refusal::Malformed(_))));
     assert_eq!(lab.window, before);
-    lab.say("a", &[(0, 5, Accept)]).unwrap();
-    assert_eq!(lab.say("b", &[(0, 10, Accept)]), Ok(()), "offsets below the start are ignored");
+    lab.acknowledge_one("a", &[(0, 5, Accept)]).unwrap();
+    assert_eq!(lab.acknowledge_one("b", &[(0, 10, Accept)]), Ok(()), "offsets below the start are ignored");
 }
 
 #[test]
@@ -87,11 +87,11 @@ fn lock_expires_unless_it_is_renewed() {
     let mut lab = Lab::new(&[(0, 4)]);
     lab.fetch("a", 4, false);
     assert_eq!(lab.after(999), 0);
-    lab.say("a", &[(0, 1, Renew)]).unwrap();
+    lab.acknowledge_one("a", &[(0, 1, Renew)]).unwrap();
     assert_eq!((lab.window.version(), lab.after(1)), (0, 3));
-    assert_eq!(lab.say("a", &[(1, 2, Accept)]), Err(Refusal::NotHeld(1)));
+    assert_eq!(lab.acknowledge_one("a", &[(1, 2, Accept)]), Err(Refusal::NotHeld(1)));
     lab.limits.may_renew = false;
-    assert_eq!(lab.say("a", &[(0, 1, Renew)]), Err(Refusal::RenewalDisabled));
+    assert_eq!(lab.acknowledge_one("a", &[(0, 1, Renew)]), Err(Refusal::RenewalDisabled));
     assert_eq!((lab.after(998), lab.after(1)), (0, 1));
 }
 
@@ -99,9 +99,9 @@ fn lock_expires_unless_it_is_renewed() {
 fn full_window_takes_no_new_batch_and_still_delivers_released_records() {
     let mut lab = Lab::new(&[(0, 60), (60, 120), (120, 180)]);
     assert_eq!(lab.fetch("a", 500, false), [(0, 120, 1)]);
-    lab.say("a", &[(0, 1, Release), (1, 120, Accept)]).unwrap();
+    lab.acknowledge_one("a", &[(0, 1, Release), (1, 120, Accept)]).unwrap();
     assert_eq!(lab.fetch("a", 500, false), [(0, 1, 2)]);
-    lab.say("a", &[(0, 1, Accept)]).unwrap();
+    lab.acknowledge_one("a", &[(0, 1, Accept)]).unwrap();
     assert_eq!(lab.fetch("a", 500, false), [(120, 180, 1)]);
 }
 
@@ -110,9 +110,9 @@ fn markers_aborted_records_and_compacted_gaps_are_finished_without_a_delivery() 
     let mut lab = Lab::new(&[(5, 10), (10, 11), (1_000, 1_002), (1_002, 1_003)]);
     (lab.log[1].is_deliverable, lab.log[3].is_deliverable) = (false, false);
     assert_eq!(lab.fetch("a", 500, false), [(5, 10, 1)]);
-    lab.say("a", &[(5, 10, Accept)]).unwrap();
+    lab.acknowledge_one("a", &[(5, 10, Accept)]).unwrap();
     assert_eq!(lab.fetch("a", 500, false), [(1_000, 1_002, 1)]);
-    lab.say("a", &[(1_000, 1_002, Accept)]).unwrap();
+    lab.acknowledge_one("a", &[(1_000, 1_002, Accept)]).unwrap();
     assert_eq!(lab.window.start(), 1_003);
 }
 
@@ -126,7 +126,7 @@ fn record_that_crashes_its_consumer_is_given_up_alone() {
         if (first..end).contains(&POISON) {
             lab.window.release_all_of("a", &lab.limits);
         } else {
-            lab.say("a", &[(first, end, Accept)]).unwrap();
+            lab.acknowledge_one("a", &[(first, end, Accept)]).unwrap();
             accepted += end - first;
         }
     }
@@ -144,7 +144,7 @@ fn deleted_records_are_finished_and_lost_offsets_are_read_again() {
     let mut lab = Lab::new(&[(0, 10), (10, 20)]);
     lab.fetch("a", 20, false);
     lab.window.discard_below(4);
-    lab.say("a", &[(0, 8, Accept), (12, 20, Accept)]).unwrap();
+    lab.acknowledge_one("a", &[(0, 8, Accept), (12, 20, Accept)]).unwrap();
     let mut stored = Window::from_progress(&lab.window.progress());
     stored.truncate(15);
     assert_eq!((stored.start(), stored.lag(0..20)), (8, 4 + 5));
@@ -158,7 +158,7 @@ type Modelled = (i16, Option<(u8, u64)>, bool);
 #[derive(Debug, Clone)]
 enum Step {
     Fetch(u8, i64, bool),
-    Say(u8, i64, i64, usize),
+    Acknowledge(u8, i64, i64, usize),
     Wait(u64),
     Close(u8),
     NewLeader,
@@ -167,7 +167,7 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (0..2_u8, 1..12_i64, any::<bool>()).prop_map(|(member, wanted, strict)| Step::Fetch(member, wanted, strict)),
-        12 => (0..2_u8, 0..12_i64, 1..4_i64, 0..5_usize).prop_map(|(member, at, len, it)| Step::Say(member, at, len, it)),
+        12 => (0..2_u8, 0..12_i64, 1..4_i64, 0..5_usize).prop_map(|(member, at, len, it)| Step::Acknowledge(member, at, len, it)),
         1 => (0..900_u64).prop_map(Step::Wait),
         1 => (0..2_u8).prop_map(Step::Close),
         1 => Just(Step::NewLeader),
@@ -196,11 +196,11 @@ proptest! {
                         }
                     }
                 }
-                Step::Say(member, at, length, verdict) => {
+                Step::Acknowledge(member, at, length, verdict) => {
                     let (first, verdict) = (lab.window.start() + at, Verdict::ALL[verdict]);
                     let offsets = &mut model[first as usize..(first + length) as usize];
                     let holds = offsets.iter().all(|it| it.1.is_some_and(|lock| lock.0 == member));
-                    prop_assert_eq!(lab.say(&member.to_string(), &[(first, first + length, verdict)]).is_ok(), holds);
+                    prop_assert_eq!(lab.acknowledge_one(&member.to_string(), &[(first, first + length, verdict)]).is_ok(), holds);
                     for it in offsets.iter_mut().filter(|_| holds) {
                         match verdict {
                             Release => end_delivery(it),

@@ -14,13 +14,13 @@ pub use table::{Align, Table};
 /// Prints a line on standard error, as `eprintln!` does, but without a panic if it is closed.
 #[macro_export]
 macro_rules! complain {
-    ($($words:tt)*) => { $crate::output::write_error(format_args!($($words)*)) };
+    ($($message:tt)*) => { $crate::output::write_error(format_args!($($message)*)) };
 }
 pub use crate::complain;
 
 /// What [`complain`] does.
-pub fn write_error(words: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "{words}");
+pub fn write_error(message: fmt::Arguments<'_>) {
+    let _ = writeln!(io::stderr(), "{message}");
 }
 
 /// Escapes the control characters in a text that a client chose, so that it cannot control a terminal or begin a line.
@@ -66,8 +66,8 @@ pub fn print<T: Serialize>(format: Format, value: &T, table: impl FnOnce(&T) -> 
 }
 
 /// Prints one line on standard output, and flushes it.
-pub fn say(words: fmt::Arguments<'_>) -> Outcome {
+pub fn say(message: fmt::Arguments<'_>) -> Outcome {
     let mut out = stdout();
-    writeln!(out, "{words}")?;
+    writeln!(out, "{message}")?;
     Ok(out.flush()?)
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Consumed;
 use crate::platform;
 
-/// Longest wait for records before limits are looked at again.
+/// The longest wait for records before limits are looked at again.
 const POLL: Duration = Duration::from_millis(500);
 
 const SIGINT: u8 = 2;
@@ -56,7 +56,7 @@ pub trait Sink {
 #[allow(async_fn_in_trait, reason = "tools run on one thread, so the futures need not be Send")]
 pub trait Source {
     /// The next records. At most `wanted` more will be passed to the output.
-    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error>;
+    async fn poll(&mut self, timeout: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error>;
     /// The next offset of each partition where there is one.
     fn positions(&self) -> BTreeMap<TopicPartition, i64>;
     /// Returns the records that did not reach the output to the source: those of `batch` from `offset` on, and all of
@@ -109,9 +109,9 @@ async fn read_on(
         if limits.records == Some(*count) || limits.reached(consumer) {
             return Stopped::Done;
         }
-        let patience = limits.idle.map_or(POLL, |idle| idle.saturating_sub(quiet_since.elapsed()).min(POLL));
+        let timeout = limits.idle.map_or(POLL, |idle| idle.saturating_sub(quiet_since.elapsed()).min(POLL));
         let fetched = tokio::select! {
-            fetched = consumer.poll(patience, limits.records.map(|most| most - *count)) => fetched,
+            fetched = consumer.poll(timeout, limits.records.map(|most| most - *count)) => fetched,
             _ = interrupt.recv() => return Stopped::Signal(SIGINT),
             _ = terminate.recv() => return Stopped::Signal(SIGTERM),
         };
@@ -185,8 +185,8 @@ fn hand_on(
 }
 
 impl Source for Consumer {
-    async fn poll(&mut self, patience: Duration, _: Option<u64>) -> Result<Vec<Fetched>, Error> {
-        Consumer::poll(self, patience).await
+    async fn poll(&mut self, timeout: Duration, _: Option<u64>) -> Result<Vec<Fetched>, Error> {
+        Consumer::poll(self, timeout).await
     }
 
     fn positions(&self) -> BTreeMap<TopicPartition, i64> {
@@ -219,11 +219,11 @@ impl Source for Consumer {
 }
 
 impl Source for SharedSource {
-    async fn poll(&mut self, patience: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error> {
+    async fn poll(&mut self, timeout: Duration, wanted: Option<u64>) -> Result<Vec<Fetched>, Error> {
         if let Some(records) = wanted {
             self.consumer.limit_to(records);
         }
-        self.consumer.poll(patience).await
+        self.consumer.poll(timeout).await
     }
 
     /// The broker chooses the records, so a member has no positions.

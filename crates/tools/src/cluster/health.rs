@@ -34,9 +34,9 @@ impl HealthArgs {
     pub async fn run(self) -> Outcome {
         let deadline = Instant::now() + self.connection.timeout;
         loop {
-            let looked = self.look(deadline.saturating_duration_since(Instant::now())).await;
+            let checked = self.check_once(deadline.saturating_duration_since(Instant::now())).await;
             let is_over = !self.wait || Instant::now() + PAUSE >= deadline;
-            match looked {
+            match checked {
                 Ok(health) if health.healthy || is_over => return self.tell(&health),
                 Err(failure) if is_over => return Err(failure),
                 _ => tokio::time::sleep(PAUSE).await,
@@ -44,13 +44,13 @@ impl HealthArgs {
         }
     }
 
-    async fn look(&self, patience: Duration) -> Outcome<Health> {
-        let looking = async {
+    async fn check_once(&self, timeout: Duration) -> Outcome<Health> {
+        let checking = async {
             let client = self.connection.open().await?;
             Health::of(&client, self.brokers).await
         };
         let late = |_| Err(Failure::new("the cluster does not answer in time"));
-        tokio::time::timeout(patience.max(PAUSE), looking).await.unwrap_or_else(late)
+        tokio::time::timeout(timeout.max(PAUSE), checking).await.unwrap_or_else(late)
     }
 
     fn tell(&self, health: &Health) -> Outcome {

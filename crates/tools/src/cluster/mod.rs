@@ -8,7 +8,7 @@ mod members;
 mod upgrade;
 
 use clap::{Args, Subcommand};
-use milena_admin::cluster::{self, Ailing, Members, Quorum, QuorumMember};
+use milena_admin::cluster::{self, Members, Quorum, QuorumMember, UnhealthyPartitions};
 use milena_admin::failure::Outcome;
 use milena_admin::time;
 use milena_admin::topics::{self, PartitionDescription, TopicDescription};
@@ -141,14 +141,19 @@ impl DescribeArgs {
         // Every broker accepts requests for the controller, and so names itself. The real controller is the quorum's
         // leader.
         members.controller = quorum.as_ref().map_or(members.controller, Quorum::controller);
-        let ailing = Ailing::of(&topics, &min_isr, &topics::reassignments(&client).await?);
-        let report = Cluster::new(members, &topics, &ailing, quorum);
+        let unhealthy = UnhealthyPartitions::of(&topics, &min_isr, &topics::reassignments(&client).await?);
+        let report = Cluster::new(members, &topics, &unhealthy, quorum);
         output::print(self.format, &report, tables)
     }
 }
 
 impl Cluster {
-    fn new(members: Members, topics: &[TopicDescription], ailing: &Ailing, quorum: Option<Quorum>) -> Self {
+    fn new(
+        members: Members,
+        topics: &[TopicDescription],
+        unhealthy: &UnhealthyPartitions,
+        quorum: Option<Quorum>,
+    ) -> Self {
         let partitions: Vec<&PartitionDescription> = topics.iter().flat_map(|it| &it.partitions).collect();
         let count = |matches: &dyn Fn(&PartitionDescription) -> bool| {
             partitions.iter().filter(|it| matches(it)).count()
@@ -174,10 +179,10 @@ impl Cluster {
             controller: members.controller,
             topics: topics.len(),
             partitions: partitions.len(),
-            under_replicated: ailing.under_replicated.len(),
-            offline: ailing.offline.len(),
-            under_min_isr: ailing.under_min_isr.len(),
-            at_min_isr: ailing.at_min_isr.len(),
+            under_replicated: unhealthy.under_replicated.len(),
+            offline: unhealthy.offline.len(),
+            under_min_isr: unhealthy.under_min_isr.len(),
+            at_min_isr: unhealthy.at_min_isr.len(),
             leader_skew_percent: skew_percent(&leaders),
             brokers,
             quorum: quorum.map(|it| QuorumReport::new(&it, time::now_ms())),
@@ -198,7 +203,7 @@ impl QuorumReport {
     fn new(quorum: &Quorum, now_ms: i64) -> Self {
         // Only the leader knows the progress of the others. An offset of 0 means unknown.
         let leader_end = quorum.leading().map_or(0, |it| it.log_end);
-        let now_ms = quorum.told_at_ms().unwrap_or(now_ms);
+        let now_ms = quorum.response_time_ms().unwrap_or(now_ms);
         let silent = quorum.silent_voters();
         let member = |it: &QuorumMember, voter| {
             let log_end = Some(it.log_end).filter(|end| *end > 0);

@@ -51,7 +51,7 @@ fn an_old_client_keeps_its_epoch() {
 }
 
 #[test]
-fn requests_of_strangers_are_refused() {
+fn requests_of_other_producers_are_refused() {
     check(
         "add a 1000/0 t-0          => InvalidProducerIdMapping
          commit5 a 1000/0          => InvalidProducerIdMapping
@@ -116,7 +116,7 @@ fn a_restarted_client_aborts_what_it_left_open() {
 }
 
 #[test]
-fn a_client_that_says_who_it_is_must_be_the_present_one() {
+fn a_client_that_sends_its_producer_id_must_be_the_current_producer() {
     check(
         "init a 7/3                => 1000/0
          init a 1000/0             => 1000/1

@@ -47,7 +47,7 @@ fn commands_and_pairs_keep_their_bytes() {
 }
 
 #[test]
-fn pairs_that_nobody_wrote_are_refused() {
+fn pairs_that_no_release_wrote_are_refused() {
     let cases: [(&[u8], &[u8], IsExpected); 5] = [
         (b"g/a", b"", |it| matches!(it, RestoreError::UnknownKey(_))),
         (b"x/\xff", b"", |it| matches!(it, RestoreError::UnknownKey(_))),

@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::broker_settings::{self, SettingsArgs};
 use crate::container;
 use crate::exposure::Node;
-use crate::exposure::{Finding, Held, Port, Severity, findings, in_force};
+use crate::exposure::{Finding, ListenerCertificate, Port, Severity, findings, in_force};
 use crate::kafka::broker_process::BrokerProcess;
 
 /// Exit code if strangers can read or change data.
@@ -94,7 +94,8 @@ impl Report {
         if config.http_security().eq_ignore_ascii_case("SSL") {
             names.push("http");
         }
-        let certificates = names.into_iter().map(|listener| held(config, listener)).collect::<Result<_, _>>();
+        let certificates =
+            names.into_iter().map(|listener| read_certificate(config, listener)).collect::<Result<_, _>>();
         let node = Node {
             config,
             node_port,
@@ -109,14 +110,15 @@ impl Report {
 }
 
 /// Reads the certificate of an encrypted listener.
-fn held(config: &BrokerConfig, listener: &str) -> Result<Held, milena_tls::Error> {
+fn read_certificate(config: &BrokerConfig, listener: &str) -> Result<ListenerCertificate, milena_tls::Error> {
     let find = |key: &str| config.of_listener(listener, key);
     let settings = Settings::collect(|key| find(key).map(|(name, value)| (name, value.to_owned())));
     let server = settings.server()?;
     // Without a host the machine's own name is advertised, which only the broker's machine knows.
     let advertised = config.listeners().advertised_for(listener).map(|it| it.host.clone());
-    let lacks = advertised.into_iter().filter(|host| !host.is_empty() && !server.is_for(host)).collect();
-    Ok(Held { listener: listener.to_owned(), certificate: server.certificate, lacks })
+    let missing_hosts =
+        advertised.into_iter().filter(|host| !host.is_empty() && !server.is_for(host)).collect();
+    Ok(ListenerCertificate { listener: listener.to_owned(), certificate: server.certificate, missing_hosts })
 }
 
 fn tables(report: &Report) -> Vec<Table> {
@@ -135,7 +137,7 @@ fn tables(report: &Report) -> Vec<Table> {
             if port.local { "this machine" } else { "other machines" }.to_owned(),
             if port.encrypted { "yes" } else { "no" }.to_owned(),
             port.admits.to_owned(),
-            port.stranger.words().to_owned(),
+            port.anonymous_access.description().to_owned(),
         ]);
     }
     if report.findings.is_empty() {

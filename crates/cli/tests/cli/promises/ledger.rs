@@ -106,7 +106,7 @@ fn is_free_to_go(subject: &str, form: &str, now: Option<&String>) -> bool {
 }
 
 #[test]
-fn changes_are_told_from_additions() {
+fn changes_are_distinguished_from_additions() {
     const NAME: &str = "message m.A 1 = string name";
     const SIZE: &str = "message m.A 2 = int32 size";
     const SETTING: &str = "setting broker a.b = int, `3`";

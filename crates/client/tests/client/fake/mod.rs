@@ -50,11 +50,11 @@ impl Fake {
         let port = listener.local_addr().unwrap().port();
         let asked = Arc::new(Mutex::new(Vec::new()));
         let reply = Arc::new(Mutex::new(reply));
-        let told = asked.clone();
+        let recorded = asked.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (reply, told) = (reply.clone(), told.clone());
-                tokio::spawn(async move { serve(socket, port, &reply, &told).await });
+                let (reply, recorded) = (reply.clone(), recorded.clone());
+                tokio::spawn(async move { serve(socket, port, &reply, &recorded).await });
             }
         });
         Self { address: format!("127.0.0.1:{port}"), port, asked }

@@ -4,30 +4,30 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_check::{self as check, Event};
 use rustix::process::Signal;
 
+use crate::cluster;
 use crate::cut::Firewall;
+use crate::environment::Environment;
 use crate::fault::Fault;
-use crate::ground::Land;
-use crate::plan::{Field, Plan};
+use crate::plan::{ClusterUnderTest, Plan};
 use crate::recorder::Recorder;
-use crate::seen;
 
 /// The fault of a round, and the brokers that it affects.
-pub struct Harm<'a, 'b> {
+pub struct FaultInjector<'a, 'b> {
     /// Describes the fault.
     pub plan: &'a Plan,
     /// The cluster under test.
-    pub field: &'a mut Field<'b>,
+    pub under_test: &'a mut ClusterUnderTest<'b>,
     /// Records each action and its time.
     pub recorder: &'a Recorder,
 }
 
-impl Harm<'_, '_> {
+impl FaultInjector<'_, '_> {
     fn note(&self, what: String) {
         self.recorder.record(Event::Fault(check::Fault { at: self.recorder.now(), what }));
     }
 
-    fn land(&self) -> Outcome<&Land> {
-        self.field.land.ok_or_else(|| {
+    fn environment(&self) -> Outcome<&Environment> {
+        self.under_test.environment.ok_or_else(|| {
             Failure::new("this fault needs brokers that the drill has started itself")
                 .hint("leave --bootstrap out")
         })
@@ -40,20 +40,20 @@ impl Harm<'_, '_> {
         }
         let others = || ids.iter().copied().filter(|id| *id != victim);
         let other = others().find(|id| *id != controller).or_else(|| others().next()).unwrap_or(victim);
-        Ok(Some(self.land()?.firewall(victim, self.plan.cut, other)))
+        Ok(Some(self.environment()?.firewall(victim, self.plan.cut, other)))
     }
 
     /// Injects the fault into the victim.
     pub async fn inject(&mut self, victim: i32, firewall: Option<&Firewall>) -> Outcome {
         self.note(format!("{} of broker {victim}", self.plan.fault.name()));
-        let node = self.field.nodes.node(victim)?;
+        let node = self.under_test.nodes.node(victim)?;
         match self.plan.fault {
             Fault::KillLeader | Fault::KillController | Fault::KillBoth => node.signal(Signal::KILL),
             Fault::PowerLossOne => node.signal(Signal::KILL),
             Fault::Pause => node.signal(Signal::STOP),
             Fault::Partition => firewall.map_or(Ok(()), |it| it.close(true)),
-            Fault::DiskFull => self.land()?.fill(victim, true),
-            Fault::SlowDisk => self.land()?.freeze(victim, true),
+            Fault::DiskFull => self.environment()?.fill(victim, true),
+            Fault::SlowDisk => self.environment()?.freeze(victim, true),
             Fault::RollingRestart | Fault::Nothing => Ok(()),
         }
     }
@@ -63,23 +63,23 @@ impl Harm<'_, '_> {
         self.note(format!("healing broker {victim}"));
         match self.plan.fault {
             Fault::KillLeader | Fault::KillController | Fault::KillBoth => {
-                self.field.nodes.node(victim)?.ended().await?;
-                self.field.nodes.node(victim)?.start()
+                self.under_test.nodes.node(victim)?.ended().await?;
+                self.under_test.nodes.node(victim)?.start()
             }
             Fault::PowerLossOne => {
-                self.field.nodes.node(victim)?.ended().await?;
-                self.land()?.lose_power(victim, round)?;
-                self.field.nodes.node(victim)?.start()
+                self.under_test.nodes.node(victim)?.ended().await?;
+                self.environment()?.lose_power(victim, round)?;
+                self.under_test.nodes.node(victim)?.start()
             }
-            Fault::Pause => self.field.nodes.node(victim)?.signal(Signal::CONT),
+            Fault::Pause => self.under_test.nodes.node(victim)?.signal(Signal::CONT),
             Fault::Partition => firewall.map_or(Ok(()), |it| it.close(false)),
-            Fault::SlowDisk => self.land()?.freeze(victim, false),
+            Fault::SlowDisk => self.environment()?.freeze(victim, false),
             Fault::DiskFull => {
-                self.land()?.fill(victim, false)?;
-                let node = self.field.nodes.node(victim)?;
+                self.environment()?.fill(victim, false)?;
+                let node = self.under_test.nodes.node(victim)?;
                 if !node.is_alive() {
                     self.recorder.errors("broker", "ended because its disk was full", 1);
-                    self.field.nodes.node(victim)?.start()?;
+                    self.under_test.nodes.node(victim)?.start()?;
                 }
                 Ok(())
             }
@@ -91,13 +91,13 @@ impl Harm<'_, '_> {
     pub async fn roll(&mut self, topic: &str, ids: &[i32]) -> Outcome {
         for id in ids {
             self.note(format!("SIGTERM of broker {id}"));
-            let node = self.field.nodes.node(*id)?;
+            let node = self.under_test.nodes.node(*id)?;
             node.signal(Signal::TERM)?;
             node.ended().await?;
             self.note(format!("start of broker {id}"));
-            self.field.nodes.node(*id)?.start()?;
-            let client = self.field.client;
-            if !seen::wait_for_topic(client, topic, self.plan.patience, seen::is_whole).await {
+            self.under_test.nodes.node(*id)?.start()?;
+            let client = self.under_test.client;
+            if !cluster::wait_for_topic(client, topic, self.plan.timeout, cluster::is_in_sync).await {
                 return Err(Failure::new(format!("broker {id} never came back into sync after its restart")));
             }
         }

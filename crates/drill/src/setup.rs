@@ -8,12 +8,12 @@ use milena_client::{Client, Error, Partition, Topic};
 use milena_wire::ErrorCode;
 
 use crate::access::Access;
+use crate::cluster;
 use crate::cut::Cut;
 use crate::fault::{Aim, Fault};
 use crate::plan::Plan;
-use crate::probe::{self, Probe, TRY, ZOMBIE_PATIENCE};
+use crate::probe::{self, Probe, TRY, ZOMBIE_TIMEOUT};
 use crate::recorder::Recorder;
-use crate::seen;
 
 /// Numbers of probes in the history begin here.
 const PROBES: u32 = 1_000;
@@ -70,7 +70,7 @@ pub async fn create_topic(
         Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) => {}
         created => created?,
     }
-    match seen::wait_for_topic(client, name, plan.patience, seen::is_whole).await {
+    match cluster::wait_for_topic(client, name, plan.timeout, cluster::is_in_sync).await {
         true => Ok(()),
         false => Err(Failure::new(format!("the replicas of {name} never came into sync"))),
     }
@@ -86,8 +86,8 @@ pub async fn open_probes(
     access: &Access,
     recorder: &Arc<Recorder>,
 ) -> Outcome<(Vec<Probe>, Vec<Probe>)> {
-    let (mut probes, mut pokes) = (Vec::new(), Vec::new());
-    let Some(victim) = victim else { return Ok((probes, pokes)) };
+    let (mut probes, mut zombie_probes) = (Vec::new(), Vec::new());
+    let Some(victim) = victim else { return Ok((probes, zombie_probes)) };
     let mut number = PROBES;
     // A leader that is cut off from only one follower stays the leader.
     let goes_on = plan.fault == Fault::Partition && plan.cut == Cut::Link;
@@ -97,18 +97,20 @@ pub async fn open_probes(
         let indexes = |of: &dyn Fn(&Partition) -> bool| -> Vec<i32> {
             topic.partitions.iter().filter(|it| of(it)).map(|it| it.index).collect()
         };
-        let (tries, patience, into) = match *id == victim && !goes_on {
+        let (tries, timeout, into) = match *id == victim && !goes_on {
             false => (indexes(&may_lead), TRY, &mut probes),
-            true if plan.fault.leaves_a_zombie() => (indexes(&led_by_victim), ZOMBIE_PATIENCE, &mut pokes),
+            true if plan.fault.leaves_a_zombie() => {
+                (indexes(&led_by_victim), ZOMBIE_TIMEOUT, &mut zombie_probes)
+            }
             true => continue,
         };
         for some in tries.chunks(probe::PARTITIONS) {
             number += 1;
             let name = topic.name.as_str();
-            into.push(Probe::open(access, *id, name, some, number, recorder, patience).await?);
+            into.push(Probe::open(access, *id, name, some, number, recorder, timeout).await?);
         }
     }
-    Ok((probes, pokes))
+    Ok((probes, zombie_probes))
 }
 
 #[cfg(test)]
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_victim_is_whom_the_drill_aims_at() {
+    fn the_victim_is_the_broker_that_the_drill_aims_at() {
         assert_eq!(choose_victim(Aim::Both, 2, &[1, 2, 3], 1), 2);
         assert_eq!(choose_victim(Aim::Controller, 3, &[1, 2, 3], 1), 3);
         let others: Vec<i32> =

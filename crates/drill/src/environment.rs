@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use milena_admin::failure::Outcome;
 
 use crate::cut::{Cut, Firewall};
-use crate::fault::Ground;
+use crate::fault::EnvironmentKind;
 use crate::system::run;
 
 /// Size of each broker's ext4 image. Sparse: only what is written takes space.
@@ -15,8 +15,8 @@ const IMAGE_BYTES: u64 = 1 << 30;
 const SMALL_DISK: &str = "size=256m";
 
 /// The directories, mounts and networks of a drill's brokers.
-pub struct Land {
-    ground: Ground,
+pub struct Environment {
+    kind: EnvironmentKind,
     root: PathBuf,
     count: i32,
     /// Whether to keep the directories for debugging.
@@ -25,36 +25,36 @@ pub struct Land {
     mark: u32,
 }
 
-impl Land {
+impl Environment {
     /// Prepares places for `count` brokers under `root`.
-    pub fn prepare(ground: Ground, root: PathBuf, count: i32) -> Outcome<Self> {
-        let land = Self { ground, root, count, keep: false, mark: std::process::id() % 50_000 };
+    pub fn prepare(kind: EnvironmentKind, root: PathBuf, count: i32) -> Outcome<Self> {
+        let environment = Self { kind, root, count, keep: false, mark: std::process::id() % 50_000 };
         for id in 1..=count {
-            std::fs::create_dir_all(land.home(id).join("disk"))?;
-            match ground {
-                Ground::Plain => {}
-                Ground::Networks => land.make_network(id)?,
-                Ground::Images => {
-                    let image = land.image(id);
+            std::fs::create_dir_all(environment.home(id).join("disk"))?;
+            match kind {
+                EnvironmentKind::Plain => {}
+                EnvironmentKind::Networks => environment.make_network(id)?,
+                EnvironmentKind::Images => {
+                    let image = environment.image(id);
                     std::fs::File::create(&image)?.set_len(IMAGE_BYTES)?;
                     run("mkfs.ext4", &["-q", &text(&image)])?;
-                    land.mount_image(id)?;
+                    environment.mount_image(id)?;
                 }
-                Ground::SmallDisks => {
-                    run("mount", &["-t", "tmpfs", "-o", SMALL_DISK, "none", &text(&land.disk(id))])?;
+                EnvironmentKind::SmallDisks => {
+                    run("mount", &["-t", "tmpfs", "-o", SMALL_DISK, "none", &text(&environment.disk(id))])?;
                 }
             }
-            if ground == Ground::Images {
-                land.new_boot_id(id, 0)?;
+            if kind == EnvironmentKind::Images {
+                environment.new_boot_id(id, 0)?;
             }
         }
-        Ok(land)
+        Ok(environment)
     }
 
     /// Address that broker `id` listens on.
     pub fn host(&self, id: i32) -> String {
-        match self.ground {
-            Ground::Networks => format!("{}.{id}", self.subnet()),
+        match self.kind {
+            EnvironmentKind::Networks => format!("{}.{id}", self.subnet()),
             _ => "127.0.0.1".into(),
         }
     }
@@ -71,10 +71,12 @@ impl Land {
 
     /// The prefix of the broker's command. It ends in `exec`, so the process id stays the same.
     pub fn wrapper(&self, id: i32) -> Vec<String> {
-        match self.ground {
-            Ground::Plain | Ground::SmallDisks => Vec::new(),
-            Ground::Networks => ["ip", "netns", "exec", &self.namespace(id)].map(str::to_owned).into(),
-            Ground::Images => {
+        match self.kind {
+            EnvironmentKind::Plain | EnvironmentKind::SmallDisks => Vec::new(),
+            EnvironmentKind::Networks => {
+                ["ip", "netns", "exec", &self.namespace(id)].map(str::to_owned).into()
+            }
+            EnvironmentKind::Images => {
                 // The broker sees its own disk only: a second mount of another's disk would prevent unmounting it.
                 let others: Vec<String> =
                     (1..=self.count).filter(|it| *it != id).map(|it| text(&self.disk(it))).collect();
@@ -189,16 +191,18 @@ impl Land {
     }
 }
 
-impl Drop for Land {
+impl Drop for Environment {
     fn drop(&mut self) {
         for id in 1..=self.count {
-            let _ = match self.ground {
-                Ground::Plain => Ok(()),
-                Ground::Networks => run("ip", &["netns", "del", &self.namespace(id)]),
-                Ground::Images | Ground::SmallDisks => run("umount", &["--lazy", &text(&self.disk(id))]),
+            let _ = match self.kind {
+                EnvironmentKind::Plain => Ok(()),
+                EnvironmentKind::Networks => run("ip", &["netns", "del", &self.namespace(id)]),
+                EnvironmentKind::Images | EnvironmentKind::SmallDisks => {
+                    run("umount", &["--lazy", &text(&self.disk(id))])
+                }
             };
         }
-        if self.ground == Ground::Networks {
+        if self.kind == EnvironmentKind::Networks {
             let _ = run("ip", &["netns", "del", &self.namespace(0)]);
         }
         if !self.keep {

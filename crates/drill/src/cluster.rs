@@ -11,37 +11,37 @@ use milena_wire::describe_quorum::{
 use crate::access::Access;
 
 /// Polling interval while waiting for a condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Polling interval while watching a cluster without faults.
-const LOOK_OVER: Duration = Duration::from_millis(250);
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Client options with short time-outs, so that a request soon moves on to another broker.
-pub fn curious() -> ClientOptions {
+pub fn probing_options() -> ClientOptions {
     ClientOptions {
         client_id: "milena-drill".into(),
         connect_timeout: Duration::from_millis(500),
         request_timeout: Duration::from_secs(2),
         deadline: Duration::from_secs(60),
-        retry_backoff: LOOK_AGAIN,
+        retry_backoff: POLL_INTERVAL,
         retry_backoff_max: Duration::from_millis(200),
         ..ClientOptions::default()
     }
 }
 
 /// Waits until `count` brokers are in the metadata, and returns a client.
-pub async fn wait_for_brokers(access: &Access, count: usize, patience: Duration) -> Outcome<Client> {
+pub async fn wait_for_brokers(access: &Access, count: usize, timeout: Duration) -> Outcome<Client> {
     let began = Instant::now();
     let mut last = String::from("no broker has answered");
-    while began.elapsed() < patience {
-        match access.connect(curious()).await {
+    while began.elapsed() < timeout {
+        match access.connect(probing_options()).await {
             Ok(client) if client.metadata().brokers.len() >= count => return Ok(client),
             Ok(client) => last = format!("there are {} brokers", client.metadata().brokers.len()),
             Err(error) => last = error.to_string(),
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::new(format!("the cluster was not there within {} s: {last}", patience.as_secs())))
+    Err(Failure::new(format!("the cluster was not there within {} s: {last}", timeout.as_secs())))
 }
 
 /// The leader of the metadata quorum. A broker of Apache Kafka names any broker as the controller in its other answers,
@@ -78,7 +78,7 @@ pub async fn disturbances(client: &Client, name: &str, lasts: Duration) -> Outco
     loop {
         let left = lasts.saturating_sub(began.elapsed());
         let is_over = left.is_zero();
-        tokio::time::sleep(LOOK_OVER.min(left)).await;
+        tokio::time::sleep(WATCH_INTERVAL.min(left)).await;
         let now = (quorum(client).await?, topic(client, name).await?);
         let at = began.elapsed().as_secs();
         if now.0 != last.0 {
@@ -118,20 +118,20 @@ pub async fn topic(client: &Client, name: &str) -> Outcome<std::sync::Arc<Topic>
 pub async fn wait_for_topic(
     client: &Client,
     name: &str,
-    patience: Duration,
+    timeout: Duration,
     holds: impl Fn(&Topic) -> bool,
 ) -> bool {
     let began = Instant::now();
-    while began.elapsed() < patience {
+    while began.elapsed() < timeout {
         if topic(client, name).await.is_ok_and(|it| holds(&it)) {
             return true;
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
 }
 
 /// Whether every replica of every partition is in sync.
-pub fn is_whole(topic: &Topic) -> bool {
+pub fn is_in_sync(topic: &Topic) -> bool {
     topic.is_led() && topic.partitions.iter().all(|it| it.in_sync_replicas.len() == it.replicas.len())
 }
