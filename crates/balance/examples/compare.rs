@@ -1,5 +1,6 @@
 //! Prints the comparison of decision 16 in `docs/decisions`: the balancer, a greedy rule and a model of Cruise Control on simulated
 //! clusters. An argument sets the seed.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 #[path = "../tests/simulation/cluster.rs"]
 mod cluster;

@@ -6,6 +6,10 @@
 //!
 //! Left out: cycles of dependencies between transactions (Elle's G0 and G1c), logs from which retention or
 //! compaction removed something while they were watched.
+#![allow(
+    clippy::disallowed_types,
+    reason = "a history has millions of values to look up, and no replicated state depends on the order"
+)]
 
 mod anomaly;
 mod commits;

@@ -2,6 +2,7 @@
 //!
 //! Prints the time per offset of applying a command, and of the whole way through a coordinator: request,
 //! batch, encoding, decoding, apply, answer.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::time::{Duration, Instant};
 

@@ -3,6 +3,10 @@
 //! What a client does not use it may use later, up to what the quota allows in one window. After that it waits until
 //! its rate is back at the quota: a bucket of tokens, as Apache Kafka has it for changes of metadata (KIP-599). Kafka's
 //! other quotas count samples, which makes a client wait again for what it has waited for already.
+#![allow(
+    clippy::disallowed_types,
+    reason = "every request looks up a client, and reports sort their results"
+)]
 
 use std::collections::HashMap;
 use std::time::Duration;

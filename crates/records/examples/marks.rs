@@ -2,6 +2,7 @@
 //!
 //! Targets, on two shared cores of 2026: 1 MiB of 1,024 uncompressed records in 107 us (of which CRC-32C 37 us), 1 MiB
 //! of 10,000 records of 100 bytes in 150 us.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};

@@ -2,6 +2,7 @@
 //!
 //! Each line is the best of several runs, as the neighbours' load only ever adds. The marks are
 //! what the fastest other codec in Rust took on the same kind of machine.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 use std::{
     hint::black_box,

@@ -63,14 +63,52 @@ fn packages_depend_only_upwards() {
     assert!(unlisted.is_empty(), "packages without a row on the page: {unlisted:?}");
 }
 
+/// The packages whose row forbids I/O.
+fn pure() -> Vec<String> {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let rows = page.lines().filter(|line| line.starts_with("| `") && line.contains("I/O"));
+    let packages: Vec<_> = rows.map(|line| line.split('`').nth(1).unwrap().to_owned()).collect();
+    assert!(!packages.is_empty(), "no row of {PAGE} forbids I/O");
+    packages
+}
+
+fn read(path: &str) -> Option<String> {
+    std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).ok()
+}
+
+/// Whether `package` depends on `other`, directly or through further packages.
+fn reaches(edges: &BTreeMap<String, Vec<String>>, package: &str, other: &str) -> bool {
+    edges[package].iter().any(|used| used == other || reaches(edges, used, other))
+}
+
 #[test]
 fn pure_packages_have_no_runtime() {
-    let page = std::fs::read_to_string(PAGE).unwrap();
-    for line in page.lines().filter(|line| line.starts_with("| `") && line.contains("I/O")) {
-        let package = line.split('`').nth(1).unwrap();
-        let manifest = format!("{}/../{package}/Cargo.toml", env!("CARGO_MANIFEST_DIR"));
-        let manifest = std::fs::read_to_string(&manifest).unwrap();
+    for package in pure() {
+        let manifest = read(&format!("crates/{package}/Cargo.toml")).unwrap();
         let normal = manifest.split("[dev-dependencies]").next().unwrap();
         assert!(!normal.contains("tokio"), "{package} is pure but depends on tokio");
+    }
+}
+
+#[test]
+fn pure_packages_are_linted_for_clocks_and_randomness() {
+    let rules = read("clippy-pure.toml").unwrap();
+    for package in pure() {
+        let path = format!("crates/{package}/clippy.toml");
+        assert!(
+            read(&path).is_some_and(|it| it == rules),
+            "{package} is pure: ln -s ../../clippy-pure.toml {path}"
+        );
+    }
+}
+
+/// Otherwise each change of the broker compiles them again.
+#[test]
+fn tools_and_drills_do_not_depend_on_the_broker() {
+    let edges = actual();
+    assert!(reaches(&edges, "broker", "server-common"));
+    for package in ["admin", "tool-common", "tools", "kafka-tools", "drill"] {
+        // Every part of the broker uses `server-common`.
+        assert!(!reaches(&edges, package, "server-common"), "{package} depends on a part of the broker");
     }
 }

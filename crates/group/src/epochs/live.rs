@@ -1,5 +1,6 @@
 //! A consumer group or share group on its coordinator: its state with all decisions so far, and the decisions that wait
 //! for the log.
+#![allow(clippy::disallowed_types, reason = "no decision depends on the order of `sessions`")]
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
