@@ -4,9 +4,10 @@
 //! Any node uses these. The tasks of the active controller are in `milena-controller`, and `milena-metadata` decides.
 
 mod applied_everywhere;
-pub mod client_service;
+pub mod availability;
 mod cluster;
 mod explained;
+mod leadership;
 pub mod liveness;
 mod machine;
 pub mod members;
@@ -19,6 +20,7 @@ pub mod releases;
 pub use applied_everywhere::AppliedEverywhere;
 pub use cluster::Cluster;
 pub use explained::Explained;
+pub use leadership::Leadership;
 pub use machine::{ClusterMachine, Committed, unreadable};
 pub use members::Members;
 pub use members::MembersError;

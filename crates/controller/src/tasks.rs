@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::liveness::{Liveness, node};
-use milena_cluster::{Committed, Controller};
+use milena_cluster::{Committed, Controller, Leadership};
 use milena_metadata::decide::elect::{self, ElectionType};
 use milena_metadata::decide::{Decision, brokers, upkeep};
 use milena_metadata::records::PartitionSet;
@@ -56,33 +56,26 @@ impl ControllerTasks {
 
     /// Runs until `shutdown`.
     pub async fn run(self, shutdown: CancellationToken) {
-        let mut leader = self.cluster.leader();
-        // The last term in which dead brokers were fenced at the start.
-        let mut begun = 0;
-        loop {
-            let now = *leader.borrow_and_update();
-            if now.leader == Some(self.cluster.node_id()) && !now.is_self && begun < now.term {
-                begun = now.term;
-                tokio::select! {
-                    () = shutdown.cancelled() => return,
-                    () = self.begin(now.term) => {}
-                }
-                continue;
-            }
-            if now.is_self {
-                info!(term = now.term, event = "quorum", "this broker is the controller");
-                tokio::select! {
-                    () = shutdown.cancelled() => return,
-                    () = self.lead(now.term) => {}
-                }
+        let mut leadership = Leadership::from_election(&self.cluster);
+        let terms = async {
+            while let Some(last) = leadership.while_leading(|term| self.term(term)).await {
                 self.liveness.beats().grant_to(BTreeMap::new());
-                info!(term = now.term, event = "quorum", "this broker is no longer the controller");
-                continue;
+                if last.is_self {
+                    info!(term = last.term, event = "quorum", "this broker is no longer the controller");
+                }
             }
-            tokio::select! {
-                () = shutdown.cancelled() => return,
-                changed = leader.changed() => if changed.is_err() { return },
-            }
+        };
+        shutdown.run_until_cancelled(terms).await;
+    }
+
+    /// Runs one term, from the election on.
+    async fn term(&self, term: u64) {
+        if !self.leads(term) {
+            self.fence_dead(term).await;
+        }
+        if self.cluster.leader().wait_for(|now| now.is_self).await.is_ok() {
+            info!(term, event = "quorum", "this broker is the controller");
+            self.lead(term).await;
         }
     }
 
@@ -93,15 +86,6 @@ impl ControllerTasks {
 
     /// Fences dead brokers with the first entries of the term. Earlier entries may not be applied here yet; then the
     /// command was decided on an old image, has no effect, and is decided again.
-    async fn begin(&self, term: u64) {
-        let mut leader = self.cluster.leader();
-        let lost = leader.wait_for(|now| now.term != term || now.leader != Some(self.cluster.node_id()));
-        tokio::select! {
-            _ = lost => {}
-            () = self.fence_dead(term) => {}
-        }
-    }
-
     async fn fence_dead(&self, term: u64) {
         let health = self.liveness.all();
         let elected = || {
@@ -123,9 +107,8 @@ impl ControllerTasks {
         self.change(term, decide).await;
     }
 
-    /// Runs one term.
+    /// Does the controller's work once the state is complete.
     async fn lead(&self, term: u64) {
-        let mut leader = self.cluster.leader();
         let mut health = self.liveness.peers();
         let mut images = self.committed.changes();
         let mut fencing = Fencing::new(disk_stall_limit(&self.settings.broker()));
@@ -134,13 +117,11 @@ impl ControllerTasks {
         recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut checks = interval(self.check_interval());
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while self.leads(term) {
-            leader.borrow_and_update();
+        loop {
             health.borrow_and_update();
             images.borrow_and_update();
             self.fence_and_unfence(term, &mut fencing).await;
             tokio::select! {
-                changed = leader.changed() => if changed.is_err() { return },
                 changed = health.changed() => if changed.is_err() { return },
                 changed = images.changed() => if changed.is_err() { return },
                 _ = recheck.tick() => {}

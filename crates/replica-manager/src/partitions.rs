@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use milena_cluster::client_service::{Clients, Position};
+use milena_cluster::availability::{self, Clients};
 use milena_metadata::BrokerId;
 use milena_peer::liveness::Lease;
 use milena_records::BatchHeader;
@@ -20,10 +20,6 @@ use tokio::time::Instant;
 use crate::replica::Replica;
 use crate::replication::CopyQuotas;
 
-/// How long producers wait after the leader lease has expired before they get an error. On a busy machine heartbeats
-/// are late now and then. A needless error makes a producer retry, which may duplicate or reorder records unless it is
-/// idempotent.
-const LEASE_GRACE: Duration = Duration::from_secs(1);
 /// Interval between checks of an expired lease.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -121,19 +117,13 @@ impl Partitions {
         self.lease.holds()
     }
 
-    /// Whether this broker may act as a leader, now or within [`LEASE_GRACE`]. Returns false earlier if the metadata shows
-    /// that this broker is fenced.
+    /// Whether this broker may act as a leader, now or within [`availability::LEASE_GRACE`]. Returns false earlier if
+    /// the metadata shows that this broker is fenced.
     pub async fn may_lead_again(&self) -> bool {
         let began = Instant::now();
         loop {
-            let position = Position {
-                confirmed: self.may_lead(),
-                waited: began.elapsed(),
-                patience: LEASE_GRACE,
-                fenced: self.view.image().broker(self.broker).is_some_and(|broker| broker.fenced),
-                ..Position::default()
-            };
-            match position.clients() {
+            let is_fenced = self.view.image().broker(self.broker).is_some_and(|broker| broker.fenced);
+            match availability::of_partition_leader(self.may_lead(), is_fenced, began.elapsed()) {
                 Clients::Served => return true,
                 Clients::Held => tokio::time::sleep(LEASE_CHECK_INTERVAL).await,
                 Clients::SentAway => return false,
@@ -342,6 +332,7 @@ impl Partitions {
 mod tests {
     use super::*;
     use crate::testing::no_partitions;
+    use availability::LEASE_GRACE;
 
     #[tokio::test(start_paused = true)]
     async fn broker_is_deposed_when_its_lease_has_been_over_for_a_while() {

@@ -13,41 +13,23 @@ use milena_coordinators::transactions::{
     self, Queue, Retries, TermTasks, TransactionCoordinator, TransactionService, TxnVerifier,
 };
 use milena_group::{Assignor, Migration};
-use milena_metadata::{BrokerEpoch, BrokerId};
+use milena_metadata::BrokerEpoch;
 use milena_peer::transactions::Transactional;
 use milena_quorum::Proposer;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::access::Access;
-use milena_server_common::settings::Settings;
 use milena_server_common::task;
-use milena_server_common::view::View;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::node::formation::Peering;
-use crate::node::quorum::Quorum;
+use crate::node::member::Member;
 
 /// Most bytes of a group's members, of their assignments, or of one commit: each of them is stored with one command.
 /// The rest of a command is for the names of the group, its leader, type and protocol, of up to 32 KiB each, as in
 /// Apache Kafka.
 const MAX_ENTRY_BYTES: usize = milena_quorum::MAX_COMMAND - (256 << 10);
-
-/// What the coordinators need.
-pub(crate) struct CoordinatorParts<'a> {
-    pub(crate) access: &'a Arc<Access>,
-    pub(crate) config: &'a BrokerConfig,
-    pub(crate) quorum: &'a Quorum,
-    pub(crate) peering: Option<&'a Peering>,
-    pub(crate) controller: &'a Controller,
-    pub(crate) settings: &'a Arc<Settings>,
-    pub(crate) view: &'a Arc<View>,
-    pub(crate) partitions: &'a Arc<Partitions>,
-    pub(crate) broker: BrokerId,
-    /// Broker epoch of this process.
-    pub(crate) epoch: BrokerEpoch,
-}
 
 /// Access to the coordinators, on this broker or another.
 pub(crate) struct Coordinators {
@@ -75,12 +57,17 @@ pub(crate) struct Work {
 
 impl Coordinators {
     /// Creates the coordinators and adds their service for other brokers.
-    pub(crate) fn new(parts: &CoordinatorParts<'_>) -> (Self, Work) {
-        let CoordinatorParts { config, quorum, controller, .. } = *parts;
+    pub(crate) fn new(
+        member: &Member,
+        access: &Arc<Access>,
+        partitions: &Arc<Partitions>,
+        epoch: BrokerEpoch,
+    ) -> (Self, Work) {
+        let Member { config, quorum, controller, settings, view, .. } = member;
         let (raft, state) = (&quorum.coordination, &quorum.coordinated);
         let patience = Duration::from_millis(config.offsets_commit_timeout_ms().max(1) as u64);
         let (groups, calls) = Coordination::new(Arc::clone(&state.groups), raft.handle(), patience);
-        let producer_ids = ProducerIds::new(controller.clone(), parts.broker, parts.epoch);
+        let producer_ids = ProducerIds::new(controller.clone(), member.broker(), epoch);
         let (proposals, proposed) = transactions::proposals();
         let transactions = TransactionCoordinator::new(
             raft.handle(),
@@ -90,11 +77,11 @@ impl Coordinators {
             producer_ids.clone(),
         );
         let service: Arc<dyn Transactional> = Arc::new(TransactionService::new(
-            Arc::clone(parts.partitions),
+            Arc::clone(partitions),
             transactions.clone(),
             Handle::current(),
         ));
-        if let Some(peering) = parts.peering
+        if let Some(peering) = &member.peering
             && let Some(identity) = peering.identity()
         {
             peering.routes.add_transactions(identity, Arc::clone(&service));
@@ -107,17 +94,17 @@ impl Coordinators {
             proposals,
             due: Arc::clone(&state.due),
             completions: state.completions.clone(),
-            view: Arc::clone(parts.view),
+            view: Arc::clone(view),
             controller: controller.clone(),
             producer_ids: producer_ids.clone(),
-            settings: Arc::clone(parts.settings),
+            settings: Arc::clone(settings),
             local: service,
             timeouts: Arc::clone(&transactions.timeouts),
             peers: quorum.peers.clone(),
         };
         let offsets_topic = OffsetsTopic {
-            partitions: Arc::clone(parts.partitions),
-            view: Arc::clone(parts.view),
+            partitions: Arc::clone(partitions),
+            view: Arc::clone(view),
             groups: Arc::clone(&state.groups),
             moved: Arc::clone(&state.moved),
             raft: raft.handle(),
@@ -129,11 +116,7 @@ impl Coordinators {
             raft: raft.clone(),
             state: state.clone(),
             settings: group_settings(config),
-            catalogs: Catalogs::new(
-                Arc::clone(parts.view),
-                Arc::clone(parts.settings),
-                Arc::clone(parts.access),
-            ),
+            catalogs: Catalogs::new(Arc::clone(view), Arc::clone(settings), Arc::clone(access)),
             calls,
             proposed,
             terms,

@@ -12,6 +12,7 @@ use milena_controller::balancer::Balancer;
 use milena_controller::failure_detection;
 use milena_controller::{ControllerTasks, coordination_voters, expired_tokens, levels, peer_mode};
 use milena_log::MetaProperties;
+use milena_metadata::BrokerId;
 use milena_operations::http::{self, Startup};
 use milena_peer::liveness::{Incarnation, Lease, Standing};
 use milena_replica_manager::data_dirs::DataDirs;
@@ -113,6 +114,11 @@ impl Member {
             tasks,
             shutdown,
         })
+    }
+
+    /// This node's id.
+    pub(crate) fn broker(&self) -> BrokerId {
+        BrokerId(self.meta.node_id)
     }
 
     /// Starts the tasks of every registered node on `control`: the controller's tasks, which work while this node leads

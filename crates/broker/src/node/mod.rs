@@ -1,6 +1,7 @@
 //! A node's life cycle: opening its directories, forming or joining a cluster, registration, and shutdown.
 
 pub(crate) mod broker;
+mod clients;
 pub(crate) mod controlled_shutdown;
 pub(crate) mod controller_role;
 pub(crate) mod coordinators;
@@ -15,6 +16,7 @@ pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;
 pub(crate) mod server;
+mod services;
 pub(crate) mod settings_check;
 pub(crate) mod start;
 pub(crate) mod unfit_leader;

@@ -1,63 +1,111 @@
-//! Creates this broker's replicas: the partitions, replication, and the task that applies metadata to them.
+//! Starts this broker's replicas: the partitions, replication, cleaning, and the task that applies metadata to them.
 
 use std::sync::{Arc, Mutex};
 
-use milena_cluster::{Committed, Controller};
-use milena_config::BrokerConfig;
-use milena_metadata::{BrokerEpoch, BrokerId};
+use milena_cluster::liveness::Liveness;
+use milena_group::TopicId;
+use milena_metadata::BrokerEpoch;
 use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
 use milena_replica_manager::applier::Applier;
-use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
+use milena_replica_manager::housekeeping::Housekeeping;
+use milena_replica_manager::lost_dirs::LostDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replication::{
     Feeder, FetcherContext, Fetchers, IsrQueue, IsrUpdater, ReplicationQuota, Side,
 };
-use milena_replica_manager::strays::StrayService;
+use milena_replica_manager::strays::{StrayReview, StrayService};
+use milena_requests::api::services::Services;
 use milena_server_common::memory;
 use milena_server_common::memory_budget::MemoryBudget;
-use milena_server_common::settings::Settings;
-use milena_server_common::view::View;
+use milena_server_common::task::{self, Task};
 use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
 
 use crate::node::formation::Peering;
-
-/// What the replicas need.
-pub(crate) struct ReplicaParts<'a> {
-    pub(crate) config: &'a BrokerConfig,
-    pub(crate) peering: Option<&'a Peering>,
-    pub(crate) committed: &'a Committed,
-    pub(crate) controller: &'a Controller,
-    pub(crate) settings: &'a Arc<Settings>,
-    pub(crate) view: &'a Arc<View>,
-    pub(crate) data_dirs: &'a Arc<DataDirs>,
-    /// Leader lease of this broker.
-    pub(crate) lease: Arc<Lease>,
-    pub(crate) broker: BrokerId,
-    /// Broker epoch of this process.
-    pub(crate) epoch: BrokerEpoch,
-}
+use crate::node::member::Member;
+use crate::node::registration;
+use crate::node::start::StartError;
 
 /// The replicas of this broker.
 pub(crate) struct Replicas {
     pub(crate) partitions: Arc<Partitions>,
-    pub(crate) applier: Arc<Applier>,
+    applier: Arc<Applier>,
     /// Requests changes of the ISR.
-    pub(crate) isr_updater: IsrUpdater,
+    isr_updater: IsrUpdater,
 }
 
 impl Replicas {
-    /// Creates the replicas and adds the replication service for other brokers. [`Applier::start`] opens the logs.
-    pub(crate) fn new(parts: &ReplicaParts<'_>, shutdown: &CancellationToken) -> Self {
-        let ReplicaParts { broker, epoch, settings, data_dirs, .. } = *parts;
-        let fetch_max_bytes = parts.config.fetch_max_bytes().max(0) as usize;
-        let answers = MemoryBudget::new(memory::for_answers(parts.config));
-        let (view, lease) = (Arc::clone(parts.view), Arc::clone(&parts.lease));
+    /// Opens the logs, and reports the damaged ones to the controller.
+    pub(crate) async fn open(member: &Member, epoch: BrokerEpoch) -> Result<Self, StartError> {
+        let replicas = Self::new(member, epoch);
+        member.startup.enter("opening logs");
+        let applier = Arc::clone(&replicas.applier);
+        let opening = tokio::task::spawn_blocking(move || applier.start());
+        let damaged = opening.await.expect("opening logs does not panic");
+        // Reported before the broker asks to be unfenced, because the controller may unfence it at once.
+        registration::report_damaged(&member.controller, &member.config, (member.broker(), epoch), &damaged)
+            .await?;
+        let (data_dirs, first) = (&member.data_dirs, member.data_dirs.first());
+        data_dirs
+            .mark_running(epoch.0)
+            .and_then(|()| first.mark_founded())
+            .map_err(StartError::data_dir(first.root()))?;
+        Ok(replicas)
+    }
+
+    /// Starts the tasks of the replicas. The returned channel gets the reason once the broker cannot run without its failed
+    /// data directories.
+    pub(crate) fn spawn(
+        self,
+        member: &mut Member,
+        services: &Services,
+        epoch: BrokerEpoch,
+    ) -> watch::Sender<Option<String>> {
+        let Self { partitions, applier, isr_updater } = self;
+        let (broker, lost_dirs) = (member.broker(), watch::Sender::new(None));
+        let (data_dirs, settings) = (Arc::clone(&member.data_dirs), Arc::clone(&member.settings));
+        let (tasks, shutdown) = (&mut member.tasks, &member.shutdown);
+        // A single broker with one directory can neither hand over its partitions nor run without the directory.
+        if data_dirs.all().len() > 1 || member.liveness.is_some() {
+            let losing = LostDirs {
+                data_dirs: Arc::clone(&data_dirs),
+                partitions: Arc::clone(&partitions),
+                fetchers: Arc::clone(&applier.fetchers),
+                controller: member.controller.with_own_queue(),
+                settings: Arc::clone(&settings),
+                broker,
+                epoch,
+                ended: lost_dirs.clone(),
+            };
+            tasks.spawn(task::of(losing.run(shutdown.clone())));
+        }
+        tasks.spawn(task::of(isr_updater.run(shutdown.clone())));
+        tasks.spawn(task::of(applier.run(topics_deleted(services), shutdown.clone())));
+        let strays = StrayReview {
+            data_dirs: Arc::clone(&data_dirs),
+            partitions: Arc::clone(&partitions),
+            peers: member.members.peers.clone(),
+            broker,
+        };
+        tasks.spawn(task::until(shutdown, strays.run()));
+        tasks.spawn(task::of(Housekeeping { partitions, data_dirs, settings }.run(shutdown.clone())));
+        lost_dirs
+    }
+
+    /// Creates the replicas and adds the replication service for other brokers.
+    fn new(member: &Member, epoch: BrokerEpoch) -> Self {
+        let Member { settings, data_dirs, shutdown, .. } = member;
+        let (broker, peering) = (member.broker(), member.peering.as_ref());
+        let fetch_max_bytes = member.config.fetch_max_bytes().max(0) as usize;
+        let answers = MemoryBudget::new(memory::for_answers(&member.config));
+        let view = Arc::clone(&member.view);
+        let lease = member.liveness.as_ref().map_or_else(|| Arc::new(Lease::always()), Liveness::lease);
         let partitions = Arc::new(Partitions::new(broker, fetch_max_bytes, answers, view, lease));
         let isr = Arc::<IsrQueue>::default();
         let quota = |side| ReplicationQuota::new(Arc::clone(settings), side);
-        if let Some(peering) = parts.peering
+        if let Some(peering) = peering
             && let Some(identity) = peering.identity()
         {
             let feeder = Feeder::new(Arc::clone(&partitions), Arc::clone(&isr), quota(Side::Leader));
@@ -66,10 +114,10 @@ impl Replicas {
             peering.routes.add(replica_service(identity, feeder, peering.closing.clone()));
         }
         let fetchers = FetcherContext {
-            identity: parts.peering.and_then(Peering::identity),
+            identity: peering.and_then(Peering::identity),
             broker,
             broker_epoch: epoch.0,
-            committed: parts.committed.clone(),
+            committed: member.quorum.committed.clone(),
             partitions: Arc::clone(&partitions),
             data_dirs: Arc::clone(data_dirs),
             quota: quota(Side::Follower),
@@ -78,8 +126,8 @@ impl Replicas {
             broker,
             fetchers: Fetchers::new(fetchers, shutdown.clone()),
             isr: Arc::clone(&isr),
-            committed: parts.committed.clone(),
-            view: Arc::clone(parts.view),
+            committed: member.quorum.committed.clone(),
+            view: Arc::clone(&member.view),
             partitions: Arc::clone(&partitions),
             data_dirs: Arc::clone(data_dirs),
             settings: Arc::clone(settings),
@@ -89,11 +137,35 @@ impl Replicas {
         let isr_updater = IsrUpdater {
             queue: isr,
             // A queue of its own, because producers wait for these changes.
-            controller: parts.controller.with_own_queue(),
+            controller: member.controller.with_own_queue(),
             settings: Arc::clone(settings),
             broker,
             broker_epoch: epoch,
         };
         Self { partitions, applier, isr_updater }
+    }
+}
+
+/// Starts the log cleaner; it runs until it is dropped.
+pub(crate) fn start_cleaner(services: &Services) -> RunningCleaner {
+    let Services { partitions, data_dirs, cluster, cleaner, .. } = services;
+    LogCleaner::new(
+        Arc::clone(partitions),
+        Arc::clone(data_dirs),
+        Arc::clone(&cluster.settings),
+        Arc::clone(cleaner),
+    )
+    .start()
+}
+
+/// Removes deleted topics from transactions and groups.
+fn topics_deleted(services: &Services) -> impl Fn(Vec<TopicId>) -> Task + use<> {
+    let (groups, transactions) = (services.coordination.clone(), services.transactions.clone());
+    move |deleted| {
+        let (groups, transactions) = (groups.clone(), transactions.clone());
+        task::of(async move {
+            transactions.topics_deleted(&deleted).await;
+            groups.topics_deleted(deleted);
+        })
     }
 }

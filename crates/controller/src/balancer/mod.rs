@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_balance::{History, Move, Plan, Policy, ReplicaSample, Sample};
 use milena_cluster::liveness::{Liveness, node};
-use milena_cluster::{Committed, Controller};
+use milena_cluster::{Committed, Controller, Leadership};
 use milena_levels::Ability;
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::moves::MoveStep;
@@ -87,14 +87,9 @@ impl Balancer {
 
     /// Runs until the metadata quorum stops.
     pub async fn run(self: Arc<Self>) {
-        let mut leader = self.cluster.leader();
-        loop {
-            let Ok(term) = leader.wait_for(|now| now.is_self).await.map(|now| now.term) else { return };
-            let has_stopped = tokio::select! {
-                deposed = leader.wait_for(|now| !now.is_self || now.term != term) => deposed.is_err(),
-                () = self.lead() => true,
-            };
-            if has_stopped || self.with_rounds(|rounds| *rounds = Rounds::default()).await.is_none() {
+        let mut leadership = Leadership::of(&self.cluster);
+        while leadership.while_leading(|_| self.lead()).await.is_some() {
+            if self.with_rounds(|rounds| *rounds = Rounds::default()).await.is_none() {
                 return;
             }
         }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use milena_cluster::{Committed, Controller};
+use milena_cluster::{Committed, Controller, Leadership};
 use milena_group::TopicId;
 use milena_wire::Uuid;
 use tokio::time::Instant;
@@ -28,29 +28,12 @@ pub async fn run(
     committed: Committed,
     shutdown: CancellationToken,
 ) {
-    let mut leader = coordination.raft.leader();
-    leader.mark_changed();
-    loop {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            changed = leader.changed() => if changed.is_err() { return },
-        }
-        let now = *leader.borrow_and_update();
-        if !now.is_self {
-            continue;
-        }
-        // Stops when another broker becomes the coordinator: that one searches itself.
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = remove(&coordination, &controller, &committed) => {}
-            changed = over(leader.clone(), now.term) => if !changed { return },
-        }
-    }
-}
-
-/// Waits until the term or the leader changes; `false` if the Raft group has stopped.
-async fn over(mut leader: tokio::sync::watch::Receiver<milena_quorum::LeaderInfo>, term: u64) -> bool {
-    leader.wait_for(|now| !now.is_self || now.term != term).await.is_ok()
+    let mut leadership = Leadership::of(&coordination.raft);
+    // Stops when another broker becomes the coordinator: that one searches itself.
+    let terms = async {
+        while leadership.while_leading(|_| remove(&coordination, &controller, &committed)).await.is_some() {}
+    };
+    shutdown.run_until_cancelled(terms).await;
 }
 
 async fn remove(coordination: &Coordination, controller: &Controller, committed: &Committed) {

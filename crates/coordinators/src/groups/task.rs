@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use milena_cluster::client_service::{Clients, Position};
+use milena_cluster::Leadership;
+use milena_cluster::availability::{self, Clients};
 use milena_cluster::raft_leadership::is_followed;
 use milena_group::{
     Command, Coordinator, Effect, Event, Failure, Groups, ProposalId, Reply, RequestId, Settings,
@@ -37,9 +38,6 @@ const QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Consecutive failed checks after which this broker stops coordinating. Checks are counted, not time: after a pause of
 /// the whole process only one check has failed.
 const MAX_FAILED_CHECKS: u32 = 3;
-/// Longest time that a member's request waits for a quorum. It is shorter than the client's `request.timeout.ms` and
-/// its session.
-const MAX_QUORUM_WAIT: Duration = Duration::from_secs(3);
 /// Interval between checks while requests wait for a quorum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -82,7 +80,8 @@ pub async fn run(
     catalogs: Catalogs,
     shutdown: CancellationToken,
 ) {
-    let mut leader = raft.leader();
+    // This loop also answers requests while another broker coordinates, so it follows the terms itself.
+    let (mut leadership, leader) = (Leadership::of(&raft), raft.leader());
     let mut images = catalogs.view.indexes();
     let mut task = Task {
         raft,
@@ -99,7 +98,6 @@ pub async fn run(
         effects: Vec::new(),
     };
     let mut taken = Vec::with_capacity(CALLS_PER_ROUND);
-    leader.mark_changed();
     let mut quorum_check = tokio::time::interval(QUORUM_CHECK_INTERVAL);
     quorum_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // These two outlive a round, which at rest often serves a single heartbeat.
@@ -113,10 +111,7 @@ pub async fn run(
         tokio::select! {
             biased;
             () = &mut stopped => break,
-            Ok(()) = leader.changed() => {
-                let now = *leader.borrow_and_update();
-                task.lead(now.is_self.then_some(now.term));
-            }
+            term = leadership.changed() => task.lead(term),
             _ = quorum_check.tick() => {
                 let now = *leader.borrow();
                 task.check_quorum(now);
@@ -189,13 +184,7 @@ impl Task {
     /// Processes waiting requests again. Dropping a reply channel means NOT_COORDINATOR.
     fn retry_waiting(&mut self) {
         for held in std::mem::take(&mut self.quorum_waiters) {
-            let position = Position {
-                confirmed: !self.must_wait(&held.event),
-                waited: held.since.elapsed(),
-                patience: MAX_QUORUM_WAIT,
-                ..Position::default()
-            };
-            match position.clients() {
+            match availability::of_coordinator(!self.must_wait(&held.event), held.since.elapsed()) {
                 Clients::Served => self.take(Call::Request(held.event, held.id, held.reply)),
                 Clients::Held => self.quorum_waiters.push(held),
                 Clients::SentAway => {}

@@ -5,7 +5,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use milena_cluster::Controller;
+use milena_cluster::{Controller, Leadership};
 use milena_peer::Peers;
 use milena_peer::transactions::Transactional;
 use milena_quorum::GroupHandle;
@@ -58,17 +58,14 @@ pub struct TermTasks {
 impl TermTasks {
     /// Runs whenever this broker is the coordinator, until `shutdown`.
     pub async fn run(self, shutdown: CancellationToken) {
-        let mut leader = self.raft.leader();
-        loop {
-            let now = *leader.borrow_and_update();
-            tokio::select! {
-                () = shutdown.cancelled() => break,
-                changed = leader.wait_for(|it| *it != now) => if changed.is_err() { break },
-                // Dropped at the end of the term; the next coordinator begins again.
-                () = self.term(now.term), if now.is_self => {}
+        let mut leadership = Leadership::of(&self.raft);
+        // The next coordinator begins the work of a term again.
+        let terms = async {
+            while leadership.while_leading(|term| self.term(term)).await.is_some() {
+                self.due.close();
             }
-            self.due.close();
-        }
+        };
+        shutdown.run_until_cancelled(terms).await;
     }
 
     async fn term(&self, term: u64) {

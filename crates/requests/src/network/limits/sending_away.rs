@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::client_service::{Clients, Position};
+use milena_cluster::availability::{BrokerHealth, ConnectionAvailability};
 use milena_cluster::liveness::Liveness;
 use milena_peer::liveness::{Cause, Health, Verdict};
 use milena_quorum::GroupHandle;
@@ -22,10 +22,6 @@ use crate::network::limits::connection_gate::ConnectionGate;
 /// Interval of the checks while a disk stalls or no other broker is alive. The lease ends at about the time at which
 /// the others are found silent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// How long an isolated broker refuses clients: long enough for them to try the other brokers.
-const CLOSED_TIME: Duration = Duration::from_secs(1);
-/// How long clients that have returned, and new ones, may then stay.
-const OPEN_TIME: Duration = Duration::from_secs(5);
 
 /// Opens and closes the gate as long as it is polled. `cluster` is the metadata quorum; a broker that is its only voter
 /// is never isolated.
@@ -36,18 +32,13 @@ pub async fn send_away(
     gate: Arc<ConnectionGate>,
 ) {
     let mut peers = liveness.peers();
-    let mut since = None;
+    let mut availability = ConnectionAvailability::default();
     loop {
         let disk_stalled = !stalled.borrow_and_update().is_zero();
         let cut_off =
             is_cut_off(&peers.borrow_and_update()) && cluster.status().voters.iter().ne([&cluster.node_id()]);
-        let position =
-            Position { confirmed: liveness.lease().holds(), disk_stalled, cut_off, ..Position::default() };
-        let is_sent_away = (disk_stalled || cut_off) && position.clients() == Clients::SentAway;
-        let began = is_sent_away.then(|| *since.get_or_insert_with(Instant::now));
-        since = began;
-        let is_closed = began.is_some_and(|began| disk_stalled || is_away(began.elapsed()));
-        let connections = gate.close(is_closed);
+        let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
+        let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
         if connections > 0 {
             info!(
                 connections,
@@ -68,11 +59,6 @@ pub async fn send_away(
             return;
         }
     }
-}
-
-/// Whether a broker that has been isolated for this time refuses clients now.
-fn is_away(cut_off: Duration) -> bool {
-    cut_off.as_millis() % (CLOSED_TIME + OPEN_TIME).as_millis() < CLOSED_TIME.as_millis()
 }
 
 /// Whether some peers are silent and none is alive. Peers that are known to be dead say nothing about the network.
@@ -102,11 +88,5 @@ mod tests {
             let peers = verdicts.iter().enumerate().map(|(id, it)| (NodeId(id as u64), peer(it)));
             assert_eq!(is_cut_off(&Arc::new(peers.collect())), want, "{verdicts:?}");
         }
-    }
-
-    #[test]
-    fn isolated_broker_refuses_clients_for_a_second_at_regular_intervals() {
-        let away: Vec<_> = (0..13).filter(|second| is_away(Duration::from_secs(*second))).collect();
-        assert_eq!(away, [0, 6, 12]);
     }
 }

@@ -1,0 +1,113 @@
+//! Puts together the parts of a broker that handlers of requests use, and starts their background tasks.
+
+use std::sync::Arc;
+
+use milena_cluster::{AppliedEverywhere, Cluster};
+use milena_listeners::sockets::Bound;
+use milena_operations::monitor::BrokerMonitor;
+use milena_operations::traffic;
+use milena_replica_manager::partitions::Partitions;
+use milena_requests::api::services::Services;
+use milena_requests::quotas::ClientQuotas;
+use milena_server_common::access::{Access, AccessError};
+use milena_server_common::task;
+use milena_share_manager::{PartitionService, Shares};
+use tokio::runtime::Handle;
+use tracing::warn;
+
+use crate::node::coordinators::Coordinators;
+use crate::node::formation::Peering;
+use crate::node::load_samples;
+use crate::node::member::Member;
+
+/// The authorizer. Warns if the port for other nodes is less protected than the listeners.
+pub(crate) fn access(member: &Member, bound: &[Bound]) -> Result<Arc<Access>, AccessError> {
+    let access = Arc::new(Access::new(&member.config, Arc::clone(&member.view))?);
+    let is_protected = |bound: &Bound| bound.tls.is_some() || bound.sasl.is_some();
+    let is_open = |peering: &Peering| !peering.join_service.security.has_credentials();
+    if member.peering.as_ref().is_some_and(is_open) && (access.has_rules() || bound.iter().any(is_protected))
+    {
+        warn!(
+            "clients are checked, but other nodes are not: anyone who reaches the port for other nodes can read and change \
+             everything; set milena.peer.secret to the same text on every node"
+        );
+    }
+    Ok(access)
+}
+
+/// The parts of the broker. Starts share groups, and the reloading of certificates and of the keys for tokens.
+pub(crate) fn start(
+    member: &mut Member,
+    access: Arc<Access>,
+    partitions: &Arc<Partitions>,
+    coordinators: Coordinators,
+    everywhere: Arc<AppliedEverywhere>,
+    bound: &[Bound],
+) -> Arc<Services> {
+    let cluster = Arc::new(cluster(member, everywhere));
+    let services = Arc::new(Services {
+        access,
+        quotas: Arc::new(ClientQuotas::new(&member.config, Arc::clone(&member.view))),
+        shares: start_shares(member, &cluster, partitions),
+        cluster,
+        partitions: Arc::clone(partitions),
+        coordination: coordinators.groups,
+        transactions: coordinators.transactions,
+        verifier: Arc::new(coordinators.verifier),
+        producer_ids: coordinators.producer_ids,
+        data_dirs: Arc::clone(&member.data_dirs),
+        meters: Default::default(),
+        client_traffic: Default::default(),
+        latencies: Arc::default(),
+        certificates: bound.iter().filter_map(|bound| bound.tls.clone()).collect(),
+        tokens: bound.iter().filter_map(|bound| bound.sasl.as_ref()?.tokens.clone()).collect(),
+        cleaner: Arc::default(),
+    });
+    for certificate in &services.certificates {
+        member.tasks.spawn(task::until(&member.shutdown, Arc::clone(certificate).watch()));
+    }
+    for tokens in &services.tokens {
+        member.tasks.spawn(task::until(&member.shutdown, Arc::clone(tokens).watch()));
+    }
+    services
+}
+
+/// Starts the measurements for operators and for the balancer.
+pub(crate) fn monitor(member: &mut Member, services: &Arc<Services>) -> Arc<BrokerMonitor> {
+    let (balancer, timeline) = (Arc::clone(&member.balancer), Arc::clone(&member.timeline));
+    let monitor = Arc::new(BrokerMonitor::new(Arc::clone(services), balancer, timeline));
+    member.balancer.sampler.get_or_init(|| load_samples::sampler(services));
+    member.tasks.spawn(task::of(Arc::clone(&monitor.group_lags).run(member.shutdown.clone())));
+    member.tasks.spawn(task::until(&member.shutdown, traffic::record(Arc::clone(&monitor))));
+    monitor
+}
+
+fn cluster(member: &Member, everywhere: Arc<AppliedEverywhere>) -> Cluster {
+    Cluster {
+        broker_id: member.broker(),
+        settings: Arc::clone(&member.settings),
+        view: Arc::clone(&member.view),
+        controller: member.controller.clone(),
+        committed: member.quorum.committed.clone(),
+        everywhere,
+        members: member.members.clone(),
+        liveness: member.liveness.clone(),
+        cluster_raft: member.quorum.cluster.handle(),
+        coordination_raft: member.quorum.coordination.handle(),
+        disk: member.data_dirs.first().health(),
+    }
+}
+
+/// Starts the delivery of records to share groups.
+fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Partitions>) -> Arc<Shares> {
+    let (coordinated, store) = (member.quorum.coordinated.clone(), member.quorum.shares.clone());
+    let shares = Arc::new(Shares::new(Arc::clone(cluster), Arc::clone(partitions), coordinated, store));
+    if let Some(peering) = &member.peering
+        && let Some(identity) = peering.identity()
+    {
+        let service = PartitionService { shares: Arc::clone(&shares), runtime: Handle::current() };
+        peering.routes.add_share_partitions(identity, Arc::new(service));
+    }
+    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&shares).run()));
+    shares
+}
