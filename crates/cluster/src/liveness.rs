@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_config::BrokerConfig;
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image};
-use milena_peer::liveness::{Health, Incarnation, Lease, PeerHealth, Saying, Verdict, Wants};
+use milena_peer::liveness::{Health, HeartbeatBody, Incarnation, Lease, PeerHealth, Verdict, Wants};
 use milena_quorum::NodeId;
 use milena_wire::Uuid;
 use tokio::sync::watch;
@@ -36,9 +36,9 @@ impl Liveness {
 
     /// Asks to be unfenced from now on. The broker is registered with `epoch` and ready.
     pub fn request_unfencing(&self, epoch: BrokerEpoch) {
-        self.peers.say(|saying| {
-            saying.broker_epoch = epoch.0;
-            saying.wants = Wants::Unfenced;
+        self.peers.update_heartbeat(|body| {
+            body.broker_epoch = epoch.0;
+            body.wants = Wants::Unfenced;
         });
     }
 
@@ -54,7 +54,7 @@ impl Liveness {
             peers.borrow().iter().map(|(id, peer)| (broker(*id), peer.clone())).collect();
         let me = PeerHealth {
             incarnation: Some(self.incarnation),
-            saying: self.peers.saying(),
+            saying: self.peers.heartbeat_body(),
             verdict: Verdict::Alive,
             ..PeerHealth::default()
         };
@@ -76,15 +76,15 @@ impl Liveness {
     }
 
     /// Live brokers of `image` whose registered processes are not alive, or were replaced by others. Waits until the
-    /// state of all is known, at most for `patience`; brokers that are unknown by then count as gone.
-    pub async fn gone(&self, image: &Image, patience: Duration) -> Vec<(BrokerId, Uuid)> {
+    /// state of all is known, at most for `max_wait`; brokers that are unknown by then count as gone.
+    pub async fn gone(&self, image: &Image, max_wait: Duration) -> Vec<(BrokerId, Uuid)> {
         let others: Vec<_> = image.live_brokers().filter(|broker| broker.id != self.me).collect();
         let verdict =
             |health: &Health, id| health.get(&node(id)).map_or(Verdict::Unknown, |peer| peer.verdict);
         let mut peers = self.peers.health();
         let all_known = peers
             .wait_for(|health| others.iter().all(|broker| verdict(health, broker.id) != Verdict::Unknown));
-        let _ = timeout(patience, all_known).await.map(drop);
+        let _ = timeout(max_wait, all_known).await.map(drop);
         let health = self.peers.health().borrow().clone();
         let lives = |broker: &Broker| {
             verdict(&health, broker.id) == Verdict::Alive
@@ -94,9 +94,9 @@ impl Liveness {
     }
 
     /// Contacts brokers in parallel to check whether they are alive.
-    pub async fn look(&self, brokers: impl IntoIterator<Item = BrokerId>) {
+    pub async fn probe(&self, brokers: impl IntoIterator<Item = BrokerId>) {
         let others = brokers.into_iter().filter(|id| *id != self.me);
-        join_all(others.map(|id| self.peers.look(node(id)))).await;
+        join_all(others.map(|id| self.peers.probe(node(id)))).await;
     }
 
     /// Whether another node is alive.
@@ -121,17 +121,17 @@ impl Liveness {
     /// Reports how long the disk has finished no write; zero if that is within the limit.
     pub fn disk_stalled(&self, stalled: Duration) {
         let ms = u32::try_from(stalled.as_millis()).unwrap_or(u32::MAX);
-        self.peers.say(|saying| saying.disk_still_ms = ms);
+        self.peers.update_heartbeat(|body| body.disk_still_ms = ms);
     }
 
     /// Reports whether the disk is full.
     pub fn is_full(&self, full: bool) {
-        self.peers.say(|saying| saying.disk_full = full);
+        self.peers.update_heartbeat(|body| body.disk_full = full);
     }
 
     /// Reports that the broker is shutting down and should not be unfenced.
     pub fn leave(&self) {
-        self.peers.say(|saying| saying.wants = Wants::Shutdown);
+        self.peers.update_heartbeat(|body| body.wants = Wants::Shutdown);
     }
 
     /// The heartbeats, for the controller's tasks.
@@ -140,8 +140,8 @@ impl Liveness {
     }
 
     /// The state that this broker reports in its heartbeats.
-    pub fn saying(&self) -> Saying {
-        self.peers.saying()
+    pub fn heartbeat_body(&self) -> HeartbeatBody {
+        self.peers.heartbeat_body()
     }
 }
 

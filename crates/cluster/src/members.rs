@@ -16,7 +16,7 @@ use crate::raft_leadership;
 use crate::raft_status;
 
 /// Longest duration of one change: a new member first gets the log or a snapshot.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause before a request is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long to wait for responses of voters, and for a new voter to catch up, before a change is refused.
@@ -222,7 +222,7 @@ impl Members {
         if matches!(change, Change::AddLearner(_)) {
             return Ok(());
         }
-        timeout(PATIENCE, self.await_share()).await.map_err(|_| MembersError::TimedOut {
+        timeout(TIMEOUT, self.await_share()).await.map_err(|_| MembersError::TimedOut {
             group: self.share.id().name(),
             last: "its voters are not yet those of coordination; start all voters".to_owned(),
         })
@@ -265,7 +265,7 @@ impl Members {
     }
 
     async fn change_one(&self, group: &GroupHandle, change: &Change) -> Result<(), MembersError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut leader = group.leader().borrow().leader;
         let candidates: Vec<NodeId> = self.addresses.all().into_keys().collect();
         let mut candidates = candidates.iter().copied().cycle();
@@ -289,8 +289,8 @@ impl Members {
             match outcome {
                 Outcome::Changed(_) => return Ok(()),
                 Outcome::Refused(reason) => return Err(MembersError::Refused(reason)),
-                Outcome::NotLeader(told) => {
-                    leader = told.leader.map(NodeId).or(group.leader().borrow().leader)
+                Outcome::NotLeader(reported) => {
+                    leader = reported.leader.map(NodeId).or(group.leader().borrow().leader)
                 }
             }
             if leader.is_none() || leader == asked {
@@ -303,8 +303,7 @@ impl Members {
     async fn ask(&self, group: &GroupHandle, node: NodeId, change: &Change) -> Result<Outcome, String> {
         let peers = self.peers.as_ref().ok_or("this node has no peers")?;
         let request = ChangeMembersRequest { group: group.id().0.into(), change: Some(change.clone()) };
-        let answer =
-            peers.change_members(node, request, PATIENCE).await.map_err(|error| error.to_string())?;
+        let answer = peers.change_members(node, request, TIMEOUT).await.map_err(|error| error.to_string())?;
         answer.outcome.ok_or_else(|| format!("node {node} runs a release that does not know this request"))
     }
 }

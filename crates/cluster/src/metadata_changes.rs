@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::Committed;
 
 /// Longest duration of one change, including elections. Clients give up after 30 s.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for one response; another node may be the leader afterwards.
 const ATTEMPT: Duration = Duration::from_secs(2);
 /// The answer of another broker to a command that took effect.
@@ -112,7 +112,7 @@ impl Controller {
         mut decide: impl FnMut(&Image) -> Result<Decision<T>, R>,
     ) -> Result<Changed<T>, ChangeError<R>> {
         let asked = Instant::now();
-        let deadline = asked + PATIENCE;
+        let deadline = asked + TIMEOUT;
         // One change at a time, so that decisions rarely become outdated.
         let _turn = timeout_at(deadline, self.turn.lock())
             .await

@@ -16,7 +16,7 @@ use crate::{Members, releases};
 /// The setting.
 pub const SETTING: &str = "milena.peer.security";
 /// Longest wait for the answer of a node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Kafka's code of the resource type for settings of brokers.
 pub const BROKER: i8 = 4;
 
@@ -29,7 +29,7 @@ pub fn of_cluster(image: &Image, node: NodeId) -> Option<Mode> {
 
 /// What a node says about its connections.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Said {
+struct NodeSecurity {
     /// `None` of an earlier release.
     mode: Option<Mode>,
     has_credentials: bool,
@@ -38,7 +38,7 @@ struct Said {
 }
 
 /// All nodes, with what those said that have answered.
-type Nodes = BTreeMap<NodeId, Option<Said>>;
+type Nodes = BTreeMap<NodeId, Option<NodeSecurity>>;
 
 async fn ask(members: &Members, image: &Image) -> Nodes {
     let Some(peers) = &members.peers else { return Nodes::new() };
@@ -47,16 +47,16 @@ async fn ask(members: &Members, image: &Image) -> Nodes {
         if node == own {
             let security = peers.security();
             let (mode, has_credentials) = (Some(security.mode()), security.has_credentials());
-            return (node, Some(Said { mode, has_credentials, unprotected: security.plain_links() }));
+            return (node, Some(NodeSecurity { mode, has_credentials, unprotected: security.plain_links() }));
         }
         let Some(address) = members.addresses.get(node) else { return (node, None) };
-        let answer = peers.security().hello(&address, HelloRequest::default(), PATIENCE).await.ok();
-        let said = answer.filter(|answer| answer.node == node.0).map(|answer| Said {
+        let answer = peers.security().hello(&address, HelloRequest::default(), TIMEOUT).await.ok();
+        let reported = answer.filter(|answer| answer.node == node.0).map(|answer| NodeSecurity {
             mode: answer.peer_security.parse().ok(),
             has_credentials: answer.has_peer_credentials,
             unprotected: answer.unprotected.into_iter().map(NodeId).collect(),
         });
-        (node, said)
+        (node, reported)
     });
     join_all(asked).await.into_iter().collect()
 }
@@ -64,9 +64,9 @@ async fn ask(members: &Members, image: &Image) -> Nodes {
 /// Why the mode cannot become `next` now; `None` if it can. A node that still requires protection would neither let others
 /// in without it nor hear of the change.
 fn obstacle(nodes: &Nodes, next: Option<Mode>) -> Option<String> {
-    let requires = |said: &Said| said.mode == Some(Mode::Require);
-    for (node, said) in nodes {
-        let Some(said) = said else {
+    let requires = |reported: &NodeSecurity| reported.mode == Some(Mode::Require);
+    for (node, reported) in nodes {
+        let Some(reported) = reported else {
             let can_matter = next == Some(Mode::Require)
                 || nodes.values().flatten().any(|it| it.mode >= Some(Mode::Prefer));
             if can_matter && next != Some(Mode::Prefer) {
@@ -77,19 +77,19 @@ fn obstacle(nodes: &Nodes, next: Option<Mode>) -> Option<String> {
             continue;
         };
         match next {
-            Some(Mode::Require) if !said.has_credentials => {
+            Some(Mode::Require) if !reported.has_credentials => {
                 return Some(format!(
                     "node {node} cannot prove who it is: set milena.peer.secret there and restart it"
                 ));
             }
-            Some(Mode::Require) if let Some(to) = said.unprotected.first() => {
+            Some(Mode::Require) if let Some(to) = reported.unprotected.first() => {
                 return Some(format!(
                     "the connection from node {node} to node {to} is not protected yet: set {SETTING}=prefer first, and \
                      wait some seconds"
                 ));
             }
             Some(Mode::Require | Mode::Prefer) => {}
-            _ if requires(said) => {
+            _ if requires(reported) => {
                 return Some(format!("node {node} requires protection: set {SETTING}=prefer first"));
             }
             _ => {}
@@ -113,16 +113,16 @@ mod tests {
     #[test]
     fn change_waits_for_the_nodes_that_it_would_separate() {
         use Mode::{Allow, Off, Prefer, Require};
-        let said = |mode, has_credentials, unprotected: &[u64]| {
+        let reported = |mode, has_credentials, unprotected: &[u64]| {
             let unprotected = unprotected.iter().copied().map(NodeId).collect();
-            Some(Said { mode: Some(mode), has_credentials, unprotected })
+            Some(NodeSecurity { mode: Some(mode), has_credentials, unprotected })
         };
-        let (ready, requires) = (said(Prefer, true, &[]), said(Require, true, &[]));
+        let (ready, requires) = (reported(Prefer, true, &[]), reported(Require, true, &[]));
         let silent = "node 2 does not answer: start it, or unregister it, and try again";
         for (other, next, want) in [
             (ready.clone(), Some(Require), None),
             (
-                said(Prefer, true, &[1]),
+                reported(Prefer, true, &[1]),
                 Some(Require),
                 Some(
                     "the connection from node 2 to node 1 is not protected yet: set milena.peer.security=prefer first, and \
@@ -130,7 +130,7 @@ mod tests {
                 ),
             ),
             (
-                said(Off, false, &[]),
+                reported(Off, false, &[]),
                 Some(Require),
                 Some("node 2 cannot prove who it is: set milena.peer.secret there and restart it"),
             ),

@@ -15,7 +15,7 @@ const TRANSFER: Duration = Duration::from_millis(500);
 
 /// Whether this node leads the group and has heard from a quorum recently.
 pub fn is_followed(raft: &GroupHandle) -> bool {
-    raft.vitals().quorum_acked_ago.is_some_and(|ago| ago <= QUORUM_SILENCE)
+    raft.brief_status().quorum_acked_ago.is_some_and(|ago| ago <= QUORUM_SILENCE)
 }
 
 /// Transfers the leadership to the eligible voter with the longest replicated log.

@@ -9,21 +9,21 @@ use milena_peer::message::{
 use milena_quorum::{GroupHandle, GroupId, GroupStatus, NodeId, ReplicaStatus};
 
 /// Longest wait for the leader's response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's information about a group, or this node's if the leader is unknown or does not answer. A leader that
 /// does not answer is reported as none: learners do not take part in elections, and would otherwise keep naming a
 /// leader that died together with the majority.
 pub async fn of_leader(group: &GroupHandle, peers: Option<&Peers>) -> GroupStatus {
     // An election takes less.
-    let _ = tokio::time::timeout(PATIENCE, group.leader().wait_for(|now| now.leader.is_some())).await;
+    let _ = tokio::time::timeout(TIMEOUT, group.leader().wait_for(|now| now.leader.is_some())).await;
     let own = group.status();
     if let (Some(leader), Some(peers)) = (own.leader.filter(|leader| *leader != group.node_id()), peers)
-        && let Ok(told) = peers.status(leader, StatusRequest { group: group.id().0.into() }, PATIENCE).await
+        && let Ok(reported) = peers.status(leader, StatusRequest { group: group.id().0.into() }, TIMEOUT).await
         // Otherwise the node does not lead any more, or not yet.
-        && told.leader == Some(leader.0)
+        && reported.leader == Some(leader.0)
     {
-        return from_message(group.id(), told);
+        return from_message(group.id(), reported);
     }
     without_others(own, group.node_id())
 }
@@ -40,7 +40,7 @@ pub async fn catch_up(group: &GroupHandle, peers: Option<&Peers>) -> bool {
         (Some(leader), _) if leader == group.node_id() => group.read_index().await.ok(),
         (Some(leader), Some(peers)) => {
             let request = ReadIndexRequest { group: group.id().0.into() };
-            let answer = peers.read_index(leader, request, PATIENCE).await;
+            let answer = peers.read_index(leader, request, TIMEOUT).await;
             match answer.ok().and_then(|answer| answer.outcome) {
                 Some(read_index_response::Outcome::Index(index)) => Some(index),
                 _ => None,

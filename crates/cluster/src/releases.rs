@@ -14,7 +14,7 @@ use milena_server_common::clock;
 use crate::{Members, raft_status};
 
 /// Longest wait for the answer of a node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The release of this process.
 pub fn own() -> Said {
@@ -52,7 +52,7 @@ pub async fn ask_one(members: &Members, node: NodeId) -> Member {
     let (Some(address), Some(peers)) = (members.addresses.get(node), &members.peers) else {
         return Member { id, said: None };
     };
-    let answer = peers.security().hello(&address, HelloRequest::default(), PATIENCE).await.ok();
+    let answer = peers.security().hello(&address, HelloRequest::default(), TIMEOUT).await.ok();
     let said = answer.filter(|answer| answer.node == node.0).map(|answer| Said {
         release: answer.release,
         newest: Level::of_feature(i16::try_from(answer.newest_level).unwrap_or(i16::MAX)),

@@ -20,9 +20,9 @@ const KEPT: usize = 16;
 /// Age at which a client is replaced. Apache Kafka checks a password only on a new connection.
 const MAX_AGE: Duration = Duration::from_secs(60);
 /// Time in which a kept client must get an answer from every broker. A new one asks no broker that hangs.
-const CHECK_PATIENCE: Duration = Duration::from_millis(500);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time after which a page goes on without a broker that takes no connection.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct SessionClient {
     pub client: Client,
@@ -43,12 +43,12 @@ impl ClientPool {
         self.idle.borrow_mut().retain(|it| it.opened.elapsed() < MAX_AGE);
         let kept = self.idle.borrow_mut().extract_if(.., |it| it.session == session.id).next();
         if let Some(kept) = kept
-            && timeout(CHECK_PATIENCE, check(&kept.client)).await.is_ok_and(|it| it.is_ok())
+            && timeout(CHECK_TIMEOUT, check(&kept.client)).await.is_ok_and(|it| it.is_ok())
         {
             return Ok(kept);
         }
         Ok(SessionClient {
-            client: self.connect(options, session, CONNECT_PATIENCE).await?,
+            client: self.connect(options, session, CONNECT_TIMEOUT).await?,
             session: session.id.clone(),
             opened: Instant::now(),
         })

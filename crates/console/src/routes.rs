@@ -14,7 +14,7 @@ use crate::visit::{Site, Visit};
 use crate::{actions, connections, pages, sign_in};
 
 /// Longest time of a request.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(25);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(25);
 
 pub(crate) async fn answer(site: &Site, asked: &PageRequest) -> HttpResponse {
     if let Err(why) = check_origin(site, asked) {
@@ -29,7 +29,7 @@ pub(crate) async fn answer(site: &Site, asked: &PageRequest) -> HttpResponse {
         _ => asked.cookie(&sign_in::cookie_name(asked)).and_then(|id| site.sessions.find(id, Instant::now())),
     };
     let late = "the cluster did not answer in time; an action may still take effect";
-    let answered = tokio::time::timeout(PATIENCE, admit(site, asked, session.as_ref())).await;
+    let answered = tokio::time::timeout(TIMEOUT, admit(site, asked, session.as_ref())).await;
     match (answered.unwrap_or_else(|_| Err(PageError::new(StatusCode::GATEWAY_TIMEOUT, late))), &session) {
         (Ok(response), _) => response,
         // The user is deleted or has another password.

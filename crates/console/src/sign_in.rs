@@ -13,7 +13,7 @@ use crate::sessions::{SignedIn, is_same_token};
 use crate::visit::Site;
 
 /// Longer than the delay with which a broker refuses a password.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Browsers share cookies between the ports of a host, and several brokers may run there.
 pub(crate) fn cookie_name(asked: &PageRequest) -> String {
@@ -78,7 +78,7 @@ async fn log_in(site: &Site, asked: &PageRequest, allows_plain: bool) -> PageRes
     }
     let session =
         SignedIn::new(user, Some(Login::by_any_mechanism(user.to_owned(), password.into(), allows_plain)));
-    match site.clients.connect(&site.options, &session, PATIENCE).await {
+    match site.clients.connect(&site.options, &session, TIMEOUT).await {
         Err(error) if error.status == StatusCode::UNAUTHORIZED => Err(wrong()),
         connected => connected.map(|_| session),
     }

@@ -27,7 +27,7 @@ use crate::visit::Site;
 /// Requests in progress. A broker's HTTP port has more connections, so that probes are answered meanwhile.
 const REQUESTS: usize = 40;
 /// Time without a request after which the thread ends. No request takes as long.
-const IDLE: Duration = routes::PATIENCE.saturating_add(Duration::from_secs(10));
+const IDLE: Duration = routes::TIMEOUT.saturating_add(Duration::from_secs(10));
 
 type PageJob = (PageRequest, oneshot::Sender<HttpResponse>, OwnedSemaphorePermit);
 

@@ -38,7 +38,7 @@ fn condition(is_fenced: bool, in_controlled_shutdown: bool, peer: Option<&PeerHe
 
 #[cfg(test)]
 mod tests {
-    use milena_peer::liveness::{Cause, Saying};
+    use milena_peer::liveness::{Cause, HeartbeatBody};
 
     use super::*;
 
@@ -47,21 +47,21 @@ mod tests {
         use BrokerCondition::{
             DiskFull, DiskStandsStill, Down, ShuttingDown, Starting, Stopped, Unknown, Up,
         };
-        let usual = Saying { wants: Wants::Unfenced, ..Saying::default() };
+        let usual = HeartbeatBody { wants: Wants::Unfenced, ..HeartbeatBody::default() };
         let (full, leaving) =
-            (Saying { disk_full: true, ..usual }, Saying { wants: Wants::Shutdown, ..usual });
+            (HeartbeatBody { disk_full: true, ..usual }, HeartbeatBody { wants: Wants::Shutdown, ..usual });
         let (alive, dead) = (Verdict::Alive, Verdict::Dead(Cause::Refused));
         for (is_fenced, verdict, saying, want) in [
             (false, alive, usual, Up),
             (true, alive, full, DiskFull),
             (true, dead, full, Down),
-            (true, alive, Saying { disk_still_ms: 20_000, ..usual }, DiskStandsStill),
-            (true, alive, Saying::default(), Starting),
+            (true, alive, HeartbeatBody { disk_still_ms: 20_000, ..usual }, DiskStandsStill),
+            (true, alive, HeartbeatBody::default(), Starting),
             (false, alive, leaving, ShuttingDown),
             (true, dead, leaving, Stopped),
             // Without a majority of voters no broker is fenced.
             (false, dead, usual, Down),
-            (true, Verdict::Unknown, Saying::default(), Unknown),
+            (true, Verdict::Unknown, HeartbeatBody::default(), Unknown),
         ] {
             let peer = PeerHealth { verdict, saying, ..PeerHealth::default() };
             assert_eq!(condition(is_fenced, false, Some(&peer)), want, "{peer:?}");

@@ -159,7 +159,7 @@ fn lives(broker: &Broker, peer: &PeerHealth) -> bool {
 mod tests {
     use super::*;
     use milena_metadata::Record;
-    use milena_peer::liveness::Saying;
+    use milena_peer::liveness::HeartbeatBody;
     use milena_wire::Uuid;
 
     const LIMIT: Duration = Duration::from_secs(20);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     fn peer(incarnation: u8, verdict: Verdict, wants: Wants, applied: u64) -> BTreeMap<BrokerId, PeerHealth> {
-        let saying = Saying { broker_epoch: EPOCH.0, applied, wants, ..Saying::default() };
+        let saying = HeartbeatBody { broker_epoch: EPOCH.0, applied, wants, ..HeartbeatBody::default() };
         let incarnation = (incarnation > 0).then_some(Incarnation([incarnation; 16]));
         BTreeMap::from([(OTHER, PeerHealth { incarnation, saying, verdict, ..PeerHealth::default() })])
     }

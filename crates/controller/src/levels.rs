@@ -23,7 +23,7 @@ const FOUNDERS: Duration = Duration::from_secs(1);
 /// Before a founder that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which the controller checks whether to raise the level.
-const LOOK: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Gives a new cluster its id and its level. Every node calls this before it registers, so a late founder has raised the
 /// level by the time it is ready: clients take the refusal of a group protocol as final.
@@ -93,7 +93,7 @@ pub async fn raise_when_due(
             }
             continue;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let after = Duration::from_millis(settings.broker().upgrade_finalize_after_ms().max(0) as u64);
         let after = upgrade::patience(&committed.image(), after);
         let leads = members.groups[0].leader().borrow().is_self;

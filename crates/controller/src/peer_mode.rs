@@ -16,9 +16,9 @@ use milena_server_common::settings::Settings;
 use tracing::{debug, info, warn};
 
 /// Interval at which nodes check whether others can protect connections by now.
-const LOOK: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Checks after which a node that still accepts unprotected connections says so.
-const LOOKS_TO_WARNING: u32 = 6;
+const CHECKS_TO_WARNING: u32 = 6;
 
 /// Follows the committed metadata while it is polled. `configured` is the mode in the node's own settings. `store` may
 /// block: it records for the next start whether protection is required.
@@ -51,7 +51,7 @@ pub async fn follow<E: Display + Send + 'static>(
         }
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK), if now == Mode::Prefer => peers.protect_more().await,
+            () = tokio::time::sleep(CHECK_INTERVAL), if now == Mode::Prefer => peers.protect_more().await,
         }
     }
 }
@@ -66,15 +66,15 @@ pub async fn require_when_possible(
     let Some(peers) = members.peers.clone().filter(|peers| peers.security().has_credentials()) else {
         return;
     };
-    let mut looks = 0_u32;
+    let mut checks = 0_u32;
     loop {
-        tokio::time::sleep(LOOK).await;
-        looks = looks.saturating_add(1);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        checks = checks.saturating_add(1);
         let image = committed.image();
         let is_open = settings.broker().peer_security() == "auto"
             && image.overrides(&Resource::ALL_BROKERS).get(SETTING).is_none()
             && peers.security().mode() >= Mode::Prefer;
-        if is_open && looks == LOOKS_TO_WARNING && peers.security().mode() == Mode::Prefer {
+        if is_open && checks == CHECKS_TO_WARNING && peers.security().mode() == Mode::Prefer {
             warn!(
                 "the port for other nodes stays open to everyone until all nodes recognise each other; set \
                  milena.peer.secret to the same text on every node"

@@ -11,7 +11,7 @@ use tokio::time::{Duration, timeout};
 
 /// Longest wait for a block, including the wait for other requests. An election takes less. After a longer delay, for
 /// example on a full disk of a single broker, an error is better: clients retry, as with Apache Kafka.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// No producer id is available now.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ impl ProducerIds {
 
     /// A producer id that was never used before.
     pub async fn next(&self) -> Result<i64, NoProducerId> {
-        let taken = timeout(PATIENCE, async {
+        let taken = timeout(TIMEOUT, async {
             let mut block = self.block.lock().await;
             if block.is_empty() {
                 let decide = |image: &_| allocate_producer_ids(image, self.broker, self.epoch);

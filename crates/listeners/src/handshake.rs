@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::tls::ListenerTls;
 
 /// Longest time from the acceptance of a connection to the end of the handshake.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// First byte of a client that speaks TLS.
 pub const TLS: u8 = 0x16;
@@ -34,7 +34,7 @@ pub enum HandshakeError {
     #[error("{}", explain(.0))]
     Tls(Error),
     /// The client did not finish in time.
-    #[error("no TLS handshake within {} s", PATIENCE.as_secs())]
+    #[error("no TLS handshake within {} s", TIMEOUT.as_secs())]
     Slow,
     /// The socket failed.
     #[error(transparent)]
@@ -47,7 +47,7 @@ pub async fn open(accepted: Accepted, tls: Option<&ListenerTls>) -> Result<Strea
         None => accepted.open().await?,
         // Boxed, so that the task of an unencrypted connection has no room for a handshake.
         Some(tls) => {
-            timeout(PATIENCE, Box::pin(encrypt(accepted, tls))).await.unwrap_or(Err(HandshakeError::Slow))?
+            timeout(TIMEOUT, Box::pin(encrypt(accepted, tls))).await.unwrap_or(Err(HandshakeError::Slow))?
         }
     };
     stream.set_keepalive()?;

@@ -84,14 +84,14 @@ impl ListenerTls {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let (tls, files, before) = (Arc::clone(&self), files.clone(), seen.clone());
             // The files may be on a network file system that hangs.
-            let looked = tokio::task::spawn_blocking(move || tls.look(&files, before)).await;
+            let looked = tokio::task::spawn_blocking(move || tls.reload_if_changed(&files, before)).await;
             seen = looked.unwrap_or(seen);
         }
     }
 
     /// Reads the files again if they have changed since `before`. Returns their stamps from before the reading, so that a
     /// later change of a half-written file is noticed.
-    fn look(&self, files: &[std::path::PathBuf], before: FileStamps) -> FileStamps {
+    fn reload_if_changed(&self, files: &[std::path::PathBuf], before: FileStamps) -> FileStamps {
         let now = FileStamps::of(files);
         if now != before {
             match self.reload() {
@@ -172,17 +172,17 @@ pub(crate) mod tests {
         std::fs::write(&file, certificate("broker")).unwrap();
         let tls = load(&[("ssl.keystore.location", file.to_str().unwrap())]);
         let first = tls.config();
-        let seen = tls.look(&files, FileStamps::of(&files));
+        let seen = tls.reload_if_changed(&files, FileStamps::of(&files));
         assert!(Arc::ptr_eq(&tls.config(), &first), "nothing has changed");
 
         let renewed = certificate("broker");
         for useless in [&renewed[..renewed.len() / 2], &certificate("another subject"), ""] {
             std::fs::write(&file, useless).unwrap();
-            tls.look(&files, seen.clone());
+            tls.reload_if_changed(&files, seen.clone());
             assert!(Arc::ptr_eq(&tls.config(), &first));
         }
         std::fs::write(&file, renewed).unwrap();
-        tls.look(&files, seen);
+        tls.reload_if_changed(&files, seen);
         assert!(!Arc::ptr_eq(&tls.config(), &first));
     }
 

@@ -60,12 +60,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: SampleRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<SampleResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Balance);
             let request = call.request(request);
-            call.within(patience, client(&call)?.sample(request)).await
+            call.within(max_wait, client(&call)?.sample(request)).await
         })
     }
 
@@ -74,12 +74,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: ReportRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<ReportResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Balance);
             let request = call.request(request);
-            call.within(patience, client(&call)?.report(request)).await
+            call.within(max_wait, client(&call)?.report(request)).await
         })
     }
 }

@@ -22,17 +22,17 @@ impl PeerSecurity {
         &'a self,
         address: &'a str,
         request: HelloRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'a, Result<HelloResponse, String>> {
         Box::pin(async move {
-            let asked = self.say_hello(address, request);
-            tokio::time::timeout(patience, asked)
+            let asked = self.send_hello(address, request);
+            tokio::time::timeout(max_wait, asked)
                 .await
                 .unwrap_or_else(|_| Err("no answer in time".to_owned()))
         })
     }
 
-    async fn say_hello(&self, address: &str, request: HelloRequest) -> Result<HelloResponse, String> {
+    async fn send_hello(&self, address: &str, request: HelloRequest) -> Result<HelloResponse, String> {
         let endpoint =
             Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
         let channel =
@@ -52,12 +52,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: ProposeRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<ProposeResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
             let request = call.request(request);
-            call.within(patience, client(&call)?.propose(request)).await
+            call.within(max_wait, client(&call)?.propose(request)).await
         })
     }
 
@@ -66,12 +66,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: ReadIndexRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<ReadIndexResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
             let request = call.request(request);
-            call.within(patience, client(&call)?.read_index(request)).await
+            call.within(max_wait, client(&call)?.read_index(request)).await
         })
     }
 
@@ -80,12 +80,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: StatusRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<StatusResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
             let request = call.request(request);
-            call.within(patience, client(&call)?.status(request)).await
+            call.within(max_wait, client(&call)?.status(request)).await
         })
     }
 
@@ -94,12 +94,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: ChangeMembersRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<ChangeMembersResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Control);
             let request = call.request(request);
-            call.within(patience, client(&call)?.change_members(request)).await
+            call.within(max_wait, client(&call)?.change_members(request)).await
         })
     }
 }

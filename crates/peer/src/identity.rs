@@ -71,7 +71,7 @@ impl Identity {
         metadata.insert(FROM, self.node.0.into());
         metadata.insert(TO, to.0.into());
         metadata.insert(LEVEL, Level::NEWEST.0.into());
-        say_protocol(metadata);
+        add_protocol(metadata);
         request
     }
 
@@ -92,9 +92,9 @@ impl Identity {
         {
             return Err(Status::permission_denied(format!("this is a connection of node {proven}")));
         }
-        let said = metadata.get(LEVEL).and_then(|said| said.to_str().ok()?.parse().ok());
+        let value = metadata.get(LEVEL).and_then(|value| value.to_str().ok()?.parse().ok());
         let (knows, writes_at) =
-            (said.map_or(Level::FIRST, Level), Level(self.writes_at.load(Ordering::Relaxed)));
+            (value.map_or(Level::FIRST, Level), Level(self.writes_at.load(Ordering::Relaxed)));
         if knows < writes_at {
             let release = writes_at.row().map_or("a later release", |row| row.release);
             return Err(Status::failed_precondition(format!(
@@ -118,17 +118,17 @@ pub(crate) fn is_from_another_node(status: &Status) -> bool {
 }
 
 /// Adds this node's protocol version to a call or a response.
-pub(crate) fn say_protocol(metadata: &mut MetadataMap) {
+pub(crate) fn add_protocol(metadata: &mut MetadataMap) {
     metadata.insert(PROTOCOL_KEY, PROTOCOL.into());
 }
 
 /// Checks that replication with `node` works, given the metadata of its call or response. The error says which releases
 /// do not fit and what to do.
 pub(crate) fn check_protocol(metadata: &MetadataMap, node: NodeId) -> Result<(), String> {
-    let said = metadata.get(PROTOCOL_KEY).and_then(|said| said.to_str().ok()?.parse().ok()).unwrap_or(1);
-    match said {
+    let value = metadata.get(PROTOCOL_KEY).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1);
+    match value {
         ..OLDEST => Err(format!(
-            "node {node} is of an earlier release (protocol {said}, this one needs {OLDEST}): replicas are not copied \
+            "node {node} is of an earlier release (protocol {value}, this one needs {OLDEST}): replicas are not copied \
              between the two; stop node {node} and start it with this release, or stop all nodes and upgrade them \
              together"
         )),
@@ -155,7 +155,7 @@ mod tests {
             "{refusal}"
         );
         assert!(refusal.contains("start it with this release"), "{refusal}");
-        say_protocol(&mut metadata);
+        add_protocol(&mut metadata);
         assert_eq!(check_protocol(&metadata, NodeId(7)), Ok(()));
         metadata.insert(PROTOCOL_KEY, (PROTOCOL + 1).into());
         assert_eq!(check_protocol(&metadata, NodeId(7)), Ok(()), "a later one judges for itself");

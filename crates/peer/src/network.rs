@@ -179,14 +179,14 @@ impl Call {
         self.within(self.shared.config.call_timeout, call).await
     }
 
-    /// Result of a call that may take as long as `patience`.
+    /// Result of a call that may take as long as `max_wait`.
     pub(crate) async fn within<T>(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Unreachable> {
         let late = || Err(Status::deadline_exceeded("no answer in time"));
-        let result = tokio::time::timeout(patience, call).await;
+        let result = tokio::time::timeout(max_wait, call).await;
         self.outcome(result.unwrap_or_else(|_| late()))
     }
 }

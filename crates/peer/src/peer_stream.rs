@@ -47,9 +47,9 @@ impl PeerStream {
         Self { stream, caller: Caller(node), _counted: None, _ending: ending }
     }
 
-    /// Ends the connection if sent data is not acknowledged within `patience`.
-    pub(crate) fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        self.stream.set_patience(patience)
+    /// Ends the connection if sent data is not acknowledged within `max_wait`.
+    pub(crate) fn set_user_timeout(&self, max_wait: Duration) -> io::Result<()> {
+        self.stream.set_patience(max_wait)
     }
 }
 

@@ -22,7 +22,7 @@ use tonic::codegen::http::Uri;
 const BULK: u8 = b'B';
 
 /// Longest wait for the first byte of a connection.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest attempt to connect; the endpoint may have a shorter limit.
 const CONNECT: Duration = Duration::from_secs(20);
@@ -84,5 +84,5 @@ impl Service<Uri> for Connector {
 
 /// Whether an accepted connection is for bulk data; removes the byte that marks it.
 pub(crate) async fn is_bulk(accepted: &mut Accepted) -> io::Result<bool> {
-    accepted.begins_with(BULK, PATIENCE).await
+    accepted.begins_with(BULK, TIMEOUT).await
 }

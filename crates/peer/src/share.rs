@@ -87,14 +87,14 @@ impl Peers {
         &self,
         to: NodeId,
         request: StoreRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<StoreResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Shares);
             let request = call.request(request);
             // The answer has the state of each share partition that is taken over.
             let mut client = ShareStateClient::new(call.channel()?).max_decoding_message_size(usize::MAX);
-            call.within(patience, client.store(request)).await
+            call.within(max_wait, client.store(request)).await
         })
     }
 
@@ -103,12 +103,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: InspectRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<InspectResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Shares);
             let request = call.request(request);
-            call.within(patience, client(&call)?.inspect(request)).await
+            call.within(max_wait, client(&call)?.inspect(request)).await
         })
     }
 
@@ -117,12 +117,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: AppendDeadLettersRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<AppendDeadLettersResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Shares);
             let request = call.request(request);
-            call.within(patience, client(&call)?.append_dead_letters(request)).await
+            call.within(max_wait, client(&call)?.append_dead_letters(request)).await
         })
     }
 }

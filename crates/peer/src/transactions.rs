@@ -75,12 +75,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: WriteMarkersRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<WriteMarkersResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Transactions);
             let request = call.request(request);
-            call.within(patience, client(&call)?.write_markers(request)).await
+            call.within(max_wait, client(&call)?.write_markers(request)).await
         })
     }
 
@@ -90,12 +90,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: EnlistRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<EnlistResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Transactions);
             let request = call.request(request);
-            call.within(patience, client(&call)?.enlist(request)).await
+            call.within(max_wait, client(&call)?.enlist(request)).await
         })
     }
 }

@@ -41,7 +41,7 @@ pub(crate) trait Disk: Send + Sync + 'static {
 
 /// Runs `work`, which may take long, on a thread that sends no heartbeats. On a disk without threads it runs in place,
 /// because the order of threads is not deterministic.
-pub(crate) async fn apart<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {

@@ -11,8 +11,8 @@ use crate::id::{GroupId, NodeId};
 use crate::inbound::Inbound;
 use crate::machine::Unreadable;
 use crate::reads::Reads;
-use crate::state::Keeper;
-use crate::status::{GroupStatus, LeaderInfo, ReplicaStatus, Vitals};
+use crate::state::StateWriter;
+use crate::status::{BriefStatus, GroupStatus, LeaderInfo, ReplicaStatus};
 use crate::types::{LogId, Raft, Types};
 use crate::wal::Wal;
 use futures_util::FutureExt;
@@ -42,13 +42,13 @@ pub(crate) struct Inner {
     pub node: NodeId,
     pub raft: Raft,
     pub wal: Arc<Wal>,
-    pub keeper: Arc<Keeper>,
+    pub state_writer: Arc<StateWriter>,
     pub leader: watch::Receiver<LeaderInfo>,
     pub applied: watch::Receiver<Option<LogId>>,
     pub reads: Reads,
     pub inbound: Inbound,
     pub tasks: Mutex<Vec<AbortHandle>>,
-    pub room: Arc<Semaphore>,
+    pub queue_permits: Arc<Semaphore>,
     /// What the state machine could not read, which stopped the group.
     pub unreadable: Arc<OnceLock<Unreadable>>,
     /// Why a disk failure stopped the group, once determined.
@@ -126,8 +126,14 @@ impl GroupHandle {
         }
     }
 
+    /// The name of release 0.5.0.
+    #[doc(hidden)]
+    pub fn vitals(&self) -> BriefStatus {
+        self.brief_status()
+    }
+
     /// The part of the group's status that heartbeats between brokers carry.
-    pub fn vitals(&self) -> Vitals {
+    pub fn brief_status(&self) -> BriefStatus {
         let leader = *self.inner.leader.borrow();
         let metrics = self.inner.raft.data_metrics();
         let now = metrics.borrow_watched();
@@ -138,7 +144,7 @@ impl GroupHandle {
             _ if self.is_only_voter() => Some(Duration::ZERO),
             acked => acked.as_ref().map(|acked| acked.elapsed()),
         };
-        Vitals { leader, last_log, quorum_acked_ago }
+        BriefStatus { leader, last_log, quorum_acked_ago }
     }
 
     /// Allocates nothing, unlike openraft's `voter_ids`: a coordinator asks for every heartbeat.
@@ -209,8 +215,8 @@ impl GroupHandle {
         Box::pin(async move {
             tokio::select! {
                 () = ended(&self.inner.raft) => {}
-                // The core only notices the keeper's end with the next entry, which may take long.
-                () = self.inner.keeper.ended() => {}
+                // The core only notices the state writer's end with the next entry, which may take long.
+                () = self.inner.state_writer.ended() => {}
             }
             self.end()
         })
@@ -229,17 +235,17 @@ impl GroupHandle {
             for task in inner.tasks.lock().unwrap().drain(..) {
                 task.abort();
             }
-            if let Err(error) = inner.keeper.stop().await {
+            if let Err(error) = inner.state_writer.stop().await {
                 tracing::warn!(group = %inner.group, %error, "applied state not flushed at shutdown");
             }
         })
     }
 
     /// Waits until `bytes` more may be in progress. A command above the whole limit is admitted alone.
-    async fn room_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
+    async fn permit_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let permits = (bytes / 1024 + 1).min(PROPOSED_KIB) as u32;
-        let room = self.inner.room.clone().acquire_many_owned(permits).await;
-        room.map_err(|_| ProposeError::Stopped { reason: shutdown() })
+        let permit = self.inner.queue_permits.clone().acquire_many_owned(permits).await;
+        permit.map_err(|_| ProposeError::Stopped { reason: shutdown() })
     }
 
     /// The reason reported for a group that has stopped.
@@ -272,7 +278,7 @@ impl GroupHandle {
 
     fn disk_failure(&self) -> Option<String> {
         // The log comes first: a disk that fails one of them soon fails the other.
-        let found = self.inner.wal.failure().or_else(|| self.inner.keeper.failure())?;
+        let found = self.inner.wal.failure().or_else(|| self.inner.state_writer.failure())?;
         Some(self.inner.failure.get_or_init(|| found).clone())
     }
 }

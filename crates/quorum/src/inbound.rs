@@ -2,7 +2,7 @@
 
 use crate::answered::unless_ended;
 use crate::convert::{entry_from, log_id_from, log_id_to, malformed, meta_from, vote_from, vote_to};
-use crate::disk::{Disk, apart};
+use crate::disk::{Disk, run_blocking};
 use crate::group::shutdown;
 use crate::id::{GroupId, NodeId};
 use crate::message::{self, snapshot_chunk, transfer_leader_response};
@@ -168,7 +168,7 @@ impl Inbound {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> Result<T, Refused> {
-        let done = apart(&*self.shared.disk, work).await;
+        let done = run_blocking(&*self.shared.disk, work).await;
         done.map_err(|error| Refused::Stopped(error.to_string()))?.map_err(not_taken)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) async fn follow(
     raft: Raft,
     candidacy: Candidacy,
     mut applied: watch::Receiver<Option<LogId>>,
-    told: watch::Sender<LeaderInfo>,
+    sender: watch::Sender<LeaderInfo>,
 ) {
     let mut metrics = raft.server_metrics();
     let mut beats = interval(every);
@@ -55,14 +55,14 @@ pub(crate) async fn follow(
         }
         let ready = |applied: &Option<LogId>| applied.is_some_and(|at| at.committed_leader_id().term >= term);
         if leads && !ready(&applied.borrow()) {
-            announce(group, &told, LeaderInfo { leader, term, is_self: false });
+            announce(group, &sender, LeaderInfo { leader, term, is_self: false }, alone);
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() { break },
                 waited = applied.wait_for(ready) => if waited.is_err() { break },
             }
             continue;
         }
-        announce(group, &told, LeaderInfo { leader, term, is_self: leads });
+        announce(group, &sender, LeaderInfo { leader, term, is_self: leads }, alone);
         // The loop below sends the heartbeats of this leader.
         raft.runtime_config().heartbeat(!leads);
         let going_on = tokio::select! {
@@ -73,12 +73,15 @@ pub(crate) async fn follow(
             break;
         }
     }
-    told.send_modify(|info| *info = LeaderInfo { leader: None, term: info.term, is_self: false });
+    sender.send_modify(|info| *info = LeaderInfo { leader: None, term: info.term, is_self: false });
 }
 
-fn announce(group: GroupId, told: &watch::Sender<LeaderInfo>, info: LeaderInfo) {
-    let changed = told.send_if_modified(|told| std::mem::replace(told, info) != info);
-    if changed {
+fn announce(group: GroupId, sender: &watch::Sender<LeaderInfo>, info: LeaderInfo, is_alone: bool) {
+    let changed = sender.send_if_modified(|current| std::mem::replace(current, info) != info);
+    // A node without other members always leads, so operators learn nothing from this line.
+    if changed && is_alone {
+        tracing::debug!(%group, term = info.term, is_self = info.is_self, "group leader");
+    } else if changed {
         tracing::info!(%group, leader = ?info.leader, term = info.term, is_self = info.is_self, "group leader");
     }
 }

@@ -19,7 +19,7 @@ mod fault_tests;
 mod group;
 mod id;
 mod inbound;
-mod inheritance;
+mod joint_consensus;
 mod leadership;
 mod log_store;
 mod machine;
@@ -55,7 +55,10 @@ pub use machine::{StateMachine, Unreadable};
 pub use milena_state::Changes;
 pub use network::{Network, Unreachable};
 pub use node::Node;
-pub use status::{GroupStatus, LeaderInfo, ReplicaStatus, Vitals};
+/// The name of release 0.5.0.
+#[doc(hidden)]
+pub use status::BriefStatus as Vitals;
+pub use status::{BriefStatus, GroupStatus, LeaderInfo, ReplicaStatus};
 pub use wal::{Damage, Recovery};
 
 /// Longest command that can be proposed, in bytes. Longer ones are refused with [`ProposeError::TooLarge`]; split them.

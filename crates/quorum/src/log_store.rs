@@ -176,13 +176,13 @@ impl RaftLogStorage<Types> for LogStore {
         membership.inspect(|entry| self.candidacy.appended_membership(entry.index));
         let bytes: usize = entries.iter().map(|entry| entry.payload.len() + 64).sum();
         let permits = (bytes / 1024 + 1).min(QUEUED_KIB) as u32;
-        let room = self.queue.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?;
+        let permit = self.queue.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?;
         if is_on(Bug::AckEntryBeforeSync) {
             callback.io_completed(Ok(()));
-            return self.wal.append(self.group, entries, Box::new(move |_| drop(room)));
+            return self.wal.append(self.group, entries, Box::new(move |_| drop(permit)));
         }
         let done = Box::new(move |result| {
-            drop(room);
+            drop(permit);
             callback.io_completed(result);
         });
         self.wal.append(self.group, entries, done)

@@ -1,7 +1,7 @@
 //! Decides when to write a snapshot of a group and how much of its log to purge.
 
 use crate::id::GroupId;
-use crate::state::Keeper;
+use crate::state::StateWriter;
 use crate::types::Raft;
 use crate::wal::Wal;
 use std::sync::Arc;
@@ -17,16 +17,23 @@ pub(crate) struct Rules {
 }
 
 /// Writes snapshots and purges the log of a group until it stops.
-pub(crate) async fn maintain(group: GroupId, raft: Raft, wal: Arc<Wal>, keeper: Arc<Keeper>, rules: Rules) {
-    let mut snapshot_due = keeper.snapshot_due();
+pub(crate) async fn maintain(
+    group: GroupId,
+    raft: Raft,
+    wal: Arc<Wal>,
+    state_writer: Arc<StateWriter>,
+    rules: Rules,
+) {
+    let mut snapshot_due = state_writer.snapshot_due();
     let mut segments = wal.segment_watch();
-    // The core learns of a snapshot slightly later than the keeper, and before that it would neither purge below the
+    // The core learns of a snapshot slightly later than the state writer, and before that it would neither purge below the
     // new snapshot nor begin another.
     let mut snapshots = raft.watch_snapshot_progress();
     let mut purged_for = None;
     loop {
         let due = *snapshot_due.borrow_and_update();
-        let crowded = wal.segments_held(group.0) > rules.max_segments.saturating_mul(keeper.scale() as u32);
+        let crowded =
+            wal.segments_held(group.0) > rules.max_segments.saturating_mul(state_writer.scale() as u32);
         let snapshot_at = snapshots.get().map(|at| at.index());
         let keep = if crowded { 0 } else { rules.keep_entries };
         let purge_to = snapshot_at.and_then(|at| at.checked_sub(keep));

@@ -4,12 +4,12 @@ use crate::answered::{ended, unless_ended};
 use crate::candidacy::Candidacy;
 use crate::config::NodeConfig;
 use crate::convert::{log_id_from, log_id_of, stored_membership_from};
-use crate::disk::{Disk, RealDisk, apart};
+use crate::disk::{Disk, RealDisk, run_blocking};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Inner, PROPOSED_KIB, Proposer};
 use crate::id::{GroupId, NodeId};
 use crate::inbound::Inbound;
-use crate::inheritance;
+use crate::joint_consensus;
 use crate::leadership::{follow, is_alone};
 use crate::log_store::{LogStore, QUEUED_KIB};
 use crate::machine::{AnyMachine, StateMachine, Unreadable};
@@ -18,8 +18,8 @@ use crate::message;
 use crate::outbound::Outbound;
 use crate::reads::Reads;
 use crate::state::{
-    Amount, Applier, GroupTree, Keeper, KeeperSetup, KeptTree, LaterSnapshot, RestoreError, SnapshotFile,
-    StateStore, restore,
+    Amount, Applier, GroupTree, LaterSnapshot, RecoverableTree, RestoreError, SnapshotFile, StateStore,
+    StateWriter, StateWriterSetup, restore,
 };
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
@@ -51,7 +51,7 @@ struct NodeInner {
     groups: Mutex<Vec<GroupHandle>>,
     recovery: Recovery,
     #[cfg(any(test, feature = "simulation"))]
-    keepers: Mutex<Vec<Arc<Keeper>>>,
+    state_writers: Mutex<Vec<Arc<StateWriter>>>,
 }
 
 impl Node {
@@ -66,7 +66,7 @@ impl Node {
     pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: NodeConfig) -> Result<Node, OpenError> {
         config.check()?;
         let on = Arc::clone(&disk);
-        let opened = apart(&*on, move || NodeInner::open(disk, config)).await;
+        let opened = run_blocking(&*on, move || NodeInner::open(disk, config)).await;
         match opened {
             Ok(inner) => Ok(Node { inner: Arc::new(inner?) }),
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),
@@ -132,7 +132,7 @@ impl Node {
     /// Does the work of the keepers of the applied state, on a disk without threads.
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn pump_state(&self) {
-        self.inner.keepers.lock().unwrap().iter().for_each(|keeper| keeper.pump());
+        self.inner.state_writers.lock().unwrap().iter().for_each(|state_writer| state_writer.pump());
     }
 
     /// Stops all groups and stores and flushes everything.
@@ -175,7 +175,7 @@ impl NodeInner {
             groups: Mutex::default(),
             recovery,
             #[cfg(any(test, feature = "simulation"))]
-            keepers: Mutex::default(),
+            state_writers: Mutex::default(),
         })
     }
 
@@ -194,7 +194,8 @@ impl NodeInner {
             let (last, membership) = position_of(&applied).map_err(|error| failed(error.to_string()))?;
             let pairs = tree.pairs().map_err(|error| failed(error.to_string()))?;
             let restored =
-                apart(&*self.disk, move || restore(&mut *machine, pairs, last).map(|()| machine)).await;
+                run_blocking(&*self.disk, move || restore(&mut *machine, pairs, last).map(|()| machine))
+                    .await;
             // The state of a later release is not damaged.
             if !matches!(restored, Ok(Ok(_) | Err(RestoreError::Unreadable(_)))) {
                 self.state.mark_unreadable();
@@ -205,32 +206,32 @@ impl NodeInner {
                 Ok(Err(RestoreError::Io(error))) => return Err(failed(error.to_string())),
                 Err(panic) => std::panic::resume_unwind(panic.into_panic()),
             };
-            let keeper = Keeper::spawn(KeeperSetup {
+            let state_writer = StateWriter::spawn(StateWriterSetup {
                 group,
                 disk: self.disk.clone(),
                 dir: self.raft_dir.clone(),
-                tree: KeptTree::new(tree, self.disk.clone(), applied),
+                tree: RecoverableTree::new(tree, self.disk.clone(), applied),
                 snapshot,
                 snapshot_after: Amount {
                     bytes: self.config.snapshot_bytes,
                     entries: self.config.snapshot_entries,
                 },
             });
-            let keeper = Arc::new(keeper.map_err(|error| failed(error.to_string()))?);
+            let state_writer = Arc::new(state_writer.map_err(|error| failed(error.to_string()))?);
             #[cfg(any(test, feature = "simulation"))]
-            self.keepers.lock().unwrap().push(keeper.clone());
-            self.keep_a_snapshot(group, &keeper, last, in_snapshot)
+            self.state_writers.lock().unwrap().push(state_writer.clone());
+            self.keep_a_snapshot(group, &state_writer, last, in_snapshot)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
-            let (told, applied) = watch::channel(None);
+            let (sender, applied) = watch::channel(None);
             let unreadable: Arc<OnceLock<Unreadable>> = Arc::default();
             let applier = Applier::new(
                 machine,
                 self.disk.clone(),
-                keeper.clone(),
+                state_writer.clone(),
                 last,
                 membership,
-                told,
+                sender,
                 Arc::clone(&unreadable),
             );
             let candidacy = Candidacy::new();
@@ -250,7 +251,7 @@ impl NodeInner {
                 None => failed(error.to_string()),
             })?;
             self.inbound.add(group, raft.clone());
-            let handle = self.handle(group, raft.clone(), keeper, applied, candidacy, unreadable);
+            let handle = self.handle(group, raft.clone(), state_writer, applied, candidacy, unreadable);
             if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
                 // The caller has no handle to stop the group that has already started.
                 handle.shutdown().await;
@@ -276,20 +277,21 @@ impl NodeInner {
         &self,
         group: GroupId,
         raft: Raft,
-        keeper: Arc<Keeper>,
+        state_writer: Arc<StateWriter>,
         applied: watch::Receiver<Option<LogId>>,
         candidacy: Candidacy,
         unreadable: Arc<OnceLock<Unreadable>>,
     ) -> GroupHandle {
-        let (told, leader) = watch::channel(LeaderInfo::default());
+        let (sender, leader) = watch::channel(LeaderInfo::default());
         let max_segments = (self.config.snapshot_bytes / self.config.segment_bytes) as u32 + 2;
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
         let me = self.config.node_id;
         let every = Duration::from_millis(self.config.timers.heartbeat_ms);
-        let follower = follow(group, me, every, raft.clone(), candidacy, applied.clone(), told);
+        let follower = follow(group, me, every, raft.clone(), candidacy, applied.clone(), sender);
         let follower = tokio::spawn(follower);
-        let maintainer = tokio::spawn(maintain(group, raft.clone(), self.wal.clone(), keeper.clone(), rules));
-        let heir = tokio::spawn(inheritance::finish(group, raft.clone()));
+        let maintainer =
+            tokio::spawn(maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules));
+        let finishing = tokio::spawn(joint_consensus::finish(group, raft.clone()));
         let (core, inbound) = (raft.clone(), self.inbound.clone());
         // openraft logs an error for every message that it can no longer handle.
         let closer = tokio::spawn(async move {
@@ -302,17 +304,17 @@ impl NodeInner {
             reads: Reads::spawn(raft.clone(), applied.clone()),
             raft,
             wal: self.wal.clone(),
-            keeper,
+            state_writer,
             leader,
             applied,
             inbound: self.inbound.clone(),
             tasks: Mutex::new(vec![
                 follower.abort_handle(),
                 maintainer.abort_handle(),
-                heir.abort_handle(),
+                finishing.abort_handle(),
                 closer.abort_handle(),
             ]),
-            room: Arc::new(Semaphore::new(PROPOSED_KIB)),
+            queue_permits: Arc::new(Semaphore::new(PROPOSED_KIB)),
             unreadable,
             failure: OnceLock::new(),
             is_shut_down: AtomicBool::new(false),
@@ -381,7 +383,7 @@ impl NodeInner {
     async fn keep_a_snapshot(
         &self,
         group: GroupId,
-        keeper: &Keeper,
+        state_writer: &StateWriter,
         applied: Option<LogId>,
         in_snapshot: Option<LogId>,
     ) -> std::io::Result<()> {
@@ -389,7 +391,7 @@ impl NodeInner {
         let is_ahead = applied > log.last.map(log_id_of);
         let is_purged = log.purged.map(log_id_of) > in_snapshot;
         if applied > in_snapshot && (is_ahead || is_purged) {
-            keeper.snapshot()?.await.map_err(std::io::Error::other)??;
+            state_writer.snapshot()?.await.map_err(std::io::Error::other)??;
         }
         Ok(())
     }

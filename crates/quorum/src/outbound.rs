@@ -2,7 +2,7 @@
 
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
-use crate::disk::{Disk, apart};
+use crate::disk::{Disk, run_blocking};
 use crate::id::{GroupId, NodeId};
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
 use crate::network::{Network, Unreachable};
@@ -213,7 +213,7 @@ impl RaftNetworkV2<Types> for Client {
         let disk = self.disk.clone();
         let data = stream::unfold((snapshot.snapshot, 0, disk), |(file, position, disk)| async move {
             let reading = file.clone();
-            let bytes = apart(&*disk, move || reading.read(position, SNAPSHOT_CHUNK)).await.ok()?;
+            let bytes = run_blocking(&*disk, move || reading.read(position, SNAPSHOT_CHUNK)).await.ok()?;
             // The stream of an unreadable file ends early; the receiver refuses a snapshot that is too short.
             let bytes = bytes.inspect_err(
                 |error| tracing::error!(snapshot = %file.path.display(), %error, "snapshot cannot be read"),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// Longest time for the answer to an append: longer than a flush on a disk that still works.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Since when a stream of appends waits for an answer. Clones share the time.
 #[derive(Clone, Default)]
@@ -35,12 +35,12 @@ impl Overdue {
         stream::unfold(Some((self, answers)), move |watched| async move {
             let (overdue, mut answers) = watched?;
             loop {
-                if let Ok(answer) = timeout(PATIENCE, answers.next()).await {
+                if let Ok(answer) = timeout(TIMEOUT, answers.next()).await {
                     *overdue.since.lock().unwrap() = None;
                     return Some((answer?, Some((overdue, answers))));
                 }
-                if overdue.since.lock().unwrap().is_some_and(|since| since.elapsed() >= PATIENCE) {
-                    let reason = format!("no answer to an append for {} s", PATIENCE.as_secs());
+                if overdue.since.lock().unwrap().is_some_and(|since| since.elapsed() >= TIMEOUT) {
+                    let reason = format!("no answer to an append for {} s", TIMEOUT.as_secs());
                     tracing::warn!(%node, reason, "member of a Raft group does not answer appends");
                     return Some((Err(Unreachable { node, reason }), None));
                 }
@@ -60,11 +60,11 @@ mod tests {
         let mut watched = overdue.clone().watch(NodeId(2), answers).boxed();
         overdue.asked();
         assert_eq!(watched.next().await, Some(Ok(1)));
-        assert!(timeout(PATIENCE * 5, watched.next()).await.is_err(), "nothing was asked");
+        assert!(timeout(TIMEOUT * 5, watched.next()).await.is_err(), "nothing was asked");
         overdue.asked();
         let began = Instant::now();
         assert!(matches!(watched.next().await, Some(Err(Unreachable { node: NodeId(2), .. }))));
-        assert!((PATIENCE..=PATIENCE * 2).contains(&began.elapsed()));
+        assert!((TIMEOUT..=TIMEOUT * 2).contains(&began.elapsed()));
         assert_eq!(watched.next().await, None);
     }
 }

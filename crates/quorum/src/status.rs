@@ -54,7 +54,7 @@ pub struct ReplicaStatus {
 
 /// The frequently changing part of the status, cheap to read because it has no details of the members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Vitals {
+pub struct BriefStatus {
     /// The leader.
     pub leader: LeaderInfo,
     /// Term and index of the last entry in this node's log.

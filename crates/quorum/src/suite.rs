@@ -5,7 +5,7 @@ use crate::disk::RealDisk;
 use crate::id::{GroupId, NodeId};
 use crate::log_store::{LogStore, QUEUED_KIB};
 use crate::machine::{StateMachine, Unreadable};
-use crate::state::{Amount, Applier, Keeper, KeeperSetup, KeptTree, StateStore};
+use crate::state::{Amount, Applier, RecoverableTree, StateStore, StateWriter, StateWriterSetup};
 use crate::types::Types;
 use crate::wal::Wal;
 use bytes::Bytes;
@@ -45,22 +45,30 @@ impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
         let (state, _) =
             StateStore::open(disk.clone(), &dir.path().join("state"), wal.identity(), 1 << 20).unwrap();
         let (tree, applied) = state.group(group).unwrap();
-        let keeper = Keeper::spawn(KeeperSetup {
+        let state_writer = StateWriter::spawn(StateWriterSetup {
             group,
             disk: disk.clone(),
             dir: dir.path().to_owned(),
-            tree: KeptTree::new(tree, disk.clone(), applied),
+            tree: RecoverableTree::new(tree, disk.clone(), applied),
             snapshot: None,
             snapshot_after: Amount { bytes: u64::MAX, entries: u64::MAX },
         });
         let queue = Arc::new(Semaphore::new(QUEUED_KIB));
         let log = LogStore::new(Arc::new(wal), group, queue, NodeId(1), Candidacy::new());
-        let (told, _) = watch::channel(None);
-        let keeper = Arc::new(keeper.unwrap());
+        let (sender, _) = watch::channel(None);
+        let state_writer = Arc::new(state_writer.unwrap());
         Ok((
             dir,
             log,
-            Applier::new(Box::new(Nothing), disk, keeper, None, Default::default(), told, Arc::default()),
+            Applier::new(
+                Box::new(Nothing),
+                disk,
+                state_writer,
+                None,
+                Default::default(),
+                sender,
+                Arc::default(),
+            ),
         ))
     }
 }

@@ -190,14 +190,14 @@ impl LostDirs {
     /// leads partitions that it cannot serve.
     async fn report(&self, lost: &BTreeSet<(Uuid, i32)>) -> Result<(), String> {
         let config = self.settings.broker().clone();
-        let patience = Duration::from_millis(config.log_dir_failure_timeout_ms().max(1) as u64);
+        let max_wait = Duration::from_millis(config.log_dir_failure_timeout_ms().max(1) as u64);
         let (began, id, epoch) = (Instant::now(), self.broker, self.epoch);
         let refused = |refusal: Refusal| {
             format!("the controller refused the report of a failed data directory: {refusal}")
         };
         loop {
             let change = self.controller.change(|image| directories::lose(image, &config, id, epoch, lost));
-            match timeout_at(began + patience, change).await {
+            match timeout_at(began + max_wait, change).await {
                 Ok(Ok(changed)) => {
                     let elapsed_ms = began.elapsed().as_millis() as u64;
                     info!(
@@ -216,7 +216,7 @@ impl LostDirs {
                     return Err(format!(
                         "a data directory has failed, and the controller could not be told within {} ms \
                          (log.dir.failure.timeout.ms)",
-                        patience.as_millis()
+                        max_wait.as_millis()
                     ));
                 }
             }

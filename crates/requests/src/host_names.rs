@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Longest wait for the addresses of a name.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses that a host has now. It may be an address itself.
 pub(crate) async fn addresses_of(host: &str) -> Vec<IpAddr> {
-    match timeout(LOOKUP_PATIENCE, tokio::net::lookup_host((host, 0))).await {
+    match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host, 0))).await {
         Ok(Ok(addresses)) => addresses.map(|it| it.ip().to_canonical()).collect(),
         _ => Vec::new(),
     }

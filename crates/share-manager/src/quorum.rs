@@ -25,7 +25,7 @@ const COORDINATOR_FIRST: Duration = Duration::from_secs(1);
 /// Interval at which the leader compares the members with those of `coordination`.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for one step. A new learner that is down never catches up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Most states that one command removes.
 const REMOVED_AT_ONCE: usize = 200;
 
@@ -69,7 +69,7 @@ impl ShareQuorumTask {
                     self.note(&milena_group::Command::share_quorum_formed()).await;
                 }
                 ShareQuorum::Forming(founders) if coordinates || since.elapsed() > COORDINATOR_FIRST => {
-                    let _ = timeout(PATIENCE, self.found(founders.into_iter().map(NodeId).collect())).await;
+                    let _ = timeout(TIMEOUT, self.found(founders.into_iter().map(NodeId).collect())).await;
                 }
                 ShareQuorum::Needed | ShareQuorum::Forming(_) => {}
             }
@@ -78,7 +78,7 @@ impl ShareQuorumTask {
     }
 
     async fn note(&self, command: &milena_group::Command) {
-        let _ = timeout(PATIENCE, self.coordination.propose(command.encode().into())).await;
+        let _ = timeout(TIMEOUT, self.coordination.propose(command.encode().into())).await;
     }
 
     /// A founder that returns with an empty disk passes this stage while it reads the log, so it catches up first.
@@ -107,7 +107,7 @@ impl ShareQuorumTask {
                 if let Some(change) = next_change(&wanted, &raft.status()).filter(|_| wanted.leader.is_some())
                 {
                     let changing = members::change(raft, &self.members.addresses, Some(change.clone()));
-                    let outcome = timeout(PATIENCE, changing).await;
+                    let outcome = timeout(TIMEOUT, changing).await;
                     debug!(group = %raft.id(), ?change, ?outcome, "members follow those of `coordination`");
                     sleep(FORMING_INTERVAL).await;
                     continue;

@@ -24,7 +24,7 @@ use super::Shares;
 /// Longest wait for the in-sync replicas of a dead letter queue.
 const REPLICATION: Duration = Duration::from_secs(10);
 /// Longest wait for an answer that needs no replication.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves other brokers. Their requests arrive on the control runtime, where nothing may take long.
 pub struct PartitionService {
@@ -61,7 +61,7 @@ impl Shares {
             let partitions = led.iter().map(|(topic_id, index)| named(*topic_id, *index)).collect();
             let request = InspectRequest { group: group.to_owned(), partitions };
             let response = match self.store.peers.as_ref().filter(|_| leader != self.store.raft.node_id()) {
-                Some(peers) => peers.inspect_shares(leader, request, PATIENCE).await.unwrap_or_default(),
+                Some(peers) => peers.inspect_shares(leader, request, TIMEOUT).await.unwrap_or_default(),
                 None => self.inspect_here(&request),
             };
             led.into_iter().zip(response.partitions).collect::<Vec<_>>()
@@ -77,7 +77,7 @@ impl Shares {
         let Some(peers) = self.store.peers.as_ref().filter(|_| leader != self.store.raft.node_id()) else {
             return self.append_here(request).await;
         };
-        let response = peers.append_dead_letters(leader, request, REPLICATION + PATIENCE).await;
+        let response = peers.append_dead_letters(leader, request, REPLICATION + TIMEOUT).await;
         let code = response.ok().and_then(|it| ErrorCode::from_code(it.code.try_into().ok()?));
         code.unwrap_or(ErrorCode::NetworkException)
     }

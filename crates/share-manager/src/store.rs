@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::machine::StoredShares;
 
 /// Longest wait for one command, or for a read. Commands may be repeated.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The Raft group `share`, which stores the state of share partitions.
 #[derive(Clone)]
@@ -35,14 +35,13 @@ impl ShareStore {
     pub(crate) async fn propose(&self, command: &Command) -> Option<Answer> {
         let mut changes = self.raft.leader();
         let leader =
-            timeout(PATIENCE, changes.wait_for(|now| now.leader.is_some())).await.ok()?.ok()?.leader?;
+            timeout(TIMEOUT, changes.wait_for(|now| now.leader.is_some())).await.ok()?.ok()?.leader?;
         let command = Bytes::from(command.encode_to_vec());
         let proposing = async {
             if leader == self.raft.node_id() {
                 return self.propose_here(command).await;
             }
-            let response =
-                self.peers.as_ref()?.store_shares(leader, StoreRequest { command }, PATIENCE).await;
+            let response = self.peers.as_ref()?.store_shares(leader, StoreRequest { command }, TIMEOUT).await;
             Answer::decode(response.ok()?.answer?).ok()
         };
         tokio::select! {
@@ -58,11 +57,11 @@ impl ShareStore {
             let _ = self.raft.leader().wait_for(|now| now.leader.is_some()).await;
             raft_status::catch_up(&self.raft, self.peers.as_ref()).await
         };
-        timeout(PATIENCE, caught_up).await.ok()?.then(|| self.states.read().unwrap())
+        timeout(TIMEOUT, caught_up).await.ok()?.then(|| self.states.read().unwrap())
     }
 
     async fn propose_here(&self, command: Bytes) -> Option<Answer> {
-        Some(timeout(PATIENCE, self.raft.propose(command)).await.ok()?.ok()?.answer)
+        Some(timeout(TIMEOUT, self.raft.propose(command)).await.ok()?.ok()?.answer)
     }
 }
 

@@ -71,8 +71,8 @@ pub(crate) async fn hand_over(member: &Member) {
 
 /// Gives a new cluster its id and registers this controller. Retries while there is no quorum.
 async fn register(member: &Member, own: &DedicatedController) -> Result<(), StartError> {
-    let patience = member.config.initial_broker_registration_timeout_ms().max(1) as u64;
-    let deadline = Deadline::now() + Duration::from_millis(patience);
+    let max_wait = member.config.initial_broker_registration_timeout_ms().max(1) as u64;
+    let deadline = Deadline::now() + Duration::from_millis(max_wait);
     let mut is_logged = false;
     loop {
         let error = match try_to_register(member, own, deadline).await {

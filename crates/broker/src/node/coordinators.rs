@@ -65,8 +65,8 @@ impl Coordinators {
     ) -> (Self, Work) {
         let Member { config, quorum, controller, settings, view, .. } = member;
         let (raft, state) = (&quorum.coordination, &quorum.coordinated);
-        let patience = Duration::from_millis(config.offsets_commit_timeout_ms().max(1) as u64);
-        let (groups, calls) = Coordination::new(Arc::clone(&state.groups), raft.handle(), patience);
+        let max_wait = Duration::from_millis(config.offsets_commit_timeout_ms().max(1) as u64);
+        let (groups, calls) = Coordination::new(Arc::clone(&state.groups), raft.handle(), max_wait);
         let producer_ids = ProducerIds::new(controller.clone(), member.broker(), epoch);
         let (proposals, proposed) = transactions::proposals();
         let transactions = TransactionCoordinator::new(

@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 /// Interval between checks for enough brokers.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for enough brokers: machines of a new cluster may have to load an image first.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Topics that are still to be created.
 pub(crate) struct FirstTopics {
@@ -52,7 +52,7 @@ impl FirstTopics {
             let (topic, replicas) = (&topic.name, topic.replication_factor);
             info!(topic, replicas, "topic not created yet: waiting for enough brokers");
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.wanted.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(PAUSE).await;
             if let Err(error) = self.create().await {

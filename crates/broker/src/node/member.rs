@@ -14,7 +14,7 @@ use milena_controller::{ControllerTasks, coordination_voters, expired_tokens, le
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
 use milena_operations::http::{self, Startup};
-use milena_peer::liveness::{Incarnation, Lease, Standing};
+use milena_peer::liveness::{Incarnation, Lease, RaftStatus};
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::disk_space::DiskSpace;
 use milena_server_common::events::timeline::Timeline;
@@ -219,7 +219,7 @@ fn start_liveness(
         peering.join_service.addresses.clone(),
         Lease::none(),
         failure_detection::expectations(config),
-        Box::new(move || Standing::of(&groups)),
+        Box::new(move || RaftStatus::of(&groups)),
     )?;
     peering.routes.add_liveness(&peers, peering.closing.clone());
     let liveness = Liveness::new(peers, broker(me), incarnation);

@@ -108,8 +108,8 @@ impl<'a> BrokerRegistration<'a> {
     /// Registers the broker, at first as fenced. Repeats a failed registration until the configured time-out: a quorum
     /// may have to form, or a predecessor on another machine to be declared dead.
     pub(crate) async fn register(&self, controller: &Controller) -> Result<BrokerEpoch, Explained> {
-        let patience = self.config.initial_broker_registration_timeout_ms().max(1) as u64;
-        let deadline = Instant::now() + Duration::from_millis(patience);
+        let max_wait = self.config.initial_broker_registration_timeout_ms().max(1) as u64;
+        let deadline = Instant::now() + Duration::from_millis(max_wait);
         let mut logged = false;
         if let Err(error) = self.data_dirs.mark_registering(self.incarnation) {
             warn!(%error, "a crash before this broker knows of its registration will count as unclean");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::common::{Broker, Connection, PATIENCE, PAUSE, batch, bytes, free_ports};
+use crate::common::{Broker, Connection, PAUSE, TIMEOUT, batch, bytes, free_ports};
 use milena_broker::{Server, StartError};
 use milena_config::load::Sources;
 use milena_peer::PeerSecurity;
@@ -84,7 +84,7 @@ fn members(connection: &mut Connection) -> (Vec<i32>, Vec<i32>) {
     (ids(&quorum.current_voters), ids(&quorum.observers))
 }
 
-/// Repeats `ask` until its result is `want`; fails with the last result after [`PATIENCE`].
+/// Repeats `ask` until its result is `want`; fails with the last result after [`TIMEOUT`].
 fn eventually<T: PartialEq + std::fmt::Debug>(want: &T, mut ask: impl FnMut() -> T) {
     let began = Instant::now();
     loop {
@@ -92,7 +92,7 @@ fn eventually<T: PartialEq + std::fmt::Debug>(want: &T, mut ask: impl FnMut() ->
         if got == *want {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "wanted {want:?}, got {got:?}");
+        assert!(began.elapsed() < TIMEOUT, "wanted {want:?}, got {got:?}");
         std::thread::sleep(PAUSE);
     }
 }
@@ -340,7 +340,7 @@ fn broker_that_votes_on_groups_does_not_come_back_without_its_log() {
         let request = HelloRequest { node: 4, address: "somewhere:1".to_owned(), ..Default::default() };
         let security = PeerSecurity::off(NodeId(1));
         let address = ports[0].to_string();
-        let said = runtime.block_on(security.hello(&address, request, PATIENCE)).unwrap();
+        let said = runtime.block_on(security.hello(&address, request, TIMEOUT)).unwrap();
         said.voters.iter().map(|voter| voter.node).collect()
     });
     third.stop();

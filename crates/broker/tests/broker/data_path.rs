@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::common::{Broker, Connection, PATIENCE, PAUSE, batch, bytes};
+use crate::common::{Broker, Connection, PAUSE, TIMEOUT, batch, bytes};
 use bytes::Bytes;
 use milena_records::{BatchHeader, BatchRecords, ProducerEpoch, ProducerId, batches};
 use milena_wire::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -218,7 +218,7 @@ fn partition_that_could_not_be_opened_is_served_when_the_cause_is_gone() {
         if answer.error_code == 0 {
             break answer;
         }
-        assert!(began.elapsed() < PATIENCE, "still {}", answer.error_code);
+        assert!(began.elapsed() < TIMEOUT, "still {}", answer.error_code);
         std::thread::sleep(PAUSE);
     };
     assert_eq!(served.base_offset, 1);
@@ -282,7 +282,7 @@ fn client_that_reads_no_responses_only_makes_those_of_others_smaller() {
             if are_enough(batches) {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "{batches} batches for ever");
+            assert!(began.elapsed() < TIMEOUT, "{batches} batches for ever");
             std::thread::sleep(PAUSE);
         }
     };
@@ -319,7 +319,7 @@ fn committed_offsets_can_be_read_in_the_topic_where_kafka_keeps_them() {
     let until_written = |connection: &mut Connection, count: i64| {
         let began = Instant::now();
         while offset_at(connection, TOPIC, -1) < count {
-            assert!(began.elapsed() < PATIENCE, "{count} records");
+            assert!(began.elapsed() < TIMEOUT, "{count} records");
             std::thread::sleep(PAUSE);
         }
     };

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Instant;
 
-use crate::common::{Broker, PATIENCE, PAUSE, batch, bytes, free_ports};
+use crate::common::{Broker, PAUSE, TIMEOUT, batch, bytes, free_ports};
 use tempfile::TempDir;
 
 /// Status line and body of the response to one request.
@@ -68,17 +68,17 @@ fn node_that_waits_for_others_is_alive_but_not_ready() {
         let stream = loop {
             match TcpStream::connect(http) {
                 Ok(stream) => break stream,
-                Err(error) => assert!(began.elapsed() < PATIENCE, "{error}"),
+                Err(error) => assert!(began.elapsed() < TIMEOUT, "{error}"),
             }
             std::thread::sleep(PAUSE);
         };
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut prober = BufReader::new(stream);
         assert_eq!(ask(&mut prober, "/livez").0, 200);
         let missing = "2 of 2 voters to found the cluster; no answer from 2@";
         let want = (503, format!("not ready\n- starting: waiting for {missing}{second}\n"));
         while ask(&mut prober, "/readyz") != want {
-            assert!(began.elapsed() < PATIENCE, "{:?}", ask(&mut prober, "/readyz"));
+            assert!(began.elapsed() < TIMEOUT, "{:?}", ask(&mut prober, "/readyz"));
             std::thread::sleep(PAUSE);
         }
         assert_eq!(ask(&mut prober, "/safe-to-stop"), want);
@@ -87,7 +87,7 @@ fn node_that_waits_for_others_is_alive_but_not_ready() {
         let other = start(2, second, String::new());
         let started = waiting.join().unwrap();
         while ask(&mut prober, "/readyz") != (200, "ready\n".to_owned()) {
-            assert!(began.elapsed() < PATIENCE, "{:?}", ask(&mut prober, "/readyz"));
+            assert!(began.elapsed() < TIMEOUT, "{:?}", ask(&mut prober, "/readyz"));
             std::thread::sleep(PAUSE);
         }
         threads.spawn(move || other.1.stop());

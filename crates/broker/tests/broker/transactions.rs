@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use crate::common::{Broker, Connection, PATIENCE, PAUSE, batch, bytes, produce_request};
+use crate::common::{Broker, Connection, PAUSE, TIMEOUT, batch, bytes, produce_request};
 use bytes::Bytes;
 use milena_records::{BatchHeader, ControlRecord, ProducerEpoch, ProducerId, TransactionResult};
 use milena_wire::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -61,7 +61,7 @@ impl Producer {
 #[track_caller]
 fn until_ready<T>(mut ask: impl FnMut() -> (i16, T)) -> T {
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let (code, answer) = ask();
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => return answer,

@@ -13,7 +13,7 @@ use crate::pages::record;
 use crate::visit::Visit;
 
 /// Longest wait for the acknowledgement.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn form(visit: &Visit<'_>) -> ActionForm {
     let (params, topic) = (visit.params, visit.params.text("topic"));
@@ -87,8 +87,8 @@ async fn send(visit: &Visit<'_>, record: ProducerRecord<'_>) -> PageResult<Strin
     // The producer would create a topic that is missing.
     visit.client.refresh(&[record.topic]).await?;
     let options = ProducerOptions {
-        delivery_timeout: PATIENCE,
-        replication_timeout: PATIENCE,
+        delivery_timeout: TIMEOUT,
+        replication_timeout: TIMEOUT,
         ..ProducerOptions::default()
     };
     let producer = Producer::start(visit.client, options).await?;

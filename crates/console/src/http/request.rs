@@ -13,7 +13,7 @@ use super::{HttpRequest, Params, PathPrefix, ROOT};
 /// Longest form, as it is encoded.
 const FORM_BYTES: usize = 1 << 20;
 /// Longest wait for it.
-const FORM_PATIENCE: Duration = Duration::from_secs(10);
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct PageRequest {
     /// The path below the root; `None` outside of it.
@@ -37,7 +37,7 @@ impl PageRequest {
         let params = match head.method {
             Method::GET | Method::HEAD => Params::parse(head.uri.query().unwrap_or_default().as_bytes()),
             Method::POST => {
-                match tokio::time::timeout(FORM_PATIENCE, Limited::new(body, FORM_BYTES).collect()).await {
+                match tokio::time::timeout(FORM_TIMEOUT, Limited::new(body, FORM_BYTES).collect()).await {
                     Ok(Ok(form)) => Params::parse(&form.to_bytes()),
                     Ok(Err(_)) => {
                         return Err((

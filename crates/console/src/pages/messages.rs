@@ -86,8 +86,8 @@ pub(crate) async fn download(visit: &Visit<'_>) -> PageResult<HttpResponse> {
 
 /// Its rows are HTML.
 async fn rows(visit: &Visit<'_>, query: &RecordQuery<'_>, limit: usize) -> PageResult<Scanned> {
-    let patience = if query.is_search() { SEARCH } else { LONGEST };
-    Box::pin(scan(visit, query, limit, patience, &|it| view::row(it, &query.decoder).into_string())).await
+    let max_wait = if query.is_search() { SEARCH } else { LONGEST };
+    Box::pin(scan(visit, query, limit, max_wait, &|it| view::row(it, &query.decoder).into_string())).await
 }
 
 async fn list(visit: &Visit<'_>, topic: &TopicDescription) -> PageResult<Markup> {

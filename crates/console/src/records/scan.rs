@@ -62,12 +62,12 @@ struct TopicScan<'a> {
     retries: usize,
 }
 
-/// Finds up to `limit` records. It ends after `patience` if it has made progress.
+/// Finds up to `limit` records. It ends after `max_wait` if it has made progress.
 pub(crate) async fn scan(
     visit: &Visit<'_>,
     query: &RecordQuery<'_>,
     limit: usize,
-    patience: Duration,
+    max_wait: Duration,
     render: &dyn Fn(&Consumed<'_>) -> String,
 ) -> PageResult<Scanned> {
     let _permit = visit.site.readers.acquire().await;
@@ -88,7 +88,7 @@ pub(crate) async fn scan(
                 .iter()
                 .any(|it| !it.range.hits.is_empty() || it.range.left() != query.ranges[&it.index])
         };
-        let is_over = scanner.is_exhausted() || (scanner.began.elapsed() > patience && has_progress());
+        let is_over = scanner.is_exhausted() || (scanner.began.elapsed() > max_wait && has_progress());
         if !is_over && partitions.iter().any(|it| it.wanted().is_some()) {
             scanner.round(visit, &mut partitions).await?;
             continue;

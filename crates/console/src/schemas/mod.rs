@@ -1,6 +1,6 @@
 //! Schemas from a registry with Confluent's API. Any producer chooses the ids, so lookups and the cache are bounded.
 
-mod kept;
+mod cache;
 mod registry;
 
 use std::cell::Cell;
@@ -12,11 +12,11 @@ use serde_json::Value;
 
 pub use registry::SchemaRegistry;
 
-use kept::Kept;
+use cache::Cache;
 use registry::LookupError;
 
 /// Longest wait for a schema with its references. The next request goes on with those that have arrived.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 /// Time after which a schema is fetched again: a registry that is set up anew gives the same ids to other schemas.
 const FRESH: Duration = Duration::from_secs(60);
 /// Time after which a failed lookup is repeated.
@@ -56,9 +56,9 @@ type SchemaLookup = Result<Rc<Schema>, String>;
 #[derive(Default)]
 pub(crate) struct SchemaCache {
     /// By id and subject.
-    schemas: Kept<(SchemaId, String), SchemaLookup>,
+    schemas: Cache<(SchemaId, String), SchemaLookup>,
     /// By path.
-    references: Kept<String, Rc<Value>>,
+    references: Cache<String, Rc<Value>>,
 }
 
 /// The lookups of one request.
@@ -80,7 +80,7 @@ impl<'a> Schemas<'a> {
             return;
         }
         let lookup = Box::pin(registry.schema(id, subject, &self.cache.references));
-        let (found, lasts, failures) = match tokio::time::timeout(PATIENCE, lookup).await {
+        let (found, lasts, failures) = match tokio::time::timeout(TIMEOUT, lookup).await {
             Ok(Ok(schema)) => (Ok(Rc::new(schema)), FRESH, 0),
             Ok(Err(error @ LookupError::Silent)) => (Err(error.to_string()), RETRY, FAILURES),
             Ok(Err(error)) => (Err(error.to_string()), RETRY, 1),

@@ -12,11 +12,11 @@ use milena_fetch::{FetchError, WebFolder};
 use milena_formats::{AvroSchema, ProtobufSchema, SchemaId};
 use serde_json::Value;
 
-use super::kept::Kept;
+use super::cache::Cache;
 use super::{FRESH, Schema};
 
 /// Longest wait for one answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Most schemas that one schema may refer to, directly or not.
 const REFERENCES: usize = 64;
 /// References that are fetched at the same time.
@@ -69,7 +69,7 @@ impl SchemaRegistry {
         &self,
         id: SchemaId,
         subject: &str,
-        kept: &Kept<String, Rc<Value>>,
+        kept: &Cache<String, Rc<Value>>,
     ) -> Found<Schema> {
         let root = match id {
             SchemaId::Number(_) => {
@@ -125,7 +125,7 @@ impl SchemaRegistry {
         &self,
         root: &Value,
         owner: &str,
-        kept: &Kept<String, Rc<Value>>,
+        kept: &Cache<String, Rc<Value>>,
     ) -> Found<BTreeMap<String, Rc<Value>>> {
         let (mut open, mut seen, mut fetched) =
             (references_of(root, owner), BTreeSet::new(), BTreeMap::new());
@@ -147,7 +147,7 @@ impl SchemaRegistry {
         Ok(fetched)
     }
 
-    async fn reference(&self, path: &String, kept: &Kept<String, Rc<Value>>) -> Found<Rc<Value>> {
+    async fn reference(&self, path: &String, kept: &Cache<String, Rc<Value>>) -> Found<Rc<Value>> {
         if let Some(schema) = kept.fresh(path) {
             return Ok(schema);
         }
@@ -167,7 +167,7 @@ impl SchemaRegistry {
     }
 
     async fn get(&self, path: &str) -> Found<Value> {
-        let answer = tokio::time::timeout(PATIENCE, self.folder.get(path, self.authorization.clone())).await;
+        let answer = tokio::time::timeout(TIMEOUT, self.folder.get(path, self.authorization.clone())).await;
         let body = answer.map_err(|_| LookupError::Silent)?.map_err(|error| match error {
             FetchError::Status { status, .. } => LookupError::Refused(status),
             error => LookupError::Other(format!("the registry cannot be read: {error}")),

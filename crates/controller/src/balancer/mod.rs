@@ -34,7 +34,7 @@ use tracing::{info, warn};
 use crate::conditions;
 
 /// Longest wait for a sample or a report.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a round that has moved something. Leaders learn in this time that they will be replaced.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// Decisions that a report shows.
@@ -103,7 +103,7 @@ impl Balancer {
         let Some(peers) = self.peers.as_ref().filter(|_| may_call) else {
             return self.own_report(also_drained).await.ok_or_else(|| "the broker is stopping".to_owned());
         };
-        let answer = peers.balance_report(leader, ReportRequest { also_drained }, PATIENCE).await;
+        let answer = peers.balance_report(leader, ReportRequest { also_drained }, TIMEOUT).await;
         let mut reader = Reader::new(answer.map_err(|error| error.to_string())?.response);
         DescribeClusterResponse::decode(&mut reader, 0)
             .map(|it| it.balance)
@@ -166,8 +166,8 @@ impl Balancer {
 
     async fn sample_of(&self, id: BrokerId, request: SampleRequest) -> Option<(BrokerId, Sample)> {
         let response = match node(id) == self.cluster.node_id() {
-            true => timeout(PATIENCE, self.sample(request)).await.ok()??,
-            false => self.peers.as_ref()?.sample(node(id), request, PATIENCE).await.ok()?,
+            true => timeout(TIMEOUT, self.sample(request)).await.ok()??,
+            false => self.peers.as_ref()?.sample(node(id), request, TIMEOUT).await.ok()?,
         };
         let SampleResponse { disk_bytes, free_bytes, produce_p99_us, disk_stands_still, replicas } = response;
         let replica = |SampledReplica { topic, index, size_bytes, bytes_in, bytes_out }| {

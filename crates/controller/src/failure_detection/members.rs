@@ -30,7 +30,7 @@ pub(super) async fn follow(
         liveness.beats().watch(peers);
         if image
             .broker(broker(cluster.node_id()))
-            .is_some_and(|me| me.fenced && me.epoch.0 == liveness.saying().broker_epoch)
+            .is_some_and(|me| me.fenced && me.epoch.0 == liveness.heartbeat_body().broker_epoch)
         {
             liveness.lease().end();
         }
@@ -43,11 +43,11 @@ pub(super) async fn follow(
 }
 
 /// Reports in heartbeats which metadata this broker has applied.
-pub(super) async fn say_applied(liveness: Liveness, view: Arc<View>, shutdown: CancellationToken) {
+pub(super) async fn announce_applied(liveness: Liveness, view: Arc<View>, shutdown: CancellationToken) {
     let mut indexes = view.indexes();
     loop {
         let index = *indexes.borrow_and_update();
-        liveness.beats().say(|saying| saying.applied = index);
+        liveness.beats().update_heartbeat(|body| body.applied = index);
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = indexes.changed() => if changed.is_err() { return },

@@ -34,7 +34,7 @@ pub fn start(
     control: &Handle,
 ) {
     control.spawn(task::of(members::follow(liveness.clone(), committed.clone(), cluster, shutdown.clone())));
-    control.spawn(task::of(members::say_applied(liveness.clone(), Arc::clone(view), shutdown.clone())));
+    control.spawn(task::of(members::announce_applied(liveness.clone(), Arc::clone(view), shutdown.clone())));
     for group in groups {
         control.spawn(task::of(successor::replace_dead_leaders(
             liveness.beats().clone(),

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_peer::liveness::{Health, Liveness, LogEnd, Sighting, Verdict};
+use milena_peer::liveness::{DeathReport, Health, Liveness, LogEnd, Verdict};
 use milena_quorum::{GroupHandle, NodeId};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -80,19 +80,19 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
             // A clone, because the calls below wait for tasks that change the value.
             let health = Health::clone(&health.borrow());
             let incarnation = health.get(&dead).and_then(|peer| peer.incarnation);
-            let of_it = |sighting: &&Sighting| sighting.incarnation == incarnation;
+            let of_it = |report: &&DeathReport| report.incarnation == incarnation;
             for node in voters.iter().filter(|node| **node != dead) {
                 let peer = health.get(node);
                 if *node != me && !peer.is_some_and(|peer| peer.verdict == Verdict::Alive) {
                     continue;
                 }
-                let told = peer
+                let reported = peer
                     .and_then(|peer| peer.sightings.get(&dead).filter(of_it).map(|it| end(&it.ends, group)));
-                let own = || peers.sighting(dead).map(|it| end(&it.ends, group));
-                ends.insert(*node, if *node == me { own() } else { told });
+                let own = || peers.death_report(dead).map(|it| end(&it.ends, group));
+                ends.insert(*node, if *node == me { own() } else { reported });
             }
         }
-        let agreed = ends.values().filter(|told| told.is_some()).count();
+        let agreed = ends.values().filter(|reported| reported.is_some()).count();
         let majority = voters.len() / 2 + 1;
         // A minority cannot elect a leader; a failed attempt would only disturb a later election.
         let is_time = match verdict.is_evident() {
@@ -101,10 +101,10 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
         };
         if is_time {
             if !verdict.is_evident() {
-                ends.retain(|_, told| told.is_some());
+                ends.retain(|_, reported| reported.is_some());
             }
-            let known = |(node, told): (NodeId, Option<Option<LogEnd>>)| {
-                (node, told.unwrap_or_else(|| end(&peers.ends(node), group)))
+            let known = |(node, reported): (NodeId, Option<Option<LogEnd>>)| {
+                (node, reported.unwrap_or_else(|| end(&peers.ends(node), group)))
             };
             return rank(ends.into_iter().map(known).collect());
         }

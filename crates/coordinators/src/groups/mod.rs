@@ -43,7 +43,7 @@ pub struct Coordination {
     groups: Arc<RwLock<Groups>>,
     raft: GroupHandle,
     /// `offsets.commit.timeout.ms`.
-    patience: Duration,
+    max_wait: Duration,
 }
 
 /// Receiving end of [`Coordination`], for the coordinator's task.
@@ -74,13 +74,13 @@ pub(crate) enum Query {
 }
 
 impl Coordination {
-    /// Returns a handle and the receiving end for the task. If a change is not committed within `patience`, the reply
+    /// Returns a handle and the receiving end for the task. If a change is not committed within `max_wait`, the reply
     /// is COORDINATOR_NOT_AVAILABLE, as in Apache Kafka; the change may still take effect later.
-    pub fn new(groups: Arc<RwLock<Groups>>, raft: GroupHandle, patience: Duration) -> (Self, Calls) {
+    pub fn new(groups: Arc<RwLock<Groups>>, raft: GroupHandle, max_wait: Duration) -> (Self, Calls) {
         let (calls, queue) = mpsc::unbounded_channel();
         let coordinator = Arc::new(SharedCoordinator::new());
         let receiver = Calls { queue, coordinator: Arc::clone(&coordinator) };
-        (Self { calls, next_request: Arc::default(), coordinator, groups, raft, patience }, receiver)
+        (Self { calls, next_request: Arc::default(), coordinator, groups, raft, max_wait }, receiver)
     }
 
     /// Whether any group has stored state.
@@ -260,7 +260,7 @@ impl Coordination {
     /// Waits until this broker has applied everything that was acknowledged. A broker without connection to the other
     /// voters cannot know whether it is still the coordinator.
     async fn catch_up(&self) -> Result<(), Refusal> {
-        match timeout(self.patience, self.raft.read_index()).await {
+        match timeout(self.max_wait, self.raft.read_index()).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Refusal::NotCoordinator),
         }
@@ -274,7 +274,7 @@ impl Coordination {
 
     /// Like `call`, for requests that wait only for the log.
     async fn call_in_time(&self, event: impl FnOnce(RequestId) -> Event) -> Result<Option<Reply>, Refusal> {
-        timeout(self.patience, self.call(event)).await.map_err(|_| Refusal::CoordinatorNotAvailable)
+        timeout(self.max_wait, self.call(event)).await.map_err(|_| Refusal::CoordinatorNotAvailable)
     }
 
     async fn call(&self, event: impl FnOnce(RequestId) -> Event) -> Option<Reply> {

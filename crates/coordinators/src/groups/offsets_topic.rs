@@ -155,7 +155,7 @@ impl OffsetsTopic {
 
     /// Waits until this broker has applied its whole Raft log.
     async fn has_applied_its_log(&self) -> bool {
-        let last = self.raft.vitals().last_log.map_or(0, |(_, index)| index);
+        let last = self.raft.brief_status().last_log.map_or(0, |(_, index)| index);
         timeout(APPLIED_WITHIN, self.raft.wait_applied(last)).await.unwrap_or(false)
     }
 

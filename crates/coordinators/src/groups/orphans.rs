@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::Coordination;
 
 /// Longest attempt to get current metadata.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Most topics in one notification.
 const TOPICS_AT_ONCE: usize = 1_000;
 
@@ -40,7 +40,7 @@ async fn remove(coordination: &Coordination, controller: &Controller, committed:
     let is_known = |id: &TopicId| committed.image().topic_by_id(Uuid(id.0)).is_some();
     let mut unknown = coordination.topics_except(is_known);
     while !unknown.is_empty() {
-        match controller.catch_up(Instant::now() + PATIENCE).await {
+        match controller.catch_up(Instant::now() + TIMEOUT).await {
             Ok(()) => break,
             Err(reason) => {
                 warn!(%reason, "search for offsets of deleted topics delayed: metadata is not current")

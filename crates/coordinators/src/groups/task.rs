@@ -159,7 +159,7 @@ impl Task {
 
     /// Whether everything is applied that was in the log at the first call. Transactions add entries in the meantime.
     fn has_caught_up(&mut self) -> bool {
-        let last = || self.raft.vitals().last_log.map_or(0, |(_, index)| index);
+        let last = || self.raft.brief_status().last_log.map_or(0, |(_, index)| index);
         self.raft.applied_index() >= *self.must_apply.get_or_insert_with(last)
     }
 

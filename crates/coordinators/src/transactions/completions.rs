@@ -90,9 +90,9 @@ impl Completions {
         self.0.lock().unwrap().proposed.contains(id)
     }
 
-    /// Waits until the transaction of this id is complete, at most for `patience`. `is_incomplete` is checked after the
+    /// Waits until the transaction of this id is complete, at most for `max_wait`. `is_incomplete` is checked after the
     /// registration, as the transaction may have completed before.
-    pub(crate) async fn wait(&self, id: &str, patience: Duration, is_incomplete: impl FnOnce() -> bool) {
+    pub(crate) async fn wait(&self, id: &str, max_wait: Duration, is_incomplete: impl FnOnce() -> bool) {
         let (done, completed) = oneshot::channel();
         {
             let mut waiting = self.0.lock().unwrap();
@@ -103,7 +103,7 @@ impl Completions {
         let _forget = Forget { waiting: self, id };
         if is_incomplete() {
             // An error also means that the transaction is complete.
-            let _ = tokio::time::timeout(patience, completed).await;
+            let _ = tokio::time::timeout(max_wait, completed).await;
         }
     }
 
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(completions.0.lock().unwrap().requests.len(), 1);
         completions.completed("a");
         waiting.await.unwrap();
-        // A completed transaction is not waited for; an incomplete one no longer than `patience`.
+        // A completed transaction is not waited for; an incomplete one no longer than `max_wait`.
         completions.wait("a", LONG, || false).await;
         completions.wait("a", Duration::from_millis(5), || true).await;
         assert!(completions.0.lock().unwrap().requests.is_empty());

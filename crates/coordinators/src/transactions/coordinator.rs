@@ -108,10 +108,10 @@ impl TransactionCoordinator {
         self.add_partitions_within(PARKED, transactional_id, producer, partitions).await
     }
 
-    /// Like [`Self::add_partitions`]; waits at most `patience` for the producer's previous transaction to end.
+    /// Like [`Self::add_partitions`]; waits at most `max_wait` for the producer's previous transaction to end.
     async fn add_partitions_within(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         transactional_id: String,
         producer: ProducerIdAndEpoch,
         partitions: Partitions,
@@ -124,7 +124,7 @@ impl TransactionCoordinator {
                 partitions: partitions.clone(),
             })
         };
-        self.added(patience, &transactional_id, command).await
+        self.added(max_wait, &transactional_id, command).await
     }
 
     /// AddOffsetsToTxn.
@@ -147,11 +147,11 @@ impl TransactionCoordinator {
 
     async fn added(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         transactional_id: &str,
         command: impl Fn(i64, Option<i64>) -> Command,
     ) -> Result<(), ErrorCode> {
-        match self.decide_within(patience, transactional_id, FreshId::Never, command).await?.answer {
+        match self.decide_within(max_wait, transactional_id, FreshId::Never, command).await?.answer {
             Answer::Added(outcome) => outcome.map_err(transaction_code),
             _ => Err(ErrorCode::UnknownServerError),
         }
@@ -251,9 +251,9 @@ impl TransactionCoordinator {
         }
         let partitions = named.into_iter().collect();
         let asked = request.patience_ms.map(|ms| Duration::from_millis(ms.into()));
-        let patience = asked.map_or(PARKED, |asked| asked.min(PARKED));
+        let max_wait = asked.map_or(PARKED, |asked| asked.min(PARKED));
         let outcome =
-            self.add_partitions_within(patience, request.transactional_id, producer, partitions).await;
+            self.add_partitions_within(max_wait, request.transactional_id, producer, partitions).await;
         vec![outcome.err().unwrap_or(ErrorCode::None); count]
     }
 
@@ -314,15 +314,15 @@ impl TransactionCoordinator {
         self.decide_within(PARKED, transactional_id, fresh, command).await
     }
 
-    /// Like `decide`, with `patience` as the limit.
+    /// Like `decide`, with `max_wait` as the limit.
     async fn decide_within(
         &self,
-        patience: Duration,
+        max_wait: Duration,
         transactional_id: &str,
         fresh: FreshId,
         command: impl Fn(i64, Option<i64>) -> Command,
     ) -> Result<Decided, ErrorCode> {
-        let parked_until = Instant::now() + patience;
+        let parked_until = Instant::now() + max_wait;
         loop {
             if !self.is_coordinator() {
                 return Err(ErrorCode::NotCoordinator);
@@ -356,8 +356,8 @@ impl TransactionCoordinator {
                 && !self.completions.is_proposed(transactional_id)
         };
         if is_prepared() {
-            let patience = until.saturating_duration_since(Instant::now());
-            self.completions.wait(transactional_id, patience, is_prepared).await;
+            let max_wait = until.saturating_duration_since(Instant::now());
+            self.completions.wait(transactional_id, max_wait, is_prepared).await;
         }
     }
 

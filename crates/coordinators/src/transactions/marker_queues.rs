@@ -17,12 +17,12 @@ use super::verifier::error_code;
 /// Most transactions in one call.
 const BATCH: usize = 256;
 /// Most partitions in one call, of one or many transactions. The first marker in a partition without other records
-/// costs its leader about a millisecond, and a call must finish within [`PATIENCE`].
+/// costs its leader about a millisecond, and a call must finish within [`TIMEOUT`].
 pub(super) const BATCH_PARTITIONS: usize = 1_024;
 /// Most concurrent calls to one leader; later markers go together in the next call.
 const IN_FLIGHT: usize = 4;
 /// Longest duration of one call. The leader stops waiting for its replicas earlier.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The marker of one transaction for partitions of one leader.
 #[derive(Debug, Clone)]
@@ -119,8 +119,8 @@ async fn call(
 ) -> (Key, Vec<Written>) {
     let request = WriteMarkersRequest { markers: jobs.iter().map(|job| job.marker.clone()).collect() };
     let answer = match (local, peers) {
-        (Some(local), _) => tokio::time::timeout(PATIENCE, local.write_markers(request)).await.ok(),
-        (None, Some(peers)) => peers.write_markers(key.0, request, PATIENCE).await.ok(),
+        (Some(local), _) => tokio::time::timeout(TIMEOUT, local.write_markers(request)).await.ok(),
+        (None, Some(peers)) => peers.write_markers(key.0, request, TIMEOUT).await.ok(),
         (None, None) => None,
     };
     (key, written(jobs, answer))

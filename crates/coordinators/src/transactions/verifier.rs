@@ -16,7 +16,7 @@ use milena_wire::{ErrorCode, Uuid};
 use tokio::time::{Instant, timeout_at};
 
 /// Longest time for all attempts together.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for one response; another broker may be the coordinator afterwards.
 const ATTEMPT: Duration = Duration::from_secs(1);
 /// Pause before the next attempt.
@@ -160,7 +160,7 @@ impl TxnVerifier {
     /// One request; the coordinator may wait `until` then for the previous transaction.
     async fn once(&self, verification: &VerificationRequest, until: Instant) -> Vec<Result<(), ErrorCode>> {
         let count = verification.targets.len();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut leader = self.raft.leader();
         let mut last = ErrorCode::CoordinatorNotAvailable;
         while Instant::now() < deadline {
@@ -216,7 +216,7 @@ pub(super) fn error_code(code: i32) -> ErrorCode {
 }
 
 fn request(verification: &VerificationRequest, until: Instant) -> EnlistRequest {
-    let patience = until.saturating_duration_since(Instant::now());
+    let max_wait = until.saturating_duration_since(Instant::now());
     let partitions = verification.targets.iter().map(|target| EnlistedPartition {
         partition: Some(partition(target.topic_id, target.index)),
         topic: target.topic.to_string(),
@@ -227,7 +227,7 @@ fn request(verification: &VerificationRequest, until: Instant) -> EnlistRequest 
         producer_epoch: verification.producer_epoch.into(),
         verify_only: verification.support.verifies_only(),
         partitions: partitions.collect(),
-        patience_ms: Some(patience.as_millis().try_into().unwrap_or(u32::MAX)),
+        patience_ms: Some(max_wait.as_millis().try_into().unwrap_or(u32::MAX)),
     }
 }
 

@@ -21,7 +21,7 @@ pub use settings::TokenError;
 /// Shortest time between two fetches for unknown keys, which strangers can name as they like.
 const ASKED_INTERVAL: Duration = Duration::from_secs(10);
 /// Longest that a client with an unknown key waits for new ones.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a file is read again.
 const FILE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -73,7 +73,7 @@ impl Tokens {
         if self.keys.load().lacks_key_of(message) {
             let mut fetched = self.fetched.subscribe();
             self.asked.notify_one();
-            let _ = timeout(PATIENCE, fetched.changed()).await;
+            let _ = timeout(TIMEOUT, fetched.changed()).await;
         }
     }
 

@@ -62,7 +62,7 @@ impl Default for Expectations {
 
 /// A sign of a peer's death that this node has seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sign {
+pub enum Evidence {
     /// Its connection was closed or reset. That does not happen when only the network fails.
     Closed,
     /// Its address refuses connections, so the process has ended.
@@ -140,7 +140,7 @@ struct Peer {
     /// Running time until which we promised not to declare it dead for silence.
     promised: Duration,
     /// The sign that this node has seen, and when.
-    sign: Option<(Sign, Duration)>,
+    sign: Option<(Evidence, Duration)>,
     /// When other brokers saw a sign.
     witnesses: BTreeMap<NodeId, Duration>,
     /// When verdicts by evidence turned out to be wrong.
@@ -243,19 +243,19 @@ impl Detector {
     }
 
     /// Records a sign of death that this node has seen.
-    pub fn saw(&mut self, node: NodeId, sign: Sign, now: Duration) {
+    pub fn saw(&mut self, node: NodeId, sign: Evidence, now: Duration) {
         self.advance(now);
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.sign = match peer.sign {
             // Other brokers saw the first end of a connection too, so its time is kept.
-            Some((Sign::Closed, at)) if sign == Sign::Closed => Some((sign, at)),
+            Some((Evidence::Closed, at)) if sign == Evidence::Closed => Some((sign, at)),
             _ => Some((sign, now)),
         };
         self.conclude(node, now);
     }
 
     /// Records that `witness` saw a sign of the death of this process of `node`, at time `at` of our clock.
-    pub fn told(
+    pub fn reported(
         &mut self,
         witness: NodeId,
         node: NodeId,
@@ -299,7 +299,7 @@ impl Detector {
     }
 
     /// The signs of death that this node has seen and that are still valid.
-    pub fn signs(&self) -> impl Iterator<Item = (NodeId, Option<Incarnation>, Sign, Duration)> {
+    pub fn evidence(&self) -> impl Iterator<Item = (NodeId, Option<Incarnation>, Evidence, Duration)> {
         self.peers.iter().filter_map(|(node, peer)| {
             let (sign, at) = peer.sign?;
             Some((*node, peer.incarnation, sign, at))
@@ -364,7 +364,7 @@ impl Peer {
 
     /// The verdict that the signs justify, with `others` as the number of other live brokers.
     fn evidence(&self, others: usize, expect: &Expectations) -> Option<Cause> {
-        if let Some((Sign::Refused, _)) = self.sign {
+        if let Some((Evidence::Refused, _)) = self.sign {
             return Some(Cause::Refused);
         }
         let mut seen: Vec<Duration> = self.witnesses.values().copied().collect();
@@ -378,5 +378,24 @@ impl Peer {
             Some(1) if others == 0 && self.sign.is_some() => Some(Cause::Closed),
             _ => None,
         }
+    }
+}
+
+/// Names of release 0.5.0.
+#[doc(hidden)]
+impl Detector {
+    pub fn told(
+        &mut self,
+        witness: NodeId,
+        node: NodeId,
+        incarnation: Option<Incarnation>,
+        at: Duration,
+        now: Duration,
+    ) {
+        self.reported(witness, node, incarnation, at, now);
+    }
+
+    pub fn signs(&self) -> impl Iterator<Item = (NodeId, Option<Incarnation>, Evidence, Duration)> {
+        self.evidence()
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the failure detector with given events and times.
 
-use super::detector::{Cause, Detector, Expectations, Incarnation, Path, Sign, Verdict};
+use super::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
 use milena_quorum::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,12 +59,12 @@ impl Run {
         self.pass_hearing(time, &[A, B]);
     }
 
-    fn see(&mut self, node: NodeId, sign: Sign) {
+    fn see(&mut self, node: NodeId, sign: Evidence) {
         self.detector.saw(node, sign, self.now);
     }
 
     fn tell(&mut self, witness: NodeId, node: NodeId, ago: Duration) {
-        self.detector.told(witness, node, Some(LIFE), self.now - ago, self.now);
+        self.detector.reported(witness, node, Some(LIFE), self.now - ago, self.now);
     }
 
     fn verdict(&self, node: NodeId) -> Verdict {
@@ -75,9 +75,9 @@ impl Run {
 #[test]
 fn refused_connection_is_death_at_once() {
     let mut run = Run::new();
-    run.see(A, Sign::Closed);
+    run.see(A, Evidence::Closed);
     assert_eq!(run.verdict(A), Verdict::Alive, "one end of a connection may be a glitch");
-    run.see(A, Sign::Refused);
+    run.see(A, Evidence::Refused);
     assert_eq!(run.verdict(A), Verdict::Dead(Cause::Refused));
     assert_eq!(run.verdict(B), Verdict::Alive);
 }
@@ -101,7 +101,7 @@ fn two_witnesses_within_fifty_milliseconds_are_death() {
         // No heartbeat for a while; otherwise the older reports would not count.
         run.pass_hearing(ms(75), &[B]);
         if own {
-            run.see(A, Sign::Closed);
+            run.see(A, Evidence::Closed);
         }
         for (witness, ago) in &others {
             run.tell(*witness, A, ms(*ago));
@@ -113,8 +113,8 @@ fn two_witnesses_within_fifty_milliseconds_are_death() {
 #[test]
 fn reports_about_another_process_or_from_before_it_was_heard_count_for_nothing() {
     let mut run = Run::new();
-    run.see(A, Sign::Closed);
-    run.detector.told(B, A, Some(NEXT_LIFE), run.now, run.now);
+    run.see(A, Evidence::Closed);
+    run.detector.reported(B, A, Some(NEXT_LIFE), run.now, run.now);
     assert_eq!(run.verdict(A), Verdict::Alive);
     let mut run = Run::new();
     run.tell(NodeId(8), A, ms(40));
@@ -125,21 +125,21 @@ fn reports_about_another_process_or_from_before_it_was_heard_count_for_nothing()
 #[test]
 fn one_witness_is_enough_where_there_are_only_two() {
     let mut run = Run::new();
-    run.see(B, Sign::Refused);
-    run.see(A, Sign::Closed);
+    run.see(B, Evidence::Refused);
+    run.see(A, Evidence::Closed);
     assert_eq!(run.verdict(A), Verdict::Dead(Cause::Closed));
 }
 
 #[test]
 fn glitch_is_forgotten_when_the_process_answers_again() {
     let mut run = Run::new();
-    run.see(A, Sign::Closed);
+    run.see(A, Evidence::Closed);
     assert!(run.detector.is_doubted(A));
     run.hear(A);
     run.tell(B, A, ms(0));
     assert!(!run.detector.is_doubted(A));
     assert_eq!(run.verdict(A), Verdict::Alive, "one witness, as our own sign is void");
-    assert_eq!(run.detector.signs().count(), 0);
+    assert_eq!(run.detector.evidence().count(), 0);
 }
 
 #[test]
@@ -229,24 +229,24 @@ fn what_was_held_up_by_a_partition_teaches_nothing() {
 fn evidence_that_keeps_being_wrong_is_not_trusted_for_a_minute() {
     let mut run = Run::new();
     for _ in 0..3 {
-        run.see(A, Sign::Refused);
+        run.see(A, Evidence::Refused);
         assert!(run.verdict(A).is_evident());
         run.all_well(ms(1_000));
         assert_eq!(run.verdict(A), Verdict::Alive);
     }
-    run.see(A, Sign::Refused);
+    run.see(A, Evidence::Refused);
     assert_eq!(run.verdict(A), Verdict::Alive);
     run.pass_hearing(ms(350), &[B]);
     assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence), "silence still counts");
     run.all_well(ms(61_000));
-    run.see(A, Sign::Refused);
+    run.see(A, Evidence::Refused);
     assert_eq!(run.verdict(A), Verdict::Dead(Cause::Refused));
 }
 
 #[test]
 fn next_process_replaces_the_last_and_leaves_nothing_of_its_record() {
     let mut run = Run::new();
-    run.see(A, Sign::Refused);
+    run.see(A, Evidence::Refused);
     run.pass_hearing(ms(2_000), &[B]);
     // Data that the old process sent on its own connection is read late.
     assert!(!run.hear_of(A, LIFE, Path::Accepted, run.now));

@@ -1,8 +1,8 @@
 //! The heartbeat stream to one peer: opened by this node, read all the time, and opened again as soon as it ends.
 
-use super::board::Board;
-use super::detector::{Path, Sign};
+use super::detector::{Evidence, Path};
 use super::reach::{Reached, reach};
+use super::shared::SharedState;
 use super::socket::{End, Socket};
 use crate::addresses::Addresses;
 use crate::generated::liveness::liveness_client::LivenessClient;
@@ -28,7 +28,7 @@ const CONNECT: Duration = Duration::from_millis(250);
 /// Longest wait for the response to the call; before it no heartbeat is answered.
 const OPEN: Duration = Duration::from_secs(1);
 /// Longest time until the other machine acknowledges sent data.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Pauses between attempts. The first one is immediate, because a refusal arrives only while the other machine's
 /// network works.
 const PAUSES_MS: [u64; 6] = [0, 1, 5, 20, 50, 100];
@@ -36,7 +36,7 @@ const PAUSES_MS: [u64; 6] = [0, 1, 5, 20, 50, 100];
 const WAITING: usize = 4;
 
 /// Maintains a stream to `node` until the task is dropped.
-pub(super) async fn attend(board: Arc<Board>, identity: Identity, addresses: Addresses, node: NodeId) {
+pub(super) async fn attend(shared: Arc<SharedState>, identity: Identity, addresses: Addresses, node: NodeId) {
     let mut attempt = 0;
     let mut known: Option<(String, Vec<SocketAddr>)> = None;
     loop {
@@ -64,13 +64,13 @@ pub(super) async fn attend(board: Arc<Board>, identity: Identity, addresses: Add
                         continue;
                     }
                 };
-                if let Some(has_lived) = converse(&board, &identity, node, stream).await
+                if let Some(has_lived) = converse(&shared, &identity, node, stream).await
                     && has_lived
                 {
                     attempt = 0;
                 }
             }
-            Reached::Refused => board.saw(node, Sign::Refused),
+            Reached::Refused => shared.saw(node, Evidence::Refused),
             Reached::Unclear => {}
         }
     }
@@ -84,11 +84,16 @@ pub(super) async fn resolve(address: &str) -> Vec<SocketAddr> {
 
 /// Exchanges heartbeats on a connection until it ends. Returns whether any were received; `None` if the connection
 /// could not be used.
-async fn converse(board: &Arc<Board>, identity: &Identity, node: NodeId, stream: PeerStream) -> Option<bool> {
-    let socket = Socket::new(stream, PATIENCE).ok()?;
+async fn converse(
+    shared: &Arc<SharedState>,
+    identity: &Identity,
+    node: NodeId,
+    stream: PeerStream,
+) -> Option<bool> {
+    let socket = Socket::new(stream, TIMEOUT).ok()?;
     let mut ended = socket.ended();
     let mut has_lived = false;
-    let talk = talk(board, identity, node, socket, &mut has_lived);
+    let talk = talk(shared, identity, node, socket, &mut has_lived);
     let result = tokio::select! {
         biased;
         _ = ended.wait_for(Option::is_some) => Ok(()),
@@ -98,13 +103,13 @@ async fn converse(board: &Arc<Board>, identity: &Identity, node: NodeId, stream:
     // The stream may end a moment before the socket is read to its end.
     let _ = timeout(Duration::from_millis(10), ended.wait_for(Option::is_some)).await;
     if *ended.borrow() == Some(End::ByPeer) {
-        board.saw(node, Sign::Closed);
+        shared.saw(node, Evidence::Closed);
     }
     Some(has_lived)
 }
 
 async fn talk(
-    board: &Arc<Board>,
+    shared: &Arc<SharedState>,
     identity: &Identity,
     node: NodeId,
     socket: Socket,
@@ -113,11 +118,11 @@ async fn talk(
     let channel = channel(socket).await.map_err(|error| Status::from_error(Box::new(error)))?;
     let (beats, mut queue) = mpsc::channel(WAITING);
     let outgoing = stream::poll_fn(move |context| queue.poll_recv(context));
-    let mut news = board.news.subscribe();
-    let mut times = interval(board.expect.beat);
+    let mut news = shared.news.subscribe();
+    let mut times = interval(shared.expect.beat);
     times.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // If the queue is full, the heartbeats in it are sent first.
-    let _ = beats.try_send(board.compose(node));
+    let _ = beats.try_send(shared.compose(node));
     let mut client = LivenessClient::new(channel);
     let call = timeout(OPEN, client.beat(identity.call(node, outgoing))).await;
     let mut answers = call.map_err(|_| Status::deadline_exceeded("not answered"))??.into_inner();
@@ -128,14 +133,14 @@ async fn talk(
             answer = answers.message() => match answer? {
                 Some(beat) => {
                     *has_lived = true;
-                    board.received(node, Path::Dialled, beat);
+                    shared.received(node, Path::Dialled, beat);
                 }
                 None => return Ok(()),
             },
-            _ = times.tick() => drop(beats.try_send(board.compose(node))),
+            _ = times.tick() => drop(beats.try_send(shared.compose(node))),
             // The sender lives as long as this task.
             Ok(()) = news.changed() => {
-                drop(beats.try_send(board.compose(node)));
+                drop(beats.try_send(shared.compose(node)));
                 times.reset();
             }
         }

@@ -1,6 +1,6 @@
 //! Converts between the messages of `proto/liveness.proto` and the types of this module.
 
-use super::detector::{Incarnation, Sign};
+use super::detector::{Evidence, Incarnation};
 use crate::generated::liveness as proto;
 use milena_quorum::{GroupHandle, GroupId, NodeId};
 use std::time::Duration;
@@ -30,37 +30,37 @@ pub struct LogEnd {
 
 /// State of this node's Raft groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// If this node is the controller: its term, and how long ago a quorum is known to have followed it.
     pub controller: Option<(u64, Duration)>,
     /// Ends of its logs.
     pub ends: Vec<LogEnd>,
 }
 
-impl Standing {
+impl RaftStatus {
     /// The state of `groups`; the leader of [`GroupId::CLUSTER`] is the controller.
-    pub fn of(groups: &[GroupHandle]) -> Standing {
-        let mut standing = Standing::default();
+    pub fn of(groups: &[GroupHandle]) -> RaftStatus {
+        let mut raft_status = RaftStatus::default();
         for group in groups {
-            let vitals = group.vitals();
-            if let Some((term, index)) = vitals.last_log {
-                standing.ends.push(LogEnd { group: group.id(), term, index });
+            let brief = group.brief_status();
+            if let Some((term, index)) = brief.last_log {
+                raft_status.ends.push(LogEnd { group: group.id(), term, index });
             }
-            if group.id() == GroupId::CLUSTER && vitals.leader.is_self {
-                standing.controller = vitals.quorum_acked_ago.map(|ago| (vitals.leader.term, ago));
+            if group.id() == GroupId::CLUSTER && brief.leader.is_self {
+                raft_status.controller = brief.quorum_acked_ago.map(|ago| (brief.leader.term, ago));
             }
         }
-        standing
+        raft_status
     }
 }
 
 /// A peer's death as reported by another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sighting {
+pub struct DeathReport {
     /// The process that is probably dead, if it was ever heard from.
     pub incarnation: Option<Incarnation>,
     /// The sign that the broker has seen; `None` if the peer was silent, or if others reported it.
-    pub sign: Option<Sign>,
+    pub sign: Option<Evidence>,
     /// Ends of the broker's Raft logs at that time.
     pub ends: Vec<LogEnd>,
 }
@@ -107,33 +107,33 @@ pub(super) fn ends_to(ends: &[LogEnd]) -> Vec<proto::End> {
 }
 
 /// The deaths reported in a heartbeat: node, how long ago, and details.
-pub(super) fn sightings_from(
+pub(super) fn death_reports_from(
     sightings: Vec<proto::Sighting>,
-) -> impl Iterator<Item = (NodeId, Duration, Sighting)> {
+) -> impl Iterator<Item = (NodeId, Duration, DeathReport)> {
     sightings.into_iter().take(MOST).map(|it| {
         let sign = match it.kind() {
             proto::sighting::Kind::None => None,
-            proto::sighting::Kind::Closed => Some(Sign::Closed),
-            proto::sighting::Kind::Refused => Some(Sign::Refused),
+            proto::sighting::Kind::Closed => Some(Evidence::Closed),
+            proto::sighting::Kind::Refused => Some(Evidence::Refused),
         };
         let incarnation = incarnation_from(&it.incarnation);
-        let sighting = Sighting { incarnation, sign, ends: ends_from(it.ends) };
-        (NodeId(it.node), Duration::from_micros(it.age_us), sighting)
+        let report = DeathReport { incarnation, sign, ends: ends_from(it.ends) };
+        (NodeId(it.node), Duration::from_micros(it.age_us), report)
     })
 }
 
-pub(super) fn sighting_to(node: NodeId, age: Duration, sighting: &Sighting) -> proto::Sighting {
-    let kind = match sighting.sign {
+pub(super) fn death_report_to(node: NodeId, age: Duration, report: &DeathReport) -> proto::Sighting {
+    let kind = match report.sign {
         None => proto::sighting::Kind::None,
-        Some(Sign::Closed) => proto::sighting::Kind::Closed,
-        Some(Sign::Refused) => proto::sighting::Kind::Refused,
+        Some(Evidence::Closed) => proto::sighting::Kind::Closed,
+        Some(Evidence::Refused) => proto::sighting::Kind::Refused,
     };
     proto::Sighting {
         node: node.0,
-        incarnation: incarnation_to(sighting.incarnation),
+        incarnation: incarnation_to(report.incarnation),
         kind: kind.into(),
         age_us: micros(age),
-        ends: ends_to(&sighting.ends),
+        ends: ends_to(&report.ends),
     }
 }
 

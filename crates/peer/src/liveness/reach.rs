@@ -22,9 +22,9 @@ pub(super) enum Reached {
     Unclear,
 }
 
-/// Tries all addresses concurrently, each for `patience`.
-pub(super) async fn reach(addresses: &[SocketAddr], patience: Duration) -> Reached {
-    let attempts = addresses.iter().take(MOST).map(|address| timeout(patience, connect_to(*address)));
+/// Tries all addresses concurrently, each for `max_wait`.
+pub(super) async fn reach(addresses: &[SocketAddr], max_wait: Duration) -> Reached {
+    let attempts = addresses.iter().take(MOST).map(|address| timeout(max_wait, connect_to(*address)));
     let mut attempts: FuturesUnordered<_> = attempts.collect();
     let mut failures = Vec::new();
     while let Some(attempt) = attempts.next().await {
@@ -77,12 +77,12 @@ mod tests {
         let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         silent.bind(&"127.0.0.1:0".parse::<SocketAddr>().unwrap().into()).unwrap();
         let refuses = silent.local_addr().unwrap().as_socket().unwrap();
-        let patience = Duration::from_secs(10);
-        match reach(&[refuses, listens], patience).await {
+        let max_wait = Duration::from_secs(10);
+        match reach(&[refuses, listens], max_wait).await {
             Reached::Connected(stream) => assert_eq!(stream.peer_addr().unwrap(), listens),
             other => panic!("{other:?}"),
         }
-        assert!(matches!(reach(&[refuses, refuses], patience).await, Reached::Refused));
-        assert!(matches!(reach(&[], patience).await, Reached::Unclear));
+        assert!(matches!(reach(&[refuses, refuses], max_wait).await, Reached::Refused));
+        assert!(matches!(reach(&[], max_wait).await, Reached::Unclear));
     }
 }

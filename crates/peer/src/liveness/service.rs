@@ -1,7 +1,7 @@
 //! The server side of heartbeat streams: every heartbeat is answered with one.
 
-use super::board::Board;
 use super::detector::Path;
+use super::shared::SharedState;
 use crate::generated::liveness::Beat;
 use crate::generated::liveness::liveness_server::{Liveness, LivenessServer};
 use crate::identity::Identity;
@@ -15,17 +15,17 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 const LONGEST: usize = 256 << 10;
 
 pub(super) fn service(
-    board: Arc<Board>,
+    shared: Arc<SharedState>,
     identity: Identity,
     closing: CancellationToken,
 ) -> LivenessServer<impl Liveness> {
-    LivenessServer::new(Answering { board, identity, closing })
+    LivenessServer::new(Answering { shared, identity, closing })
         .max_decoding_message_size(LONGEST)
         .max_encoding_message_size(LONGEST)
 }
 
 struct Answering {
-    board: Arc<Board>,
+    shared: Arc<SharedState>,
     identity: Identity,
     closing: CancellationToken,
 }
@@ -36,12 +36,12 @@ impl Liveness for Answering {
 
     async fn beat(&self, request: Request<Streaming<Beat>>) -> Result<Response<Self::BeatStream>, Status> {
         let from = self.identity.check(&request)?;
-        let board = self.board.clone();
+        let shared = self.shared.clone();
         // The stream ends at an error.
         let beats = request.into_inner().scan((), |(), beat| future::ready(beat.ok()));
         let answers = beats.map(move |beat| {
-            board.received(from, Path::Accepted, beat);
-            Ok(board.compose(from))
+            shared.received(from, Path::Accepted, beat);
+            Ok(shared.compose(from))
         });
         let closed = self.closing.clone().cancelled_owned();
         Ok(Response::new(answers.take_until(Box::pin(closed)).boxed()))

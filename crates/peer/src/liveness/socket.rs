@@ -24,9 +24,9 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// The connection ends if sent data is not acknowledged for `patience`.
-    pub(super) fn new(stream: PeerStream, patience: Duration) -> io::Result<Socket> {
-        stream.set_patience(patience)?;
+    /// The connection ends if sent data is not acknowledged for `max_wait`.
+    pub(super) fn new(stream: PeerStream, max_wait: Duration) -> io::Result<Socket> {
+        stream.set_user_timeout(max_wait)?;
         Ok(Socket { stream, ended: watch::Sender::default() })
     }
 

@@ -27,7 +27,7 @@ use tonic_prost::ProstCodec;
 use super::LONGEST_MESSAGE;
 use super::encode::encode;
 use super::message::{Batches, Positions};
-use crate::identity::{Identity, check_protocol, say_protocol};
+use crate::identity::{Identity, add_protocol, check_protocol};
 
 /// Answers followers.
 pub trait Leader: Send + Sync + 'static {
@@ -75,9 +75,9 @@ impl ReplicaService {
         let body = StreamBody::new(frames.map(Ok::<Frame<Bytes>, Status>));
         let mut response = http::Response::new(Body::new(UnsyncBoxBody::new(body)));
         let content_type = HeaderValue::from_static("application/grpc");
-        let mut said = MetadataMap::new();
-        say_protocol(&mut said);
-        response.headers_mut().extend(said.into_headers());
+        let mut metadata = MetadataMap::new();
+        add_protocol(&mut metadata);
+        response.headers_mut().extend(metadata.into_headers());
         response.headers_mut().insert(http::header::CONTENT_TYPE, content_type);
         Ok(response)
     }

@@ -35,12 +35,12 @@ impl Peers {
         &self,
         to: NodeId,
         request: CompareRequest,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'_, Result<CompareResponse, Unreachable>> {
         Box::pin(async move {
             let call = self.call(to, Purpose::Balance);
             let request = call.request(request);
-            call.within(patience, StraysClient::new(call.channel()?).compare(request)).await
+            call.within(max_wait, StraysClient::new(call.channel()?).compare(request)).await
         })
     }
 }

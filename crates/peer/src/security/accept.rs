@@ -17,7 +17,7 @@ use crate::peer_stream::{EndedWithMode, PeerStream};
 /// First byte of a TLS handshake.
 const TLS: u8 = 22;
 /// Time limit for another node to authenticate.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a connection was refused.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ impl PeerSecurity {
     /// Opens an accepted connection, if it is allowed; the log says why not.
     pub(crate) async fn admit(&self, accepted: Accepted) -> Option<PeerStream> {
         let address = accepted.peer().ip();
-        let judged = timeout(PATIENCE, self.judge(accepted)).await;
+        let judged = timeout(TIMEOUT, self.judge(accepted)).await;
         match judged.unwrap_or_else(|_| Err(io::Error::from(ErrorKind::TimedOut).into())) {
             Ok(stream) => stream,
             // A node that has stopped, or a check whether the port is open.

@@ -14,7 +14,7 @@ use super::{Credentials, Mode, PeerSecurity};
 use crate::peer_stream::PeerStream;
 
 /// Time limit for the TLS handshake and mutual authentication.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node to which no encrypted connection was possible gets unencrypted ones.
 const PLAIN_FOR: Duration = Duration::from_secs(1);
 /// Secrets need no host names.
@@ -42,7 +42,7 @@ impl PeerSecurity {
             return Ok(PeerStream::opened(stream, to.map(|node| self.shared.links.count(node))));
         };
         let protecting = self.encrypt(stream, credentials, address, to);
-        let protected = timeout(PATIENCE, protecting).await.unwrap_or(Err(ErrorKind::TimedOut.into()));
+        let protected = timeout(TIMEOUT, protecting).await.unwrap_or(Err(ErrorKind::TimedOut.into()));
         if let Err(error) = &protected {
             self.note_failure(address, error);
         }
@@ -53,10 +53,10 @@ impl PeerSecurity {
     pub(crate) async fn is_understood_at(&self, address: &str, node: NodeId) -> bool {
         let Some(credentials) = &self.shared.credentials else { return false };
         let attempt = async {
-            let stream = connect(&resolve(address).await?, PATIENCE).await?;
+            let stream = connect(&resolve(address).await?, TIMEOUT).await?;
             self.encrypt(stream, credentials, address, Some(node)).await
         };
-        let is_understood = timeout(PATIENCE, attempt).await.is_ok_and(|attempt| attempt.is_ok());
+        let is_understood = timeout(TIMEOUT, attempt).await.is_ok_and(|attempt| attempt.is_ok());
         if is_understood {
             self.shared.plain.lock().unwrap().remove(address);
         }

@@ -148,7 +148,7 @@ impl Cluster {
 
     /// Proposes words to a group, again if the leadership is lost in between; returns the index after which all are
     /// applied.
-    async fn say(&self, nth: usize, range: std::ops::Range<u32>) -> u64 {
+    async fn propose_numbers(&self, nth: usize, range: std::ops::Range<u32>) -> u64 {
         loop {
             let leader = self.leader(nth).await;
             let words = range.clone().map(|n| Bytes::from(format!("word {n} {:0>200}", ""))).collect();
@@ -178,21 +178,21 @@ fn three_nodes_survive_a_killed_leader_and_take_it_back() {
     let mut cluster = Cluster::new(1..=3);
     for nth in 0..2 {
         cluster.run(async {
-            let last = cluster.say(nth, 0..50).await;
+            let last = cluster.propose_numbers(nth, 0..50).await;
             cluster.everybody_knows(nth, last, 50).await;
         });
     }
     let dead = cluster.run(cluster.leader(0));
     cluster.processes.remove(&dead).unwrap().kill();
-    let heir = cluster.run(async {
-        cluster.say(0, 50..80).await;
+    let successor = cluster.run(async {
+        cluster.propose_numbers(0, 50..80).await;
         cluster.leader(0).await
     });
-    assert_ne!(heir, dead);
+    assert_ne!(successor, dead);
     // It returns with another port, and the others find it.
     cluster.start(dead, (1..=3).map(NodeId).collect());
     cluster.run(async {
-        let last = cluster.say(0, 80..90).await;
+        let last = cluster.propose_numbers(0, 80..90).await;
         cluster.everybody_knows(0, last, 90).await;
     });
     for process in std::mem::take(&mut cluster.processes).into_values() {
@@ -204,11 +204,11 @@ fn three_nodes_survive_a_killed_leader_and_take_it_back() {
 fn late_learner_gets_a_snapshot_and_becomes_a_voter() {
     let mut cluster = Cluster::new([1]);
     let one = NodeId(1);
-    let mut said = 0;
+    let mut proposed = 0;
     cluster.run(async {
         while cluster.processes[&one].groups[0].status().snapshot_index < Some(500) {
-            cluster.say(0, said..said + 50).await;
-            said += 50;
+            cluster.propose_numbers(0, proposed..proposed + 50).await;
+            proposed += 50;
         }
     });
     for id in [2, 3].map(NodeId) {
@@ -216,8 +216,8 @@ fn late_learner_gets_a_snapshot_and_becomes_a_voter() {
         cluster.run(cluster.processes[&one].groups[0].add_learner(id)).unwrap();
     }
     cluster.run(async {
-        let last = cluster.say(0, said..said + 1).await;
-        cluster.everybody_knows(0, last, said as usize + 1).await;
+        let last = cluster.propose_numbers(0, proposed..proposed + 1).await;
+        cluster.everybody_knows(0, last, proposed as usize + 1).await;
         let status = cluster.processes[&NodeId(2)].groups[0].status();
         assert!(status.snapshot_index >= Some(500), "{status:?}");
         let voters: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
@@ -234,7 +234,7 @@ fn late_learner_gets_a_snapshot_and_becomes_a_voter() {
         }
     });
     cluster.processes.remove(&one).unwrap().kill();
-    cluster.run(cluster.say(0, said + 1..said + 2));
+    cluster.run(cluster.propose_numbers(0, proposed + 1..proposed + 2));
     for process in std::mem::take(&mut cluster.processes).into_values() {
         process.shut_down();
     }

@@ -1,7 +1,7 @@
 //! Tests of heartbeats over loopback: each node has its own runtime, listener and thread, like a separate process.
 
 use milena_peer::liveness::{
-    Cause, Expectations, Incarnation, Lease, Liveness, LogEnd, Standing, Verdict, Wants,
+    Cause, Expectations, Incarnation, Lease, Liveness, LogEnd, RaftStatus, Verdict, Wants,
 };
 use milena_peer::{Addresses, Identity, PeerSecurity, Routes, serve};
 use milena_quorum::{GroupId, NodeId};
@@ -19,7 +19,7 @@ const THREE: NodeId = NodeId(3);
 struct Process {
     runtime: Runtime,
     liveness: Liveness,
-    standing: Arc<Mutex<Standing>>,
+    raft_status: Arc<Mutex<RaftStatus>>,
 }
 
 impl Process {
@@ -27,8 +27,8 @@ impl Process {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let identity = Identity::unprotected("a-cluster", id).unwrap();
-        let standing: Arc<Mutex<Standing>> = Arc::default();
-        let asked = standing.clone();
+        let raft_status: Arc<Mutex<RaftStatus>> = Arc::default();
+        let asked = raft_status.clone();
         // A long session time-out, so that a busy machine is not taken for a dead one.
         let expect = Expectations { first_session: Duration::from_secs(2), ..Expectations::default() };
         let liveness = Liveness::start(
@@ -46,7 +46,7 @@ impl Process {
         let (security, never) = (PeerSecurity::off(id), CancellationToken::new());
         runtime.spawn(serve(listener.into_std().unwrap(), security, routes, never));
         liveness.watch([ONE, TWO, THREE].into());
-        Process { runtime, liveness, standing }
+        Process { runtime, liveness, raft_status }
     }
 
     /// Closes its sockets without a shutdown message.
@@ -83,15 +83,15 @@ fn three() -> (Addresses, Process, Process, Process) {
 fn end_of_a_process_is_noticed_by_all_and_so_is_the_next_one() {
     let (addresses, one, two, three) = three();
     let end = LogEnd { group: GroupId::CLUSTER, term: 4, index: 44 };
-    two.standing.lock().unwrap().ends = vec![end];
+    two.raft_status.lock().unwrap().ends = vec![end];
     three.kill();
     for process in [&one, &two] {
         process.wait(THREE, "is dead by evidence", |peer| peer.verdict.is_evident());
-        assert_eq!(process.liveness.sighting(THREE).unwrap().incarnation, Some(incarnation(THREE, 1)));
+        assert_eq!(process.liveness.death_report(THREE).unwrap().incarnation, Some(incarnation(THREE, 1)));
     }
     // Each learns where the other's log ended.
     one.wait(TWO, "tells what it saw", |peer| {
-        peer.sightings.get(&THREE).is_some_and(|sighting| sighting.ends == [end])
+        peer.sightings.get(&THREE).is_some_and(|report| report.ends == [end])
     });
     // It returns with another port.
     let three = Process::start(THREE, 2, &addresses);
@@ -99,7 +99,7 @@ fn end_of_a_process_is_noticed_by_all_and_so_is_the_next_one() {
         process.wait(THREE, "is back", |peer| {
             peer.verdict == Verdict::Alive && peer.incarnation == Some(incarnation(THREE, 2))
         });
-        assert_eq!(process.liveness.sighting(THREE), None);
+        assert_eq!(process.liveness.death_report(THREE), None);
     }
     [one, two, three].into_iter().for_each(Process::kill);
 }
@@ -116,7 +116,7 @@ fn address_that_refuses_whoever_looks_is_evidence() {
     let held = tokio::net::TcpSocket::new_v4().unwrap();
     held.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     addresses.set(TWO, held.local_addr().unwrap().to_string());
-    one.runtime.block_on(one.liveness.look(TWO));
+    one.runtime.block_on(one.liveness.probe(TWO));
     assert_eq!(one.liveness.health().borrow()[&TWO].verdict, Verdict::Dead(Cause::Refused));
     one.kill();
 }
@@ -124,15 +124,15 @@ fn address_that_refuses_whoever_looks_is_evidence() {
 #[test]
 fn what_a_broker_says_arrives() {
     let (_, one, two, three) = three();
-    one.liveness.say(|saying| {
-        saying.applied = 17;
-        saying.broker_epoch = 5;
-        saying.wants = Wants::Unfenced;
+    one.liveness.update_heartbeat(|body| {
+        body.applied = 17;
+        body.broker_epoch = 5;
+        body.wants = Wants::Unfenced;
     });
     for process in [&two, &three] {
         process.wait(ONE, "said it", |peer| {
-            let saying = peer.saying;
-            (saying.applied, saying.broker_epoch, saying.wants) == (17, 5, Wants::Unfenced)
+            let body = peer.saying;
+            (body.applied, body.broker_epoch, body.wants) == (17, 5, Wants::Unfenced)
         });
     }
     [one, two, three].into_iter().for_each(Process::kill);
@@ -145,16 +145,16 @@ fn lease_lasts_while_a_controller_with_a_quorum_grants_it() {
     let lease = two.liveness.lease();
     assert!(!lease.holds());
     // A node that does not lead, or that no quorum has followed for long, grants no lease.
-    for standing in [None, Some((1, Duration::from_secs(60)))] {
-        one.standing.lock().unwrap().controller = standing;
+    for raft_status in [None, Some((1, Duration::from_secs(60)))] {
+        one.raft_status.lock().unwrap().controller = raft_status;
         one.liveness.grant_to(BTreeMap::new());
         one.liveness.grant_to(holders());
-        one.liveness.say(|saying| saying.applied += 1);
-        let applied = one.liveness.saying().applied;
+        one.liveness.update_heartbeat(|body| body.applied += 1);
+        let applied = one.liveness.heartbeat_body().applied;
         two.wait(ONE, "beat", |peer| peer.saying.applied == applied);
-        assert!(!lease.holds(), "{standing:?}");
+        assert!(!lease.holds(), "{raft_status:?}");
     }
-    one.standing.lock().unwrap().controller = Some((1, Duration::ZERO));
+    one.raft_status.lock().unwrap().controller = Some((1, Duration::ZERO));
     let holds = |process: &Process| {
         let lease = process.liveness.lease();
         let mut beat = tokio::time::Instant::now();
@@ -183,7 +183,7 @@ fn lease_lasts_while_a_controller_with_a_quorum_grants_it() {
 #[test]
 fn who_looks_at_the_peers_may_ask_for_more_meanwhile() {
     let identity = Identity::unprotected("a-cluster", ONE).unwrap();
-    let ask = Box::new(Standing::default);
+    let ask = Box::new(RaftStatus::default);
     let (lease, expect) = (Lease::none(), Expectations::default());
     let liveness =
         Liveness::start(identity, incarnation(ONE, 1), Addresses::default(), lease, expect, ask).unwrap();
@@ -195,7 +195,7 @@ fn who_looks_at_the_peers_may_ask_for_more_meanwhile() {
         let telling = std::thread::spawn(move || telling.watch([ONE, TWO].into()));
         // Time passes for the new peer, whose state cannot be published before the read ends.
         while liveness.silence(TWO).0.is_zero() {
-            assert_eq!(liveness.sighting(TWO), None);
+            assert_eq!(liveness.death_report(TWO), None);
         }
         assert!(looked.is_empty());
         drop(looked);

@@ -2,7 +2,7 @@
 //!
 //! A change of voters takes two steps. Between them the group needs majorities of both the old and the new voters, so
 //! the second step must follow even if the caller gives up, which is ensured here, or the leader fails, which
-//! [`crate::inheritance`] handles.
+//! [`crate::joint_consensus`] handles.
 
 use super::GroupHandle;
 use crate::answered::unless_ended;

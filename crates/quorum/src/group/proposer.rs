@@ -52,7 +52,7 @@ pub struct Submitted<A> {
     proposer: Proposer<A>,
     outcome: Outcomes,
     /// Held until the outcome is known.
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl<A: 'static> Submitted<A> {
@@ -65,8 +65,8 @@ impl<A: 'static> Submitted<A> {
 #[cfg(test)]
 impl<A> Submitted<A> {
     /// A command whose outcome never comes.
-    pub(super) fn never(proposer: Proposer<A>, room: OwnedSemaphorePermit) -> Self {
-        Self { proposer, outcome: futures_util::stream::pending().boxed(), _room: room }
+    pub(super) fn never(proposer: Proposer<A>, permit: OwnedSemaphorePermit) -> Self {
+        Self { proposer, outcome: futures_util::stream::pending().boxed(), _permit: permit }
     }
 }
 
@@ -94,9 +94,9 @@ impl<A: 'static> Proposer<A> {
     /// called precedes the other in the log. Waits only while too many commands are in progress.
     pub async fn submit(&self, command: Bytes) -> Result<Submitted<A>, ProposeError> {
         check_len(&command)?;
-        let room = self.group.room_for(command.len()).await?;
+        let permit = self.group.permit_for(command.len()).await?;
         match self.group.inner.raft.client_write_many([Command(command)]).await {
-            Ok(outcome) => Ok(Submitted { proposer: self.clone(), outcome, _room: room }),
+            Ok(outcome) => Ok(Submitted { proposer: self.clone(), outcome, _permit: permit }),
             Err(fatal) => Err(ProposeError::Stopped { reason: self.group.why(&fatal) }),
         }
     }
@@ -118,8 +118,8 @@ impl<A: 'static> Proposer<A> {
         }
         let all_failed = |error: ProposeError| (0..count).map(|_| Err(error.clone())).collect();
         // Acquired at once: two callers that each held a part of the permits could wait for each other forever.
-        let _room = match self.group.room_for(commands.iter().map(Bytes::len).sum()).await {
-            Ok(room) => room,
+        let _permit = match self.group.permit_for(commands.iter().map(Bytes::len).sum()).await {
+            Ok(permit) => permit,
             Err(error) => return all_failed(error),
         };
         let commands = commands.into_iter().map(Command);

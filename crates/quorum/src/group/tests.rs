@@ -13,8 +13,8 @@ async fn caller_of_a_lost_request_learns_that_the_group_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(NodeConfig::single(dir.path(), NodeId(1))).await.unwrap();
     let group = node.start(GroupId::CLUSTER, Nothing).await.unwrap();
-    let room = group.room_for(0).await.unwrap();
-    let left = Submitted::never(group.clone(), room);
+    let permit = group.permit_for(0).await.unwrap();
+    let left = Submitted::never(group.clone(), permit);
     let outcome = tokio::spawn(left.outcome());
     let changing = group.clone();
     let change = tokio::spawn(async move { changing.changed(pending::<Result<(), _>>()).await });

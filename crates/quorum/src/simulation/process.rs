@@ -73,10 +73,10 @@ impl<A: Send + Sync + 'static> Process<A> {
         let started = runtime.block_on(&mut started).map_err(|panic| panic.to_string())?;
         let group = started.map_err(|error| format!("cannot start: {error}"))?;
         let end = Arc::<Mutex<Option<String>>>::default();
-        let (stopping, told) = (group.clone(), end.clone());
+        let (stopping, end_reason) = (group.clone(), end.clone());
         runtime.spawn(async move {
             let reason = stopping.stopped().await;
-            *told.lock().unwrap() = Some(reason);
+            *end_reason.lock().unwrap() = Some(reason);
         });
         Ok(Self { runtime, node, group, wire: place.wire.clone(), end, clock_us: 0 })
     }

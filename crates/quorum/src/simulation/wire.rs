@@ -109,13 +109,13 @@ enum Connection {
 #[derive(Debug)]
 pub struct Broken(Connection);
 
-type Told = oneshot::Sender<Result<Answer, Unreachable>>;
+type ReplySender = oneshot::Sender<Result<Answer, Unreachable>>;
 
 /// A call whose client waits for the answer.
 struct Call {
     client: usize,
     server: usize,
-    told: Told,
+    reply_to: ReplySender,
 }
 
 /// An open stream of appends.
@@ -224,7 +224,7 @@ impl Wire {
         match packet {
             Packet::Answered { call, answer } => {
                 if let Some(call) = self.lock().calls.remove(&call) {
-                    let _ = call.told.send(answer.map_err(|reason| lost(from, &reason)));
+                    let _ = call.reply_to.send(answer.map_err(|reason| lost(from, &reason)));
                 }
             }
             Packet::Appended { stream, answer } => {
@@ -318,11 +318,11 @@ impl Port {
         request: Request,
         pick: fn(Answer) -> Option<T>,
     ) -> BoxFuture<'static, Result<T, Unreachable>> {
-        let (told, answer) = oneshot::channel();
+        let (reply_to, answer) = oneshot::channel();
         let (from, to) = (self.from, to.0 as usize);
         let mut shared = self.wire.lock();
         let call = shared.number(from, to);
-        shared.calls.insert(call, Call { client: from, server: to, told });
+        shared.calls.insert(call, Call { client: from, server: to, reply_to });
         shared.sent.push(Sent { from, to, packet: Packet::Asked { call, request } });
         async move {
             let answer = answer.await.unwrap_or_else(|_| Err(lost(to, "nobody answers")))?;

@@ -1,8 +1,8 @@
 //! Applies committed entries to the state machine; implements openraft's interface of the applied state.
 
-use super::keeper::{AppliedBatch, Keeper};
 use super::snapshot::SnapshotFile;
-use crate::disk::{Disk, apart};
+use super::writer::{AppliedBatch, StateWriter};
+use crate::disk::{Disk, run_blocking};
 use crate::machine::{AnyAnswer, AnyMachine, Unreadable};
 use crate::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
 use bytes::Bytes;
@@ -20,16 +20,16 @@ const BATCH_ENTRIES: usize = 1024;
 /// Bytes of commands and changes after which a batch is closed.
 const BATCH_BYTES: u64 = 1 << 20;
 
-/// The state machine of a group and the keeper of its stored state.
+/// The state machine of a group and the state writer of its stored state.
 pub(crate) struct Applier {
     /// Absent only while a snapshot is being restored. Never locked: the mutex only makes the applier `Sync`, as
     /// openraft requires.
     machine: Mutex<Option<Box<dyn AnyMachine>>>,
     disk: Arc<dyn Disk>,
-    keeper: Arc<Keeper>,
+    state_writer: Arc<StateWriter>,
     last: Option<LogId>,
     membership: StoredMembership,
-    told: watch::Sender<Option<LogId>>,
+    last_sender: watch::Sender<Option<LogId>>,
     unreadable: Arc<OnceLock<Unreadable>>,
 }
 
@@ -38,14 +38,22 @@ impl Applier {
     pub(crate) fn new(
         machine: Box<dyn AnyMachine>,
         disk: Arc<dyn Disk>,
-        keeper: Arc<Keeper>,
+        state_writer: Arc<StateWriter>,
         last: Option<LogId>,
         membership: StoredMembership,
-        told: watch::Sender<Option<LogId>>,
+        last_sender: watch::Sender<Option<LogId>>,
         unreadable: Arc<OnceLock<Unreadable>>,
     ) -> Self {
-        told.send_replace(last);
-        Applier { machine: Mutex::new(Some(machine)), disk, keeper, last, membership, told, unreadable }
+        last_sender.send_replace(last);
+        Applier {
+            machine: Mutex::new(Some(machine)),
+            disk,
+            state_writer,
+            last,
+            membership,
+            last_sender,
+            unreadable,
+        }
     }
 
     /// Keeps the reason, and returns the error with which openraft stops the group. The error is short because openraft
@@ -64,14 +72,14 @@ impl Applier {
             .then(|| SnapshotMeta { last_log_id: Some(last), last_membership: self.membership.clone() });
         let entries = std::mem::take(&mut batch.entries);
         let applied = AppliedBatch { changes: batch.changes.take(), last, membership, entries, bytes };
-        self.keeper.store(applied).await?;
+        self.state_writer.store(applied).await?;
         batch.bytes = 0;
         self.last = Some(last);
         self.machine().applied(last.index());
         for (responder, answer) in batch.answers.drain(..) {
             responder.send(answer);
         }
-        self.told.send_replace(Some(last));
+        self.last_sender.send_replace(Some(last));
         Ok(())
     }
 
@@ -143,13 +151,13 @@ impl RaftStateMachine<Types> for Applier {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         // Requested here, in the order of the entries, so that the snapshot contains no later entry.
-        Builder(Some(self.keeper.snapshot()))
+        Builder(Some(self.state_writer.snapshot()))
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
-        let installed = self.keeper.install(snapshot).await?;
+        let installed = self.state_writer.install(snapshot).await?;
         let mut machine = self.machine.get_mut().unwrap().take().expect("no snapshot is being restored");
-        let restored = apart(&*self.disk, move || {
+        let restored = run_blocking(&*self.disk, move || {
             restore(&mut *machine, installed.pairs()?, installed.meta.last_log_id)?;
             Ok(machine)
         });
@@ -161,12 +169,15 @@ impl RaftStateMachine<Types> for Applier {
         *self.machine.get_mut().unwrap() = Some(machine);
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.told.send_replace(self.last);
+        self.last_sender.send_replace(self.last);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        Ok(self.keeper.current_snapshot().map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
+        Ok(self
+            .state_writer
+            .current_snapshot()
+            .map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
     }
 }
 
@@ -200,7 +211,7 @@ pub(crate) fn restore(
     Ok(())
 }
 
-/// Waits for the keeper to write the requested snapshot.
+/// Waits for the state writer to write the requested snapshot.
 pub(crate) struct Builder(Option<io::Result<oneshot::Receiver<io::Result<SnapshotFile>>>>);
 
 impl RaftSnapshotBuilder<Types> for Builder {

@@ -80,7 +80,7 @@ impl StateStore {
         cache_bytes: u64,
     ) -> Result<(Arc<StateStore>, Option<PathBuf>), OpenError> {
         wait_until_free(dir)?;
-        let open = || open_when_there_is_room(&*disk, dir, cache_bytes, identity);
+        let open = || open_when_there_is_space(&*disk, dir, cache_bytes, identity);
         let (db, aside) = match open() {
             Ok(db) => (db, None),
             Err(reason) if is_full(&reason) => return Err(OpenError::io("open", dir)(reason)),
@@ -282,7 +282,7 @@ impl StateStore {
 fn over() -> io::Error {
     io::Error::new(
         io::ErrorKind::StorageFull,
-        "the applied state is being opened again, there was no room for it",
+        "the applied state is being opened again, because the disk was full",
     )
 }
 
@@ -323,7 +323,7 @@ fn set_aside(dir: &Path, reason: &io::Error) -> Result<PathBuf, OpenError> {
     Ok(aside)
 }
 
-fn open_when_there_is_room(
+fn open_when_there_is_space(
     disk: &dyn Disk,
     dir: &Path,
     cache_bytes: u64,
@@ -354,7 +354,7 @@ fn open_db(dir: &Path, cache_bytes: u64) -> io::Result<sled::Db> {
         .path(dir)
         .cache_capacity(cache_bytes)
         .mode(sled::Mode::LowSpace)
-        // The keeper flushes when necessary; an idle node does nothing.
+        // The state writer flushes when necessary; an idle node does nothing.
         .flush_every_ms(None);
     // sled panics on some damage instead of returning an error.
     match catch_unwind(AssertUnwindSafe(|| config.open())) {

@@ -86,7 +86,7 @@ async fn a_voter_alone_is_always_acknowledged_by_its_quorum() {
     let group = node.start(GroupId::CLUSTER, Map::default()).await.unwrap();
     for write in ["a", "b"] {
         group.propose(put("key", write)).await.unwrap();
-        assert_eq!(group.vitals().quorum_acked_ago, Some(std::time::Duration::ZERO), "after {write}");
+        assert_eq!(group.brief_status().quorum_acked_ago, Some(std::time::Duration::ZERO), "after {write}");
     }
     node.shutdown().await;
 }

@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_secs(3);
 /// Interval between reviews of the others: an operator deletes them, or retention passes them.
 const LONG_PAUSE: Duration = Duration::from_secs(30);
 /// Longest wait for a leader.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A stray log that stays for now.
 #[derive(Debug, Clone)]
@@ -133,7 +133,7 @@ impl StrayReview {
         match (&self.peers, u64::try_from(leader.0)) {
             _ if leader == self.broker => leader::compare(&self.partitions, &request),
             (Some(peers), Ok(id)) => {
-                peers.compare_strays(NodeId(id), request, PATIENCE).await.unwrap_or_default()
+                peers.compare_strays(NodeId(id), request, TIMEOUT).await.unwrap_or_default()
             }
             _ => CompareResponse::default(),
         }

@@ -32,7 +32,7 @@ pub(crate) async fn wait(cluster: &Cluster, named: impl Fn() -> NamedBrokers) {
     let mut peers = liveness.peers();
     let mut applied = cluster.view.indexes();
     let mut coordinator = cluster.coordination_raft.leader();
-    liveness.look(named().into_iter().flatten()).await;
+    liveness.probe(named().into_iter().flatten()).await;
     let settled = async {
         while named().is_none_or(|named| liveness.dying().iter().any(|id| named.contains(id))) {
             let changed = tokio::select! {

@@ -13,11 +13,11 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 const SLICES: usize = 64;
 
 /// Writes all slices, as many per call as the stream accepts. Whenever the socket's buffer is full, `waits` gets the
-/// number of remaining bytes. Fails if the client reads nothing at all for `patience`; a slow client is no error.
+/// number of remaining bytes. Fails if the client reads nothing at all for `max_wait`; a slow client is no error.
 pub(crate) async fn write_all(
     stream: &mut (impl AsyncWrite + Unpin),
     mut slices: VecDeque<Bytes>,
-    patience: Duration,
+    max_wait: Duration,
     mut waits: impl FnMut(usize),
 ) -> std::io::Result<()> {
     if slices.is_empty() {
@@ -30,7 +30,7 @@ pub(crate) async fn write_all(
                 Poll::Ready(written) => written?,
                 Poll::Pending => {
                     waits(slices.iter().map(Bytes::len).sum());
-                    tokio::time::timeout(patience, write).await??
+                    tokio::time::timeout(max_wait, write).await??
                 }
             }
         };
@@ -50,7 +50,7 @@ pub(crate) async fn write_all(
     let mut flush = pin!(stream.flush());
     match futures_util::poll!(&mut flush) {
         Poll::Ready(flushed) => flushed,
-        Poll::Pending => tokio::time::timeout(patience, flush).await?,
+        Poll::Pending => tokio::time::timeout(max_wait, flush).await?,
     }
 }
 
@@ -78,11 +78,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn client_that_reads_nothing_is_disconnected_and_a_slow_one_is_not() {
-        const PATIENCE: Duration = Duration::from_secs(600);
+        const TIMEOUT: Duration = Duration::from_secs(600);
         let answer = || VecDeque::from([Bytes::from(vec![0; 300]), Bytes::from(vec![1; 700])]);
         let (mut broker, client) = tokio::io::duplex(100);
         let mut left = Vec::new();
-        let written = write_all(&mut broker, answer(), PATIENCE, |bytes| left.push(bytes)).await;
+        let written = write_all(&mut broker, answer(), TIMEOUT, |bytes| left.push(bytes)).await;
         assert_eq!(written.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
         assert_eq!(left, [900]);
         drop(client);
@@ -90,12 +90,12 @@ mod tests {
         let (mut broker, mut client) = tokio::io::duplex(100);
         let reading = async {
             for _ in 0..10 {
-                tokio::time::sleep(PATIENCE - Duration::from_secs(1)).await;
+                tokio::time::sleep(TIMEOUT - Duration::from_secs(1)).await;
                 client.read_exact(&mut [0; 100]).await.unwrap();
             }
         };
         let mut left = Vec::new();
-        let written = write_all(&mut broker, answer(), PATIENCE, |bytes| left.push(bytes));
+        let written = write_all(&mut broker, answer(), TIMEOUT, |bytes| left.push(bytes));
         assert!(tokio::join!(written, reading).0.is_ok());
         assert_eq!(left, [900, 800, 700, 600, 500, 400, 300, 200, 100]);
     }

@@ -16,7 +16,7 @@ use super::files::EventFiles;
 /// Events wait this long for others, and for the end of the failover that they may be about.
 const DELAY: Duration = Duration::from_millis(500);
 /// Longest wait for the disk.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The events of a node.
 pub struct Timeline {
@@ -55,7 +55,7 @@ impl Timeline {
             let files = Arc::clone(&self.files).lock_owned().await;
             spawn_blocking(move || write_backlog(backlog, node, &files)).await
         };
-        let _ = timeout(PATIENCE, writing).await;
+        let _ = timeout(TIMEOUT, writing).await;
     }
 
     /// The events that `filter` selects.
@@ -65,7 +65,7 @@ impl Timeline {
             let (files, filter) = (Arc::clone(&self.files).lock_owned().await, filter.clone());
             spawn_blocking(move || (files.read(&filter), Some(files))).await.ok()
         };
-        let (mut list, _locked) = timeout(PATIENCE, reading).await.ok().flatten().unwrap_or_else(|| {
+        let (mut list, _locked) = timeout(TIMEOUT, reading).await.ok().flatten().unwrap_or_else(|| {
             let warning =
                 "the disk does not answer; only events that are not written yet are shown".to_owned();
             (EventList { warnings: vec![warning], ..EventList::default() }, None)

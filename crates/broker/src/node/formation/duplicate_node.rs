@@ -11,10 +11,10 @@ use milena_config::BrokerConfig;
 use milena_peer::PeerSecurity;
 use milena_peer::message::{HelloRequest, HelloResponse, Stage};
 
-use super::{Answer, JoinService, Newcomer, Refusal};
+use super::{Answer, JoinService, NewNode, Refusal};
 
 /// Longest wait for nodes that do not answer. The others answer within one round trip.
-const PATIENCE: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Refuses to start a second process with this node's id. A killed predecessor does not answer any more, even if the
 /// cluster still considers it alive. If no node answers, nothing is known, but without them this node cannot win an
@@ -26,10 +26,10 @@ pub(super) async fn check(config: &BrokerConfig, join_service: &JoinService) -> 
     let request = HelloRequest { address: String::new(), is_returning: true, ..join_service.introduction() };
     let asked = voters.chain(&quorum.bootstrap_servers);
     let mut answers: FuturesUnordered<_> =
-        asked.map(|address| join_service.security.hello(address, request.clone(), PATIENCE)).collect();
-    while let Some(said) = answers.next().await {
+        asked.map(|address| join_service.security.hello(address, request.clone(), TIMEOUT)).collect();
+    while let Some(response) = answers.next().await {
         // The first answer that names a process is enough.
-        if let Some(found) = said.ok().and_then(|said| found(join_service, &said)) {
+        if let Some(found) = response.ok().and_then(|response| found(join_service, &response)) {
             return found;
         }
     }
@@ -37,19 +37,19 @@ pub(super) async fn check(config: &BrokerConfig, join_service: &JoinService) -> 
 }
 
 /// The result of one response; `None` if it says nothing about this node.
-fn found(join_service: &JoinService, said: &HelloResponse) -> Option<Result<(), Refusal>> {
+fn found(join_service: &JoinService, response: &HelloResponse) -> Option<Result<(), Refusal>> {
     let own = &join_service.incarnation.0[..];
     // The address may now belong to another cluster, which has a node with the same id.
-    if said.cluster_id != join_service.cluster_id() {
+    if response.cluster_id != join_service.cluster_id() {
         return None;
     }
-    if said.incarnation == own || said.incumbent.is_empty() {
+    if response.incarnation == own || response.incumbent.is_empty() {
         return None;
     }
-    if said.incumbent == own {
+    if response.incumbent == own {
         return Some(Ok(()));
     }
-    let peer = said.peers.iter().find(|peer| peer.node == join_service.node.0);
+    let peer = response.peers.iter().find(|peer| peer.node == join_service.node.0);
     let address = peer.map(|peer| peer.address.clone()).unwrap_or_default();
     Some(Err(Refusal::IdInUse { node: join_service.node.0, address }))
 }
@@ -57,13 +57,15 @@ fn found(join_service: &JoinService, said: &HelloResponse) -> Option<Result<(), 
 /// Asks the node that a running cluster has at a newcomer's id: an empty directory does not mean that the old one was
 /// lost. `None` if no node with this id and cluster answers there. After a quick restart the newcomer itself may
 /// answer.
-pub(super) async fn incumbent(me: &Newcomer, answers: &[Answer], security: &PeerSecurity) -> Option<Answer> {
-    let members = answers.iter().filter_map(|answer| answer.said.as_ref().ok());
-    let (cluster_id, address) = members.filter(|said| said.stage() == Stage::Formed).find_map(|said| {
-        let known = said.peers.iter().find(|peer| peer.node == me.node && !peer.address.is_empty())?;
-        Some((&said.cluster_id, &known.address))
-    })?;
-    let said = security.hello(address, HelloRequest::default(), PATIENCE).await.ok()?;
-    let is_incumbent = said.node == me.node && said.cluster_id == *cluster_id;
-    is_incumbent.then(|| Answer { address: address.clone(), said: Ok(said) })
+pub(super) async fn incumbent(me: &NewNode, answers: &[Answer], security: &PeerSecurity) -> Option<Answer> {
+    let members = answers.iter().filter_map(|answer| answer.response.as_ref().ok());
+    let (cluster_id, address) =
+        members.filter(|response| response.stage() == Stage::Formed).find_map(|response| {
+            let known =
+                response.peers.iter().find(|peer| peer.node == me.node && !peer.address.is_empty())?;
+            Some((&response.cluster_id, &known.address))
+        })?;
+    let response = security.hello(address, HelloRequest::default(), TIMEOUT).await.ok()?;
+    let is_incumbent = response.node == me.node && response.cluster_id == *cluster_id;
+    is_incumbent.then(|| Answer { address: address.clone(), response: Ok(response) })
 }

@@ -16,10 +16,10 @@ use milena_peer::{Addresses, Controlled, PeerSecurity, Peers, async_trait};
 use milena_quorum::{GroupHandle, NodeId, ProposeError, Proposer, ReadError};
 use milena_wire::Uuid;
 
-use super::Newcomer;
+use super::NewNode;
 
 /// Longest wait for a Raft group on behalf of another node, which then asks again.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for the answer of the process at a node's address.
 const IDENTITY_TIMEOUT: Duration = Duration::from_millis(200);
 /// Longest wait for a quorum to confirm this node as the leader.
@@ -31,7 +31,7 @@ pub(crate) enum StartState {
     /// It is opening its data directory.
     Opening,
     /// It is looking for a cluster.
-    New(Newcomer),
+    New(NewNode),
     /// It belongs to a cluster. `voters` are those that are forming it, if that is in progress.
     Settled { cluster_id: String, voters: Vec<Peer> },
 }
@@ -132,8 +132,8 @@ impl JoinService {
             return Some(self.incarnation.0.to_vec().into());
         }
         let address = self.addresses.get(node)?;
-        let said = self.security.hello(&address, HelloRequest::default(), IDENTITY_TIMEOUT).await.ok()?;
-        (said.node == node.0 && said.cluster_id == self.cluster_id()).then_some(said.incarnation)
+        let response = self.security.hello(&address, HelloRequest::default(), IDENTITY_TIMEOUT).await.ok()?;
+        (response.node == node.0 && response.cluster_id == self.cluster_id()).then_some(response.incarnation)
     }
 
     /// Adds the information that only a member of a running cluster has.
@@ -218,7 +218,7 @@ impl Controlled for JoinService {
             Some(_) if let Err(error) = Command::decode(&request.command) => {
                 Outcome::Refused(format!("node {} cannot read the command: {error}", self.node))
             }
-            Some(cluster) => match tokio::time::timeout(PATIENCE, cluster.propose(request.command)).await {
+            Some(cluster) => match tokio::time::timeout(TIMEOUT, cluster.propose(request.command)).await {
                 Err(_) => Outcome::Indeterminate("the quorum did not agree in time".to_owned()),
                 Ok(Ok(done)) => Outcome::Applied(Applied {
                     index: done.index,
@@ -241,7 +241,7 @@ impl Controlled for JoinService {
         use read_index_response::Outcome;
         let outcome = match self.group(request.group) {
             None => Outcome::NotLeader(NotLeader::default()),
-            Some(group) => match tokio::time::timeout(PATIENCE, group.read_index()).await {
+            Some(group) => match tokio::time::timeout(TIMEOUT, group.read_index()).await {
                 Err(_) => Outcome::Failed("no quorum confirmed the leadership in time".to_owned()),
                 Ok(Ok(index)) => Outcome::Index(index),
                 Ok(Err(ReadError::NotLeader { leader })) => {

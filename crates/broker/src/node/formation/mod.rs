@@ -28,10 +28,10 @@ use tracing::{info, warn};
 pub(crate) use join_service::{JoinService, StartState};
 pub(crate) use peering::Peering;
 pub use verdict::Refusal;
-pub(crate) use verdict::{Answer, Newcomer, Verdict, judge, list};
+pub(crate) use verdict::{Answer, NewNode, Verdict, judge, list};
 
 /// Longest wait for one node's response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Most nodes that are asked.
 const MAX_ASKED: usize = 64;
 /// Pause between two rounds of requests.
@@ -109,7 +109,7 @@ pub(crate) async fn with_peers(
     let wanted = before.as_ref().map(|meta| meta.cluster_id.clone()).or(cluster_id.map(str::to_owned));
     let voters = config.quorum().voters.iter();
     let voters = voters.map(|voter| Peer { node: voter.id as u64, address: voter.address.clone() }).collect();
-    let me = Newcomer {
+    let me = NewNode {
         node: node_id as u64,
         incarnation: peering.join_service.incarnation,
         wanted,
@@ -156,7 +156,7 @@ fn settled(meta: MetaProperties, founders: Vec<Peer>, peering: &Peering) -> Memb
 }
 
 async fn ask_until_decided(
-    me: &Newcomer,
+    me: &NewNode,
     config: &BrokerConfig,
     peering: &Peering,
     progress: &Progress,
@@ -170,8 +170,8 @@ async fn ask_until_decided(
     loop {
         let asked = addresses.iter().map(|address| async {
             let request = peering.join_service.introduction();
-            let said = peering.join_service.security.hello(address, request, PATIENCE).await;
-            Answer { address: address.clone(), said }
+            let response = peering.join_service.security.hello(address, request, TIMEOUT).await;
+            Answer { address: address.clone(), response }
         });
         let mut answers = join_all(asked).await;
         learn_of_others(me, &answers, &mut addresses);
@@ -194,9 +194,10 @@ async fn ask_until_decided(
 }
 
 /// Adds the members of a running cluster: the configured nodes may be only some of them, without the leader.
-fn learn_of_others(me: &Newcomer, answers: &[Answer], addresses: &mut Vec<String>) {
-    let members = answers.iter().filter_map(|answer| answer.said.as_ref().ok());
-    let members = members.filter(|said| said.stage() == Stage::Formed).flat_map(|said| &said.peers);
+fn learn_of_others(me: &NewNode, answers: &[Answer], addresses: &mut Vec<String>) {
+    let members = answers.iter().filter_map(|answer| answer.response.as_ref().ok());
+    let members =
+        members.filter(|response| response.stage() == Stage::Formed).flat_map(|response| &response.peers);
     for member in members.filter(|member| member.node != me.node && !member.address.is_empty()) {
         if addresses.len() < MAX_ASKED && !addresses.contains(&member.address) {
             addresses.push(member.address.clone());
@@ -224,13 +225,13 @@ pub(crate) async fn announce(config: BrokerConfig, join_service: Arc<JoinService
     addresses.remove(&join_service.address);
     let asked = addresses.iter().map(|address| {
         let introduction = join_service.introduction();
-        join_service.security.hello(address, introduction, PATIENCE)
+        join_service.security.hello(address, introduction, TIMEOUT)
     });
-    for said in join_all(asked).await.into_iter().flatten() {
-        if said.cluster_id == join_service.cluster_id() {
-            join_service.learn(&said.peers);
-        } else if *said.incarnation != join_service.incarnation.0 {
-            let (node, cluster_id) = (said.node, said.cluster_id);
+    for response in join_all(asked).await.into_iter().flatten() {
+        if response.cluster_id == join_service.cluster_id() {
+            join_service.learn(&response.peers);
+        } else if *response.incarnation != join_service.incarnation.0 {
+            let (node, cluster_id) = (response.node, response.cluster_id);
             warn!(node, cluster_id, "a configured address belongs to a node of another cluster");
         }
     }

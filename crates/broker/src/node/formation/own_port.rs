@@ -12,7 +12,7 @@ use milena_listeners::sockets::{self, ListenError};
 use tracing::info;
 
 /// Longest wait for the name resolution of a controller.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Opens the listener for other nodes at `host` and `port`. A node that is only a broker uses any free port if a
 /// controller has that one, or if it is the default and a listener for clients has it.
@@ -64,7 +64,7 @@ async fn is_a_controllers(config: &BrokerConfig, host: &str, port: u16) -> bool 
 }
 
 async fn resolve(host: &str) -> Vec<IpAddr> {
-    let found = tokio::time::timeout(PATIENCE, milena_transport::resolve((host, 0))).await;
+    let found = tokio::time::timeout(TIMEOUT, milena_transport::resolve((host, 0))).await;
     found.ok().and_then(Result::ok).map(|found| found.iter().map(|it| it.ip()).collect()).unwrap_or_default()
 }
 

@@ -14,7 +14,7 @@ const MAX_VOTERS: usize = 5;
 
 /// A new node's configuration.
 #[derive(Debug, Clone)]
-pub(crate) struct Newcomer {
+pub(crate) struct NewNode {
     pub(crate) node: u64,
     pub(crate) incarnation: Uuid,
     /// The configured cluster id.
@@ -34,7 +34,7 @@ pub(crate) struct Newcomer {
 pub(crate) struct Answer {
     pub(crate) address: String,
     /// The response, or the error.
-    pub(crate) said: Result<HelloResponse, String>,
+    pub(crate) response: Result<HelloResponse, String>,
 }
 
 /// What the node does next.
@@ -86,9 +86,10 @@ pub enum Refusal {
 }
 
 /// Decides on the results of all requests.
-pub(crate) fn judge(me: &Newcomer, answers: &[Answer]) -> Result<Verdict, Refusal> {
-    let is_own =
-        |answer: &&Answer| answer.said.as_ref().is_ok_and(|said| *said.incarnation == me.incarnation.0);
+pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal> {
+    let is_own = |answer: &&Answer| {
+        answer.response.as_ref().is_ok_and(|response| *response.incarnation == me.incarnation.0)
+    };
     let voter_at = |address: &str| me.voters.iter().find(|voter| voter.address == address);
     for (address, voter) in
         answers.iter().filter(is_own).filter_map(|it| Some((&it.address, voter_at(&it.address)?)))
@@ -104,22 +105,22 @@ pub(crate) fn judge(me: &Newcomer, answers: &[Answer]) -> Result<Verdict, Refusa
     }
     let others: Vec<(&str, &HelloResponse)> = answers
         .iter()
-        .filter_map(|answer| Some((answer.address.as_str(), answer.said.as_ref().ok()?)))
-        .filter(|(_, said)| *said.incarnation != me.incarnation.0)
+        .filter_map(|answer| Some((answer.address.as_str(), answer.response.as_ref().ok()?)))
+        .filter(|(_, response)| *response.incarnation != me.incarnation.0)
         .collect();
-    for (address, said) in &others {
-        if said.node == me.node {
+    for (address, response) in &others {
+        if response.node == me.node {
             return Err(Refusal::IdInUse { node: me.node, address: (*address).to_owned() });
         }
-        if let Some(voter) = voter_at(address).filter(|voter| voter.node != said.node) {
-            let (address, expected, found) = ((*address).to_owned(), voter.node, said.node);
+        if let Some(voter) = voter_at(address).filter(|voter| voter.node != response.node) {
+            let (address, expected, found) = ((*address).to_owned(), voter.node, response.node);
             return Err(Refusal::WrongNode { address, expected, found });
         }
     }
     let cluster_id = agreed_id(me, &others)?;
-    let at = |stage: Stage| others.iter().filter(move |(_, said)| said.stage() == stage);
+    let at = |stage: Stage| others.iter().filter(move |(_, response)| response.stage() == stage);
     if at(Stage::Formed).next().is_some() {
-        let leader = at(Stage::Formed).find(|(_, said)| said.is_leader);
+        let leader = at(Stage::Formed).find(|(_, response)| response.is_leader);
         return match leader {
             Some((_, leader)) => join(me, leader),
             None => Ok(Verdict::Wait(format!("the leader of cluster {}", cluster_id.unwrap_or_default()))),
@@ -136,30 +137,30 @@ pub(crate) fn judge(me: &Newcomer, answers: &[Answer]) -> Result<Verdict, Refusa
 }
 
 /// The cluster id of the nodes that already have one. All of them must have the same.
-fn agreed_id(me: &Newcomer, others: &[(&str, &HelloResponse)]) -> Result<Option<String>, Refusal> {
+fn agreed_id(me: &NewNode, others: &[(&str, &HelloResponse)]) -> Result<Option<String>, Refusal> {
     let mut agreed: Option<&str> = None;
-    let decided = |said: &HelloResponse| said.stage() != Stage::New || said.is_wanted;
-    for (address, said) in others.iter().filter(|(_, said)| decided(said)) {
+    let decided = |response: &HelloResponse| response.stage() != Stage::New || response.is_wanted;
+    for (address, response) in others.iter().filter(|(_, response)| decided(response)) {
         match (&me.wanted, agreed) {
-            (Some(ours), _) if *ours != said.cluster_id => {
+            (Some(ours), _) if *ours != response.cluster_id => {
                 return Err(Refusal::OtherCluster {
-                    node: said.node,
+                    node: response.node,
                     address: (*address).to_owned(),
                     ours: ours.clone(),
-                    theirs: said.cluster_id.clone(),
+                    theirs: response.cluster_id.clone(),
                 });
             }
-            (None, Some(one)) if one != said.cluster_id => {
-                let (one, other) = (one.to_owned(), said.cluster_id.clone());
+            (None, Some(one)) if one != response.cluster_id => {
+                let (one, other) = (one.to_owned(), response.cluster_id.clone());
                 return Err(Refusal::TwoClusters { one, other });
             }
-            _ => agreed = Some(&said.cluster_id),
+            _ => agreed = Some(&response.cluster_id),
         }
     }
     Ok(agreed.map(str::to_owned).or_else(|| me.wanted.clone()))
 }
 
-fn join(me: &Newcomer, leader: &HelloResponse) -> Result<Verdict, Refusal> {
+fn join(me: &NewNode, leader: &HelloResponse) -> Result<Verdict, Refusal> {
     let is_voter = leader.voters.iter().any(|voter| voter.node == me.node);
     if let (true, Ok(registered)) = (is_voter, <[u8; 16]>::try_from(&leader.registered_directory[..])) {
         let (node, cluster_id) = (me.node, leader.cluster_id.clone());
@@ -168,7 +169,7 @@ fn join(me: &Newcomer, leader: &HelloResponse) -> Result<Verdict, Refusal> {
     Ok(Verdict::Join { cluster_id: leader.cluster_id.clone(), peers: leader.peers.clone() })
 }
 
-fn same_voters(me: &Newcomer, address: &str, other: &HelloResponse) -> Result<(), Refusal> {
+fn same_voters(me: &NewNode, address: &str, other: &HelloResponse) -> Result<(), Refusal> {
     let ids = |voters: &[Peer]| -> BTreeSet<u64> { voters.iter().map(|voter| voter.node).collect() };
     if me.voters.is_empty() || other.voters.is_empty() || ids(&me.voters) == ids(&other.voters) {
         return Ok(());
@@ -183,13 +184,13 @@ fn same_voters(me: &Newcomer, address: &str, other: &HelloResponse) -> Result<()
 
 /// Decides whether to form a cluster; all nodes that answered are as new as this one.
 fn found(
-    me: &Newcomer,
+    me: &NewNode,
     cluster_id: Option<String>,
     answers: &[Answer],
     others: &[(&str, &HelloResponse)],
 ) -> Result<Verdict, Refusal> {
-    for (address, said) in others {
-        same_voters(me, address, said)?;
+    for (address, response) in others {
+        same_voters(me, address, response)?;
     }
     let voters = match me.voters.is_empty() {
         false => me.voters.clone(),
@@ -199,9 +200,9 @@ fn found(
         },
     };
     let is_voter = |id: u64| voters.iter().any(|voter| voter.node == id);
-    let silent = voters
-        .iter()
-        .filter(|voter| voter.node != me.node && !others.iter().any(|(_, said)| said.node == voter.node));
+    let silent = voters.iter().filter(|voter| {
+        voter.node != me.node && !others.iter().any(|(_, response)| response.node == voter.node)
+    });
     let silent: Vec<_> = silent.cloned().collect();
     if !is_voter(me.node) {
         let mut missing = "the voters to found the cluster".to_owned();
@@ -210,7 +211,7 @@ fn found(
         }
         return Ok(Verdict::Wait(missing));
     }
-    let present = 1 + others.iter().filter(|(_, said)| is_voter(said.node)).count();
+    let present = 1 + others.iter().filter(|(_, response)| is_voter(response.node)).count();
     let majority = voters.len() / 2 + 1;
     if present < majority {
         return Ok(Verdict::Wait(format!(
@@ -234,22 +235,26 @@ fn found(
 /// The voters if only addresses are configured: the nodes at these addresses, an odd number of them, once all have
 /// answered.
 fn discovered(
-    me: &Newcomer,
+    me: &NewNode,
     answers: &[Answer],
     others: &[(&str, &HelloResponse)],
 ) -> Result<Vec<Peer>, String> {
-    let silent: Vec<_> =
-        answers.iter().filter(|answer| answer.said.is_err()).map(|answer| answer.address.as_str()).collect();
+    let silent: Vec<_> = answers
+        .iter()
+        .filter(|answer| answer.response.is_err())
+        .map(|answer| answer.address.as_str())
+        .collect();
     if !silent.is_empty() {
         return Err(format!("an answer from {}", silent.join(", ")));
     }
     let mut voters: Vec<Peer> = others
         .iter()
-        .map(|(address, said)| Peer { node: said.node, address: (*address).to_owned() })
+        .map(|(address, response)| Peer { node: response.node, address: (*address).to_owned() })
         .collect();
     // This node is a voter if one of the addresses is its own.
     if me.may_vote && others.len() < answers.len() {
-        let own = answers.iter().find(|it| it.said.as_ref().is_ok_and(|said| said.node == me.node));
+        let own =
+            answers.iter().find(|it| it.response.as_ref().is_ok_and(|response| response.node == me.node));
         let address = own.map_or(&me.address, |own| &own.address).clone();
         voters.push(Peer { node: me.node, address });
     }

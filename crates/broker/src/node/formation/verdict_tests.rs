@@ -3,7 +3,7 @@
 use milena_peer::message::{HelloResponse, Peer, Stage};
 use milena_wire::Uuid;
 
-use super::{Answer, Newcomer, Refusal, Verdict, judge, list};
+use super::{Answer, NewNode, Refusal, Verdict, judge, list};
 
 fn peer(node: u64) -> Peer {
     Peer { node, address: format!("n{node}:9093") }
@@ -14,8 +14,8 @@ fn peers(nodes: &[u64]) -> Vec<Peer> {
 }
 
 /// Node `node` with these configured voters.
-fn newcomer(node: u64, voters: &[u64]) -> Newcomer {
-    Newcomer {
+fn new_node(node: u64, voters: &[u64]) -> NewNode {
+    NewNode {
         node,
         incarnation: Uuid([node as u8; 16]),
         wanted: None,
@@ -26,7 +26,7 @@ fn newcomer(node: u64, voters: &[u64]) -> Newcomer {
     }
 }
 
-fn said(node: u64, stage: Stage, cluster_id: &str, voters: &[u64]) -> HelloResponse {
+fn response(node: u64, stage: Stage, cluster_id: &str, voters: &[u64]) -> HelloResponse {
     HelloResponse {
         node,
         incarnation: vec![node as u8; 16].into(),
@@ -38,19 +38,19 @@ fn said(node: u64, stage: Stage, cluster_id: &str, voters: &[u64]) -> HelloRespo
 }
 
 fn new(node: u64, voters: &[u64]) -> HelloResponse {
-    said(node, Stage::New, &format!("chosen-by-{node}"), voters)
+    response(node, Stage::New, &format!("chosen-by-{node}"), voters)
 }
 
 fn leader(node: u64, cluster_id: &str, voters: &[u64]) -> HelloResponse {
-    HelloResponse { is_leader: true, ..said(node, Stage::Formed, cluster_id, voters) }
+    HelloResponse { is_leader: true, ..response(node, Stage::Formed, cluster_id, voters) }
 }
 
-fn answer(said: HelloResponse) -> Answer {
-    Answer { address: format!("n{}:9093", said.node), said: Ok(said) }
+fn answer(response: HelloResponse) -> Answer {
+    Answer { address: format!("n{}:9093", response.node), response: Ok(response) }
 }
 
 fn silence(node: u64) -> Answer {
-    Answer { address: format!("n{node}:9093"), said: Err("connection refused".to_owned()) }
+    Answer { address: format!("n{node}:9093"), response: Err("connection refused".to_owned()) }
 }
 
 fn found(cluster_id: &str, voters: &[u64]) -> Result<Verdict, Refusal> {
@@ -63,7 +63,7 @@ fn wait(missing: &str) -> Result<Verdict, Refusal> {
 
 #[test]
 fn first_voter_forms_the_cluster_once_a_majority_has_the_same_list() {
-    let (one, two) = (newcomer(1, &[1, 2, 3]), newcomer(2, &[1, 2, 3]));
+    let (one, two) = (new_node(1, &[1, 2, 3]), new_node(2, &[1, 2, 3]));
     assert_eq!(
         judge(&one, &[silence(2), silence(3)]),
         wait("2 of 3 voters to found the cluster; no answer from 2@n2:9093,3@n3:9093")
@@ -76,13 +76,13 @@ fn first_voter_forms_the_cluster_once_a_majority_has_the_same_list() {
         judge(&two, &[silence(1), answer(new(3, &[1, 2, 3]))]),
         wait("node 1, which founds the cluster")
     );
-    let founding = said(1, Stage::Forming, "chosen-by-1", &[1, 2, 3]);
+    let founding = response(1, Stage::Forming, "chosen-by-1", &[1, 2, 3]);
     assert_eq!(judge(&two, &[answer(founding), silence(3)]), found("chosen-by-1", &[1, 2, 3]));
 }
 
 #[test]
 fn node_that_does_not_vote_says_which_voters_are_silent() {
-    let four = newcomer(4, &[1, 2]);
+    let four = new_node(4, &[1, 2]);
     assert_eq!(
         judge(&four, &[answer(new(1, &[1, 2])), silence(2)]),
         wait("the voters to found the cluster; no answer from 2@n2:9093")
@@ -94,7 +94,7 @@ fn node_that_does_not_vote_says_which_voters_are_silent() {
 /// With a configured id all nodes form the same cluster, so none has to wait for the first voter.
 #[test]
 fn configured_cluster_id_lets_any_majority_found() {
-    let two = Newcomer { wanted: Some("ours".to_owned()), ..newcomer(2, &[1, 2, 3]) };
+    let two = NewNode { wanted: Some("ours".to_owned()), ..new_node(2, &[1, 2, 3]) };
     let three = HelloResponse { is_wanted: true, cluster_id: "ours".to_owned(), ..new(3, &[1, 2, 3]) };
     assert_eq!(judge(&two, &[silence(1), answer(three)]), found("ours", &[1, 2, 3]));
     assert_eq!(
@@ -105,7 +105,7 @@ fn configured_cluster_id_lets_any_majority_found() {
 
 #[test]
 fn addresses_alone_name_the_voters_once_all_of_them_answer() {
-    let one = newcomer(1, &[]);
+    let one = new_node(1, &[]);
     let (itself, two, three) = (answer(new(1, &[])), answer(new(2, &[])), answer(new(3, &[])));
     let verdict = judge(&one, &[itself.clone(), two.clone(), silence(3)]);
     assert_eq!(verdict, wait("an answer from n3:9093"));
@@ -118,7 +118,7 @@ fn addresses_alone_name_the_voters_once_all_of_them_answer() {
     assert_eq!(judge(&one, &[itself]), found("chosen-by-1", &[1]));
     // None of the addresses is this node's, so it is not a voter.
     assert_eq!(
-        judge(&newcomer(4, &[]), &[two, three, answer(new(5, &[]))]),
+        judge(&new_node(4, &[]), &[two, three, answer(new(5, &[]))]),
         wait("the voters to found the cluster")
     );
 }
@@ -126,7 +126,7 @@ fn addresses_alone_name_the_voters_once_all_of_them_answer() {
 /// A node with only the role broker, whose configured controller addresses are its own.
 #[test]
 fn node_without_the_role_controller_founds_nothing() {
-    let broker = Newcomer { may_vote: false, ..newcomer(2, &[]) };
+    let broker = NewNode { may_vote: false, ..new_node(2, &[]) };
     let itself = answer(new(2, &[]));
     assert_eq!(judge(&broker, std::slice::from_ref(&itself)), wait("the voters to found the cluster"));
     assert_eq!(judge(&broker, &[itself, silence(1)]), wait("an answer from n1:9093"));
@@ -134,14 +134,14 @@ fn node_without_the_role_controller_founds_nothing() {
 
 #[test]
 fn running_cluster_is_joined_on_its_leaders_word_alone() {
-    let four = newcomer(4, &[1, 2, 3]);
-    let follower = said(2, Stage::Formed, "c", &[1, 2, 3]);
+    let four = new_node(4, &[1, 2, 3]);
+    let follower = response(2, Stage::Formed, "c", &[1, 2, 3]);
     assert_eq!(judge(&four, &[silence(1), answer(follower.clone())]), wait("the leader of cluster c"));
     let known = HelloResponse { peers: peers(&[1, 2, 3]), ..leader(1, "c", &[1, 2, 3]) };
     let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1, 2, 3]) };
     assert_eq!(judge(&four, &[answer(known.clone()), answer(follower)]), Ok(join.clone()));
     // A configured voter that starts for the first time after the cluster was formed.
-    assert_eq!(judge(&newcomer(3, &[1, 2, 3]), &[answer(known)]), Ok(join));
+    assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known)]), Ok(join));
 }
 #[test]
 fn voter_whose_directory_is_gone_is_refused() {
@@ -152,15 +152,15 @@ fn voter_whose_directory_is_gone_is_refused() {
         ..leader(1, "c", voters)
     };
     let refusal = Refusal::LostLog { node: 3, cluster_id: "c".to_owned(), registered };
-    assert_eq!(judge(&newcomer(3, &[1, 2, 3]), &[answer(known(&[1, 2, 3]))]), Err(refusal));
+    assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2, 3]))]), Err(refusal));
     // A node that is not a voter may return with an empty directory.
     let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1]) };
-    assert_eq!(judge(&newcomer(3, &[1, 2, 3]), &[answer(known(&[1, 2]))]), Ok(join));
+    assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2]))]), Ok(join));
 }
 #[test]
 fn what_would_be_two_clusters_is_refused() {
-    let one = newcomer(1, &[1, 2, 3]);
-    let wants = Newcomer { wanted: Some("ours".to_owned()), ..one.clone() };
+    let one = new_node(1, &[1, 2, 3]);
+    let wants = NewNode { wanted: Some("ours".to_owned()), ..one.clone() };
     let (node, address, theirs) = (2, "n2:9093".to_owned(), "theirs".to_owned());
     let other_cluster =
         Refusal::OtherCluster { node, address: address.clone(), ours: "ours".to_owned(), theirs };
@@ -188,12 +188,12 @@ fn what_would_be_two_clusters_is_refused() {
         ),
         (
             &one,
-            vec![Answer { address: address.clone(), said: Ok(new(1, &[1, 2, 3])) }],
+            vec![Answer { address: address.clone(), response: Ok(new(1, &[1, 2, 3])) }],
             Refusal::WrongNode { address: address.clone(), expected: 2, found: 1 },
         ),
         (
             &one,
-            vec![Answer { address: address.clone(), said: Ok(new(3, &[1, 2, 3])) }],
+            vec![Answer { address: address.clone(), response: Ok(new(3, &[1, 2, 3])) }],
             Refusal::WrongNode { address, expected: 2, found: 3 },
         ),
     ] {

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 /// Longest time that a test waits for an answer: much longer than necessary on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Pause between two polls for an expected change: polling without a pause would slow a busy machine down further.
 pub const PAUSE: Duration = Duration::from_millis(5);
@@ -92,7 +92,7 @@ impl Broker {
     /// A new connection.
     pub fn connect(&self) -> Connection {
         let stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Connection { stream, correlation_id: 0 }
     }

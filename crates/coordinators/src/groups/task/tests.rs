@@ -18,7 +18,7 @@ use milena_quorum::{GroupId, Inbound, Network, Node, NodeConfig, NodeId, Unreach
 use super::*;
 use crate::groups::{Coordination, CoordinationMachine, CoordinationState};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The connection from the first node to the second. There is none in the other direction, so the second node is never
 /// elected.
@@ -123,7 +123,7 @@ async fn until<T: PartialEq, F: Future<Output = T>>(wanted: T, mut ask: impl FnM
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, asked).await.expect("is answered so at last");
+    tokio::time::timeout(TIMEOUT, asked).await.expect("is answered so at last");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -157,7 +157,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
 
     let leader = raft.clone();
     let stop = CancellationToken::new();
-    let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), PATIENCE);
+    let (coordination, calls) = Coordination::new(state.groups.clone(), raft.handle(), TIMEOUT);
     let settings = Settings { initial_rebalance_delay_ms: 0, ..Settings::default() };
     tokio::spawn(run(calls, raft, state.groups, settings, Catalogs::empty(Level::NEWEST), stop.clone()));
     until(true, || coordination.join(join()).map(|joined| joined.is_ok())).await;
@@ -203,7 +203,7 @@ async fn an_isolated_coordinator_refuses_requests_without_delay() {
 
     wire.0.is_cut.store(true, Ordering::SeqCst);
     until(Err(Refusal::NotCoordinator), || coordination.heartbeat(heartbeat.clone())).await;
-    let waited = tokio::time::timeout(PATIENCE, waiting).await.expect("is sent away").unwrap();
+    let waited = tokio::time::timeout(TIMEOUT, waiting).await.expect("is sent away").unwrap();
     assert_eq!(waited.map_err(|it| it.refusal), Err(Refusal::NotCoordinator));
 
     // No other node was elected: the generation is still the one in the log.

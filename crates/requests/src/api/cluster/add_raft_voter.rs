@@ -60,8 +60,8 @@ async fn add(cluster: &Cluster, request: &AddRaftVoterRequest) -> Result<(), Exp
         return Err(Explained::new(ErrorCode::InvalidRequest, message));
     };
     let change = Change::AddVoter(Peer { node: node.0, address });
-    let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    match tokio::time::timeout(patience, cluster.members.change(&change)).await {
+    let max_wait = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    match tokio::time::timeout(max_wait, cluster.members.change(&change)).await {
         Ok(changed) => changed.map_err(Explained::from),
         Err(_) => Err(Explained::new(
             ErrorCode::RequestTimedOut,

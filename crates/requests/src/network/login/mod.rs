@@ -24,7 +24,7 @@ use crate::network::frames::{FrameError, FrameReader};
 use crate::network::login::pending_logins::PendingLogin;
 
 /// Longest time from the first byte to the end of the login.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Limit of the characters of a client's words in the log.
 const LOGGED_LENGTH: usize = 64;
@@ -34,7 +34,7 @@ const LOGGED_LENGTH: usize = 64;
 pub(crate) enum Refused {
     #[error("closed by the client")]
     Silent,
-    #[error("the login took longer than {} s", PATIENCE.as_secs())]
+    #[error("the login took longer than {} s", TIMEOUT.as_secs())]
     Slow,
     /// The client sent another request than a login needs.
     #[error("{0} before the login: set security.protocol and sasl.mechanism at the client")]
@@ -67,7 +67,7 @@ pub(crate) async fn login(
 ) -> Result<Identity, Refused> {
     let mut exchange =
         Exchange { address, pending, sasl, versions, phase: Phase::Handshake { knows_versions: false } };
-    let served = tokio::time::timeout(PATIENCE, exchange.serve(stream, frames));
+    let served = tokio::time::timeout(TIMEOUT, exchange.serve(stream, frames));
     served.await.unwrap_or(Err(Refused::Slow))
 }
 

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 const KEPT: usize = 256;
 
 /// Values with the time until which they are fresh.
-pub(super) struct Kept<K, V>(RefCell<HashMap<K, (Instant, V)>>);
+pub(super) struct Cache<K, V>(RefCell<HashMap<K, (Instant, V)>>);
 
-impl<K, V> Default for Kept<K, V> {
+impl<K, V> Default for Cache<K, V> {
     fn default() -> Self {
         Self(RefCell::default())
     }
 }
 
-impl<K: Clone + Eq + Hash, V: Clone> Kept<K, V> {
+impl<K: Clone + Eq + Hash, V: Clone> Cache<K, V> {
     pub fn fresh(&self, key: &K) -> Option<V> {
         self.0.borrow().get(key).filter(|(until, _)| Instant::now() < *until).map(|it| it.1.clone())
     }

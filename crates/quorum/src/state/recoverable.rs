@@ -26,7 +26,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) type Pairs = Box<dyn Iterator<Item = io::Result<(Bytes, Bytes)>>>;
 
 /// The tree, and the changes that it may lack.
-pub(crate) struct KeptTree {
+pub(crate) struct RecoverableTree {
     tree: GroupTree,
     disk: Arc<dyn Disk>,
     /// The position after all changes.
@@ -39,7 +39,7 @@ pub(crate) struct KeptTree {
     pause: Duration,
 }
 
-impl KeptTree {
+impl RecoverableTree {
     /// `tree` was just opened, and holds the state as of `applied`.
     pub(crate) fn new(tree: GroupTree, disk: Arc<dyn Disk>, applied: Applied) -> Self {
         let (flushed, unflushed, pause) = (applied.clone(), HashMap::new(), Duration::ZERO);
@@ -58,7 +58,7 @@ impl KeptTree {
             self.unflushed.insert(key.clone(), value.clone());
         }
         self.applied = applied;
-        self.with_room(|this| {
+        self.retry_if_full(|this| {
             let newest = changes.iter().map(|(key, value)| (key, value));
             this.tree.store(newest, &this.applied)
         })?;
@@ -67,14 +67,14 @@ impl KeptTree {
 
     /// Makes everything durable, as far as sled can.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        self.with_room(|this| this.tree.flush())?;
+        self.retry_if_full(|this| this.tree.flush())?;
         self.is_flushed();
         Ok(())
     }
 
     /// Passes all pairs to `read`, ascending by key. Starts again from the first one if sled fails meanwhile.
     pub(crate) fn read<T>(&mut self, mut read: impl FnMut(Pairs) -> io::Result<T>) -> io::Result<T> {
-        self.with_room(|this| read(Box::new(this.tree.pairs()?)))
+        self.retry_if_full(|this| read(Box::new(this.tree.pairs()?)))
     }
 
     /// Replaces everything by `pairs`, which may be called more than once.
@@ -97,7 +97,7 @@ impl KeptTree {
     }
 
     /// Runs `act` on a database that holds everything, again if the disk was full.
-    fn with_room<T>(&mut self, mut act: impl FnMut(&Self) -> io::Result<T>) -> io::Result<T> {
+    fn retry_if_full<T>(&mut self, mut act: impl FnMut(&Self) -> io::Result<T>) -> io::Result<T> {
         let (disk, mut done) = (Arc::clone(&self.disk), None);
         disk.again_with_room(&mut || {
             if self.tree.is_over() {
@@ -160,17 +160,17 @@ mod tests {
         (Bytes::from(key.to_owned()), (value > 0).then(|| Bytes::from(value.to_string())))
     }
 
-    fn open(disk: &SimDisk, dir: &Path) -> (Arc<StateStore>, [KeptTree; 2]) {
+    fn open(disk: &SimDisk, dir: &Path) -> (Arc<StateStore>, [RecoverableTree; 2]) {
         let (store, aside) = StateStore::open(Arc::new(disk.clone()), dir, [7; 16], 1 << 20).unwrap();
         assert_eq!(aside, None);
         let trees = GROUPS.map(|group| {
             let (tree, applied) = store.group(group).unwrap();
-            KeptTree::new(tree, Arc::new(disk.clone()), applied)
+            RecoverableTree::new(tree, Arc::new(disk.clone()), applied)
         });
         (store, trees)
     }
 
-    fn pairs(tree: &mut KeptTree) -> BTreeMap<String, String> {
+    fn pairs(tree: &mut RecoverableTree) -> BTreeMap<String, String> {
         let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
         let all = |pairs: Pairs| pairs.map(|it| it.map(|(k, v)| (text(k), text(v)))).collect();
         tree.read(all).unwrap()

@@ -1,9 +1,9 @@
 //! Checks a peer for a client that may have noticed its end before the heartbeat stream did.
 
-use super::board::Board;
-use super::detector::Sign;
+use super::detector::Evidence;
 use super::dial::resolve;
 use super::reach::{Reached, reach};
+use super::shared::SharedState;
 use crate::addresses::Addresses;
 use milena_quorum::NodeId;
 use std::collections::BTreeMap;
@@ -13,28 +13,28 @@ use tokio::time::{Instant, timeout};
 
 /// A refusal arrives at once. A peer that does not answer may be slow, disconnected or dead; the heartbeat streams find
 /// that out.
-const PATIENCE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(20);
 /// How long a result is reused, so that many clients do not cause many connections.
 const FRESH: Duration = Duration::from_millis(5);
 
 /// When each peer was last checked. Concurrent requests wait for the same result.
 #[derive(Default)]
-pub(super) struct Glances {
+pub(super) struct Probes {
     last: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<Option<Instant>>>>>,
 }
 
-impl Glances {
+impl Probes {
     /// Connects to `node` and disconnects. A refused connection is evidence of its death.
-    pub(super) async fn look(&self, board: &Board, addresses: &Addresses, node: NodeId) {
+    pub(super) async fn probe(&self, shared: &SharedState, addresses: &Addresses, node: NodeId) {
         let Some(address) = addresses.get(node) else { return };
         let last = Arc::clone(self.last.lock().expect("no panic under the lock").entry(node).or_default());
         let mut last = last.lock().await;
         if last.is_some_and(|at| at.elapsed() < FRESH) {
             return;
         }
-        let looking = async { reach(&resolve(&address).await, PATIENCE).await };
-        if let Ok(Reached::Refused) = timeout(PATIENCE, looking).await {
-            board.saw(node, Sign::Refused);
+        let looking = async { reach(&resolve(&address).await, TIMEOUT).await };
+        if let Ok(Reached::Refused) = timeout(TIMEOUT, looking).await {
+            shared.saw(node, Evidence::Refused);
         }
         *last = Some(Instant::now());
     }

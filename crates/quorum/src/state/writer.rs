@@ -1,6 +1,6 @@
 //! The thread that stores a group's applied state: batches in sled, snapshots in files.
 
-use super::kept::KeptTree;
+use super::recoverable::RecoverableTree;
 use super::snapshot::SnapshotFile;
 use crate::convert::{log_id_to, meta_to, stored_membership_from};
 use crate::disk::Disk;
@@ -54,7 +54,7 @@ enum Job {
 }
 
 /// The handle of the thread. Jobs are done in the order in which they were given.
-pub(crate) struct Keeper {
+pub(crate) struct StateWriter {
     jobs: Mutex<Sender<Job>>,
     queue: Arc<Semaphore>,
     current: Arc<Mutex<Option<SnapshotFile>>>,
@@ -66,36 +66,36 @@ pub(crate) struct Keeper {
     by_hand: Mutex<Option<Worker>>,
 }
 
-/// The configuration of a keeper.
-pub(crate) struct KeeperSetup {
+/// The configuration of a [`StateWriter`].
+pub(crate) struct StateWriterSetup {
     pub group: GroupId,
     pub disk: Arc<dyn Disk>,
     /// Directory of the snapshot files.
     pub dir: PathBuf,
-    pub tree: KeptTree,
+    pub tree: RecoverableTree,
     pub snapshot: Option<SnapshotFile>,
     /// A snapshot is due when either amount is reached since the last one.
     pub snapshot_after: Amount,
 }
 
-impl Keeper {
-    pub(crate) fn spawn(setup: KeeperSetup) -> io::Result<Keeper> {
+impl StateWriter {
+    pub(crate) fn spawn(setup: StateWriterSetup) -> io::Result<StateWriter> {
         let (jobs, received) = channel();
         let current = Arc::new(Mutex::new(setup.snapshot.clone()));
-        let (told, snapshot_due) = watch::channel(false);
+        let (sender, snapshot_due) = watch::channel(false);
         let failure = Arc::new(Mutex::new(None));
         let snapshot_bytes = setup.snapshot_after.bytes;
         let worker = Worker {
             setup,
             received,
             current: current.clone(),
-            snapshot_due: told,
+            snapshot_due: sender,
             failure: failure.clone(),
             since: Amount { bytes: 0, entries: 0 },
             dirty: false,
             gathers_for: STORE_AFTER,
         };
-        let keeper = Keeper {
+        let state_writer = StateWriter {
             jobs: Mutex::new(jobs),
             queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             current,
@@ -107,12 +107,12 @@ impl Keeper {
         };
         #[cfg(any(test, feature = "simulation"))]
         if !worker.setup.disk.has_threads() {
-            *keeper.by_hand.lock().unwrap() = Some(Worker { gathers_for: Duration::ZERO, ..worker });
-            return Ok(keeper);
+            *state_writer.by_hand.lock().unwrap() = Some(Worker { gathers_for: Duration::ZERO, ..worker });
+            return Ok(state_writer);
         }
         let name = format!("state-{}", worker.setup.group.0);
         thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
-        Ok(keeper)
+        Ok(state_writer)
     }
 
     /// Does the waiting jobs, on a disk without threads.
@@ -126,11 +126,11 @@ impl Keeper {
     /// Stores the changes of a batch in the background. Waits while too much is queued.
     pub(crate) async fn store(&self, batch: AppliedBatch) -> io::Result<()> {
         let permits = (batch.bytes / 1024 + 1).min(QUEUED_KIB as u64) as u32;
-        let room = self.queue.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?;
-        self.give(Job::Store(batch, room))
+        let permit = self.queue.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?;
+        self.give(Job::Store(batch, permit))
     }
 
-    /// Requests a snapshot of everything passed to [`Keeper::store`] so far.
+    /// Requests a snapshot of everything passed to [`StateWriter::store`] so far.
     pub(crate) fn snapshot(&self) -> io::Result<oneshot::Receiver<io::Result<SnapshotFile>>> {
         let (done, answer) = oneshot::channel();
         self.give(Job::Snapshot(done))?;
@@ -175,7 +175,7 @@ impl Keeper {
         while due.changed().await.is_ok() {}
     }
 
-    /// Why the keeper stopped, if a disk failure was the reason.
+    /// Why the thread stopped, if a disk failure was the reason.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.lock().unwrap().clone()
     }
@@ -196,7 +196,7 @@ fn scale(current: &Mutex<Option<SnapshotFile>>, usual: u64) -> u64 {
 }
 
 struct Worker {
-    setup: KeeperSetup,
+    setup: StateWriterSetup,
     received: Receiver<Job>,
     current: Arc<Mutex<Option<SnapshotFile>>>,
     snapshot_due: watch::Sender<bool>,
@@ -244,7 +244,7 @@ impl Worker {
     /// Does a job; returns another one that arrived in the meantime.
     fn act(&mut self, job: Job) -> io::Result<Option<Job>> {
         match job {
-            Job::Store(batch, room) => return self.store(batch, room),
+            Job::Store(batch, permit) => return self.store(batch, permit),
             Job::Snapshot(done) => {
                 let snapshot = self.write_snapshot().inspect_err(|error| self.failed("snapshot", error));
                 // The caller may have given up; the snapshot is valid all the same.
@@ -288,20 +288,20 @@ impl Worker {
     }
 
     /// Stores a batch together with those that follow soon. Any other job ends the waiting, and is returned.
-    fn store(&mut self, batch: AppliedBatch, room: OwnedSemaphorePermit) -> io::Result<Option<Job>> {
+    fn store(&mut self, batch: AppliedBatch, permit: OwnedSemaphorePermit) -> io::Result<Option<Job>> {
         let mut bytes = batch.bytes as usize;
         let mut batches = vec![batch];
-        let mut rooms = vec![room];
+        let mut permits = vec![permit];
         let mut other = None;
         let until = Instant::now() + self.gathers_for;
         while bytes < BATCH_BYTES
             && let Ok(job) = self.received.recv_timeout(until.saturating_duration_since(Instant::now()))
         {
             match job {
-                Job::Store(batch, room) => {
+                Job::Store(batch, permit) => {
                     bytes += batch.bytes as usize;
                     batches.push(batch);
-                    rooms.push(room);
+                    permits.push(permit);
                 }
                 job => {
                     other = Some(job);
@@ -327,7 +327,7 @@ impl Worker {
         let scale = scale(&self.current, due_at.bytes);
         let due = self.since.entries >= due_at.entries.saturating_mul(scale)
             || self.since.bytes >= due_at.bytes.saturating_mul(scale);
-        self.snapshot_due.send_if_modified(|told| due && !std::mem::replace(told, true));
+        self.snapshot_due.send_if_modified(|current| due && !std::mem::replace(current, true));
         Ok(other)
     }
 
@@ -337,7 +337,7 @@ impl Worker {
             last_log_id: applied.last.map(crate::convert::log_id_from),
             last_membership: stored_membership_from(applied.membership_at, applied.membership)?,
         };
-        let KeeperSetup { tree, disk, dir, group, .. } = &mut self.setup;
+        let StateWriterSetup { tree, disk, dir, group, .. } = &mut self.setup;
         let snapshot = tree.read(|pairs| SnapshotFile::write(&**disk, dir, *group, meta.clone(), pairs))?;
         self.adopt(snapshot.clone());
         Ok(snapshot)

@@ -4,10 +4,10 @@
 //! one lock, held for microseconds.
 
 use super::clock::boottime;
-use super::detector::{Detector, Expectations, Incarnation, Path, Sign, Verdict};
+use super::detector::{Detector, Evidence, Expectations, Incarnation, Path, Verdict};
 use super::lease::Lease;
 use super::message::{
-    self, LogEnd, Sighting, Standing, Wants, incarnation_from, incarnation_to, micros, wants_from,
+    self, DeathReport, LogEnd, RaftStatus, Wants, incarnation_from, incarnation_to, micros, wants_from,
 };
 use crate::generated::liveness as proto;
 use milena_quorum::NodeId;
@@ -22,7 +22,7 @@ const MARGIN: Duration = Duration::from_millis(20);
 
 /// What this node reports in every heartbeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Saying {
+pub struct HeartbeatBody {
     /// Its broker epoch; 0 before the registration.
     pub broker_epoch: i64,
     /// Index of the latest cluster metadata that it has applied.
@@ -41,22 +41,22 @@ pub struct PeerHealth {
     /// The process that sent the latest heartbeat.
     pub incarnation: Option<Incarnation>,
     /// What it reports about itself.
-    pub saying: Saying,
+    pub saying: HeartbeatBody,
     /// Whether it is alive.
     pub verdict: Verdict,
     /// Whether this node saw a sign of its death and has not heard from it since; that may not be enough for a verdict.
     pub doubted: bool,
     /// The deaths that it has reported.
-    pub sightings: BTreeMap<NodeId, Sighting>,
+    pub sightings: BTreeMap<NodeId, DeathReport>,
 }
 
 /// All peers, by node id.
 pub type Health = Arc<BTreeMap<NodeId, PeerHealth>>;
 
 /// Returns the state of this node's Raft groups; called for every heartbeat.
-pub type Ask = Box<dyn Fn() -> Standing + Send + Sync>;
+pub type Ask = Box<dyn Fn() -> RaftStatus + Send + Sync>;
 
-pub(super) struct Board {
+pub(super) struct SharedState {
     pub(super) me: NodeId,
     incarnation: Incarnation,
     pub(super) expect: Expectations,
@@ -64,7 +64,7 @@ pub(super) struct Board {
     pub(super) lease: Arc<Lease>,
     pub(super) health: watch::Sender<Health>,
     /// Number of the latest published change of `health`.
-    told: AtomicU64,
+    published_change: AtomicU64,
     /// Changes when a heartbeat should be sent at once.
     pub(super) news: watch::Sender<u64>,
     pub(super) watched: watch::Sender<BTreeSet<NodeId>>,
@@ -73,10 +73,10 @@ pub(super) struct Board {
 
 struct State {
     detector: Detector,
-    saying: Saying,
+    saying: HeartbeatBody,
     heard: BTreeMap<NodeId, Heard>,
     /// Deaths known to this node, with the ends of its logs when it learnt of them.
-    sightings: BTreeMap<NodeId, (Duration, Sighting)>,
+    sightings: BTreeMap<NodeId, (Duration, DeathReport)>,
     /// Processes that may get a lease if this node is the controller.
     leaseholders: BTreeMap<NodeId, Incarnation>,
     /// The published state of the peers, and the number of its changes.
@@ -87,38 +87,38 @@ struct State {
 /// The latest heartbeat of a peer.
 struct Heard {
     incarnation: Incarnation,
-    saying: Saying,
+    saying: HeartbeatBody,
     sent_us: u64,
     arrived: Duration,
     ends: Vec<LogEnd>,
-    sightings: BTreeMap<NodeId, Sighting>,
+    sightings: BTreeMap<NodeId, DeathReport>,
 }
 
-impl Board {
+impl SharedState {
     pub(super) fn new(
         me: NodeId,
         incarnation: Incarnation,
         lease: Lease,
         expect: Expectations,
         ask: Ask,
-    ) -> Board {
+    ) -> SharedState {
         let state = State {
             detector: Detector::new(expect, boottime()),
-            saying: Saying::default(),
+            saying: HeartbeatBody::default(),
             heard: BTreeMap::new(),
             sightings: BTreeMap::new(),
             leaseholders: BTreeMap::new(),
             health: Health::default(),
             changes: 0,
         };
-        Board {
+        SharedState {
             me,
             incarnation,
             expect,
             ask,
             lease: Arc::new(lease),
             health: watch::Sender::default(),
-            told: AtomicU64::new(0),
+            published_change: AtomicU64::new(0),
             news: watch::Sender::default(),
             watched: watch::Sender::default(),
             state: Mutex::new(state),
@@ -136,7 +136,7 @@ impl Board {
     }
 
     /// Changes the reported state and sends it at once.
-    pub(super) fn say(&self, change: impl FnOnce(&mut Saying)) {
+    pub(super) fn update_heartbeat(&self, change: impl FnOnce(&mut HeartbeatBody)) {
         let mut state = self.state();
         let before = state.saying;
         change(&mut state.saying);
@@ -145,7 +145,7 @@ impl Board {
         }
     }
 
-    pub(super) fn saying(&self) -> Saying {
+    pub(super) fn heartbeat_body(&self) -> HeartbeatBody {
         self.state().saying
     }
 
@@ -181,13 +181,13 @@ impl Board {
             self.lease.extend(from + remaining.saturating_sub(MARGIN));
         }
         let mut sightings = BTreeMap::new();
-        for (node, age, sighting) in message::sightings_from(beat.sightings) {
-            if sighting.sign.is_some() {
-                state.detector.told(from, node, sighting.incarnation, now.saturating_sub(age), now);
+        for (node, age, report) in message::death_reports_from(beat.sightings) {
+            if report.sign.is_some() {
+                state.detector.reported(from, node, report.incarnation, now.saturating_sub(age), now);
             }
-            sightings.insert(node, sighting);
+            sightings.insert(node, report);
         }
-        let saying = Saying {
+        let saying = HeartbeatBody {
             broker_epoch: beat.broker_epoch,
             applied: beat.applied,
             wants: wants_from(beat.wants),
@@ -214,11 +214,11 @@ impl Board {
     pub(super) fn compose(&self, to: NodeId) -> proto::Beat {
         // Read before the state of the groups, so that a pause in between only makes the promise shorter.
         let now = boottime();
-        let standing = (self.ask)();
+        let raft_status = (self.ask)();
         let mut state = self.state();
         let state = &mut *state;
         let heard = state.heard.get(&to);
-        let grant = standing.controller.and_then(|(term, quorum_acked_ago)| {
+        let grant = raft_status.controller.and_then(|(term, quorum_acked_ago)| {
             let holder = state.leaseholders.get(&to)?;
             heard.filter(|heard| heard.incarnation == *holder)?;
             let remaining = state.detector.promise(to, quorum_acked_ago, now)?;
@@ -239,15 +239,15 @@ impl Board {
                 held_us: micros(now.saturating_sub(heard.arrived)),
             }),
             grant,
-            ends: message::ends_to(&standing.ends),
+            ends: message::ends_to(&raft_status.ends),
             sightings: sightings
-                .map(|(node, (at, sighting))| message::sighting_to(*node, now.saturating_sub(*at), sighting))
+                .map(|(node, (at, report))| message::death_report_to(*node, now.saturating_sub(*at), report))
                 .collect(),
         }
     }
 
     /// Records that a connection to a peer has ended or was refused.
-    pub(super) fn saw(&self, node: NodeId, sign: Sign) {
+    pub(super) fn saw(&self, node: NodeId, sign: Evidence) {
         let mut state = self.state();
         state.detector.saw(node, sign, boottime());
         self.publish(state);
@@ -273,8 +273,8 @@ impl Board {
     }
 
     /// This node's own information about a death.
-    pub(super) fn sighting(&self, node: NodeId) -> Option<Sighting> {
-        self.state().sightings.get(&node).map(|(_, sighting)| sighting.clone())
+    pub(super) fn death_report(&self, node: NodeId) -> Option<DeathReport> {
+        self.state().sightings.get(&node).map(|(_, report)| report.clone())
     }
 
     /// Extends the controller's own lease. While a quorum follows it, it cannot be fenced: another controller would
@@ -328,11 +328,11 @@ impl Board {
         state.changes += 1;
         let (health, change) = (Arc::clone(&state.health), state.changes);
         drop(state);
-        self.health.send_if_modified(|told| {
+        self.health.send_if_modified(|current| {
             // Another thread may have published a later change in the meantime.
-            let is_newest = self.told.fetch_max(change, Ordering::AcqRel) < change;
+            let is_newest = self.published_change.fetch_max(change, Ordering::AcqRel) < change;
             if is_newest {
-                *told = health;
+                *current = health;
             }
             is_newest
         });
@@ -342,8 +342,8 @@ impl Board {
     /// same values.
     fn remember_deaths(&self, state: &mut State) {
         let now = boottime();
-        let mut deaths: BTreeMap<NodeId, (Option<Incarnation>, Option<Sign>, Duration)> = BTreeMap::new();
-        for (node, incarnation, sign, at) in state.detector.signs() {
+        let mut deaths: BTreeMap<NodeId, (Option<Incarnation>, Option<Evidence>, Duration)> = BTreeMap::new();
+        for (node, incarnation, sign, at) in state.detector.evidence() {
             deaths.insert(node, (incarnation, Some(sign), at));
         }
         for node in state.detector.watched().filter(|node| state.detector.verdict(*node).is_dead()) {
@@ -359,7 +359,7 @@ impl Board {
                 }
                 _ => {
                     let ends = (self.ask)().ends;
-                    state.sightings.insert(node, (at, Sighting { incarnation, sign, ends }));
+                    state.sightings.insert(node, (at, DeathReport { incarnation, sign, ends }));
                     is_news = true;
                 }
             }
