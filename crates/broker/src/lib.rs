@@ -10,12 +10,12 @@ mod node;
 pub use log_targets::with_moved_targets;
 pub use milena_cluster::MembersError;
 pub use milena_formatting as formatting;
+pub use milena_http::{HttpPages, HttpPeer};
 pub use milena_listeners::peer::credentials::NodeProof;
 pub use milena_listeners::peer::credentials_error::CredentialsError;
 pub use milena_listeners::peer::node_port::{EarlierRun, NodePort};
 pub use milena_listeners::sasl_settings::exposed_keys;
 pub use milena_listeners::sockets::ListenError;
-pub use milena_operations::http::pages::{HttpPages, HttpPeer};
 /// For the threads of the control runtime.
 pub use milena_peer::liveness::urgent as urgent_thread;
 pub use milena_reports as reports;

@@ -22,9 +22,9 @@ mod worker;
 
 pub use admin_groups::AdminGroups;
 pub use http::{HttpRequest, HttpResponse, PathPrefix, ROOT};
+pub use milena_http::logins::new_token;
 pub use options::{
     Admission, ClientEndpoint, ConsoleOptions, GroupFacts, GroupReply, GroupSource, MemberFacts,
 };
 pub use schemas::SchemaRegistry;
-pub use sessions::new_token;
 pub use worker::Console;

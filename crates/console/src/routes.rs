@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use hyper::StatusCode;
 use milena_admin::cluster;
+use milena_http::logins::is_same_token;
 
 use crate::html::{Screen, Tone, assets, notice};
 use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, root, url};
 use crate::options::Admission;
-use crate::sessions::{SignedIn, is_same_token};
+use crate::sessions::SignedIn;
 use crate::visit::{Site, Visit};
 use crate::{actions, connections, pages, sign_in};
 
@@ -26,7 +27,9 @@ pub(crate) async fn answer(site: &Site, asked: &PageRequest) -> HttpResponse {
     }
     let session = match site.options.admission {
         Admission::Anonymous { .. } => Some(site.sessions.anonymous.clone()),
-        _ => asked.cookie(&sign_in::cookie_name(asked)).and_then(|id| site.sessions.find(id, Instant::now())),
+        _ => asked
+            .cookie(&sign_in::cookie_name(asked))
+            .and_then(|id| site.sessions.open.find(id, Instant::now())),
     };
     let late = "the cluster did not answer in time; an action may still take effect";
     let answered = tokio::time::timeout(TIMEOUT, admit(site, asked, session.as_ref())).await;

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use maud::html;
 use milena_client::Login;
+use milena_http::logins::is_same_token;
 
 use crate::html::{Screen, Tone, hidden, notice};
 use crate::http::{self, HttpResponse, PageError, PageRequest, PageResult, root, url};
 use crate::options::Admission;
-use crate::sessions::{SignedIn, is_same_token};
+use crate::sessions::SignedIn;
 use crate::visit::Site;
 
 /// Longer than the delay with which a broker refuses a password.
@@ -42,12 +43,13 @@ pub(crate) async fn page(site: &Site, asked: &PageRequest) -> PageResult<HttpRes
         }
     };
     let response = with_cookie(http::redirect(&destination(asked)), asked, &session.id);
-    site.sessions.begin(session, asked.address);
+    site.sessions.attempts.succeeded(asked.address);
+    site.sessions.open.begin(session.id.clone(), session.user.clone(), session, Instant::now());
     Ok(response)
 }
 
 pub(crate) fn sign_out(site: &Site, asked: &PageRequest, session: &SignedIn) -> HttpResponse {
-    site.sessions.end(&session.id);
+    site.sessions.open.end(&session.id);
     with_cookie(http::redirect(&url("login", &[])), asked, "; Max-Age=0")
 }
 
@@ -73,7 +75,7 @@ async fn log_in(site: &Site, asked: &PageRequest, allows_plain: bool) -> PageRes
     if user.contains('\0') || password.contains('\0') {
         return Err(wrong());
     }
-    if !site.sessions.may_attempt(asked.address, Instant::now()) {
+    if !site.sessions.attempts.may_attempt(asked.address, Instant::now()) {
         return Err(PageError::new(StatusCode::TOO_MANY_REQUESTS, "too many attempts; wait some seconds"));
     }
     let session =

@@ -1,7 +1,6 @@
 //! Runs the console on one thread of its own. A search so takes no thread from a broker's clients. The first request
 //! starts the thread, and it ends with all its connections and caches when no further one comes.
 
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -10,13 +9,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, CONNECTION, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use milena_transport::{Accepted, Listener};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use milena_http::limits::{RequestLimit, RequestPermit};
+use milena_http::{ConnectionLimits, HttpPages, HttpPeer, HttpServer, Routes, Unencrypted};
+use milena_transport::Listener;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{LocalSet, spawn_local};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::http::{self, HttpRequest, HttpResponse, PageRequest, PathPrefix, ROOT};
 use crate::options::ConsoleOptions;
@@ -26,10 +24,13 @@ use crate::visit::Site;
 
 /// Requests in progress. A broker's HTTP port has more connections, so that probes are answered meanwhile.
 const REQUESTS: usize = 40;
+/// Limits of a port that serves only the console.
+const OWN_PORT: ConnectionLimits =
+    ConnectionLimits { connections: 4 * REQUESTS, header_timeout: Duration::from_secs(30) };
 /// Time without a request after which the thread ends. No request takes as long.
 const IDLE: Duration = routes::TIMEOUT.saturating_add(Duration::from_secs(10));
 
-type PageJob = (PageRequest, oneshot::Sender<HttpResponse>, OwnedSemaphorePermit);
+type PageJob = (PageRequest, oneshot::Sender<HttpResponse>, RequestPermit);
 
 /// The console of one cluster.
 #[derive(Clone)]
@@ -37,7 +38,7 @@ pub struct Console {
     options: Arc<ConsoleOptions>,
     prefix: PathPrefix,
     sessions: Arc<Sessions>,
-    requests: Arc<Semaphore>,
+    requests: RequestLimit,
     /// The queue of the thread, while that runs. Bounded by `requests`.
     queue: Arc<Mutex<Option<mpsc::UnboundedSender<PageJob>>>>,
 }
@@ -49,7 +50,7 @@ impl Console {
             options: Arc::new(options),
             prefix: PathPrefix::default(),
             sessions: Arc::new(Sessions::new()),
-            requests: Arc::new(Semaphore::new(REQUESTS)),
+            requests: RequestLimit::new(REQUESTS),
             queue: Arc::default(),
         }
     }
@@ -91,26 +92,8 @@ impl Console {
 
     /// Serves a port of its own, for ever.
     pub fn listen(self, listener: Listener) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let connections = Arc::new(Semaphore::new(4 * REQUESTS));
-            while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
-                match listener.accept().await {
-                    Ok(accepted) => drop(tokio::spawn(self.clone().serve(accepted, permit))),
-                    Err(_) => sleep(Duration::from_millis(100)).await,
-                }
-            }
-        })
-    }
-
-    async fn serve(self, accepted: Accepted, _permit: OwnedSemaphorePermit) {
-        let address = accepted.peer().ip();
-        let Ok(stream) = accepted.open().await else { return };
-        let answering =
-            service_fn(|request| async { Ok::<_, Infallible>(self.answer(request, address, false).await) });
-        let _ = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .serve_connection(TokioIo::new(stream), answering)
-            .await;
+        let routes = Arc::new(Routes::new(Arc::new(self)));
+        Arc::new(HttpServer { routes, handshake: Box::new(Unencrypted), limits: OWN_PORT }).serve(listener)
     }
 
     async fn pass_on(
@@ -120,7 +103,7 @@ impl Console {
         is_encrypted: bool,
     ) -> Result<HttpResponse, (StatusCode, &'static str)> {
         let busy = (StatusCode::SERVICE_UNAVAILABLE, "the console is busy; try again in a moment\n");
-        let permit = Arc::clone(&self.requests).try_acquire_owned().map_err(|_| busy)?;
+        let permit = self.requests.admit().ok_or(busy)?;
         let asked = PageRequest::read(request, &self.prefix, address, is_encrypted).await?;
         let (answer, answered) = oneshot::channel();
         self.enqueue((asked, answer, permit));
@@ -163,5 +146,15 @@ impl Console {
                 return;
             }
         }
+    }
+}
+
+impl HttpPages for Console {
+    fn serves(&self, request: &HttpRequest) -> bool {
+        Self::serves_below(&self.prefix, request)
+    }
+
+    fn answer(&self, request: HttpRequest, peer: HttpPeer) -> BoxFuture<'_, HttpResponse> {
+        Console::answer(self, request, peer.address, peer.is_encrypted)
     }
 }

@@ -1,7 +1,6 @@
 //! The part of a node that is independent of its roles: data directories, the quorums, contact to the other nodes,
 //! and monitoring of the disks.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use milena_cluster::liveness::{Liveness, broker};
@@ -13,7 +12,7 @@ use milena_controller::failure_detection;
 use milena_controller::{ControllerTasks, coordination_voters, expired_tokens, levels, peer_mode};
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
-use milena_operations::http::{self, Startup};
+use milena_operations::http::{self, HttpPort, Startup};
 use milena_peer::liveness::{Incarnation, Lease, RaftStatus};
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::disk_space::DiskSpace;
@@ -52,8 +51,8 @@ pub(crate) struct Member {
     pub(crate) view: Arc<View>,
     /// Answers probes until the node has started.
     pub(crate) startup: Arc<Startup>,
-    /// Address of metrics and probes, if they are enabled.
-    pub(crate) http: Option<SocketAddr>,
+    /// The port of metrics and probes, if they are enabled.
+    pub(crate) http: Option<HttpPort>,
     pub(crate) timeline: Arc<Timeline>,
     /// Tasks that end at `shutdown`.
     pub(crate) tasks: JoinSet<()>,

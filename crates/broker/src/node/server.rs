@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use milena_config::load::Loaded;
+use milena_http::HttpPages;
 use milena_listeners::sockets;
 use milena_metadata::Endpoint;
-use milena_operations::http::pages::HttpPages;
 use milena_server_common::task;
 use tokio::runtime::Handle;
 use tracing::{debug, info};
@@ -91,12 +91,14 @@ impl Server {
 
     /// Address of metrics and probes, if they are enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
-        self.member.http
+        self.member.http.as_ref().map(|port| port.address)
     }
 
-    /// Adds pages to that address, once.
+    /// Adds pages to that address. Of several that serve a request, those that were added first answer it.
     pub fn add_pages(&self, pages: Box<dyn HttpPages>) {
-        let _ = self.member.startup.pages.set(pages);
+        if let Some(port) = &self.member.http {
+            port.routes.add("", pages.into());
+        }
     }
 
     /// A function that tells whether the permissions of a user depend on the client's address.

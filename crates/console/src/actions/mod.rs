@@ -15,10 +15,10 @@ mod users;
 use futures_util::FutureExt;
 use hyper::StatusCode;
 use maud::{Markup, html};
+use milena_http::logins::new_token;
 
 use crate::html::{Screen, Tone, code, hidden, notice};
 use crate::http::{self, HttpResponse, PageError, PageResult, url};
-use crate::sessions::new_token;
 use crate::visit::Visit;
 
 use proposal::{ActionForm, ProposedAction};

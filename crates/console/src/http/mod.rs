@@ -10,16 +10,12 @@ use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
 
+pub use milena_http::{HttpRequest, HttpResponse};
 pub(crate) use params::{Params, url};
 pub(crate) use problem::{PageError, PageResult};
 pub(crate) use request::PageRequest;
 pub(crate) use root::root;
 pub use root::{PathPrefix, ROOT};
-
-/// A request as it arrives.
-pub type HttpRequest = hyper::Request<hyper::body::Incoming>;
-/// A whole response.
-pub type HttpResponse = hyper::Response<Full<Bytes>>;
 
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Limited};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Method, StatusCode};
+use milena_http::limits::{BodyError, read_body};
 use milena_security::proxy;
 
 use super::{HttpRequest, Params, PathPrefix, ROOT};
@@ -36,18 +36,18 @@ impl PageRequest {
         let (head, body) = request.into_parts();
         let params = match head.method {
             Method::GET | Method::HEAD => Params::parse(head.uri.query().unwrap_or_default().as_bytes()),
-            Method::POST => {
-                match tokio::time::timeout(FORM_TIMEOUT, Limited::new(body, FORM_BYTES).collect()).await {
-                    Ok(Ok(form)) => Params::parse(&form.to_bytes()),
-                    Ok(Err(_)) => {
-                        return Err((
-                            StatusCode::PAYLOAD_TOO_LARGE,
-                            "a form may have 1 MiB; use the command line\n",
-                        ));
-                    }
-                    Err(_) => return Err((StatusCode::REQUEST_TIMEOUT, "the form did not arrive in time\n")),
+            Method::POST => match read_body(body, FORM_BYTES, FORM_TIMEOUT).await {
+                Ok(form) => Params::parse(&form),
+                Err(BodyError::TooLarge) => {
+                    return Err((
+                        StatusCode::PAYLOAD_TOO_LARGE,
+                        "a form may have 1 MiB; use the command line\n",
+                    ));
                 }
-            }
+                Err(BodyError::TimedOut) => {
+                    return Err((StatusCode::REQUEST_TIMEOUT, "the form did not arrive in time\n"));
+                }
+            },
             _ => return Err((StatusCode::METHOD_NOT_ALLOWED, "only GET and POST\n")),
         };
         let (path, is_post) = (

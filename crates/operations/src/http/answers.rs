@@ -1,14 +1,39 @@
 //! The answer to each path.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Response, StatusCode, Uri};
+use milena_http::{HttpPages, HttpPeer, HttpRequest, HttpResponse};
 use milena_reports::EventFilter;
 
 use super::exposition::{self, Scrape};
 use super::probe::Probed;
-use super::viewers::{Denied, Viewer, Viewers};
+use super::viewers::{Denied, Viewer, Viewers, is_from_proxy};
+
+/// Probes, metrics and events of a node, and the answer to every path that has no other page.
+pub(super) struct NodePages {
+    pub(super) node: Arc<dyn Probed>,
+    pub(super) viewers: Viewers,
+}
+
+impl HttpPages for NodePages {
+    fn serves(&self, _request: &HttpRequest) -> bool {
+        true
+    }
+
+    fn answer(&self, request: HttpRequest, peer: HttpPeer) -> BoxFuture<'_, HttpResponse> {
+        Box::pin(async move {
+            let (address, headers) = (peer.address, request.headers());
+            let is_local = milena_http::is_local(&request) && !is_from_proxy(address, headers);
+            let viewer = Viewer { address, is_local, headers };
+            answer(&*self.node, &self.viewers, &viewer, request.method(), request.uri()).await
+        })
+    }
+}
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -17,7 +42,7 @@ pub(super) async fn answer(
     viewer: &Viewer<'_>,
     method: &Method,
     uri: &Uri,
-) -> Response<Full<Bytes>> {
+) -> HttpResponse {
     if method != Method::GET && method != Method::HEAD {
         return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n");
     }
@@ -61,7 +86,7 @@ pub(super) async fn answer(
     }
 }
 
-async fn events(node: &dyn Probed, query: &str) -> Response<Full<Bytes>> {
+async fn events(node: &dyn Probed, query: &str) -> HttpResponse {
     let Some(timeline) = node.timeline() else { return text(StatusCode::SERVICE_UNAVAILABLE, "starting\n") };
     let Some(filter) = event_filter(query) else {
         return text(
@@ -89,7 +114,7 @@ fn event_filter(query: &str) -> Option<EventFilter> {
     Some(filter)
 }
 
-fn refuse(denied: Denied) -> Response<Full<Bytes>> {
+fn refuse(denied: Denied) -> HttpResponse {
     match denied {
         Denied::Remote => {
             text(StatusCode::FORBIDDEN, "only shown on the broker's machine; milena.http.auth changes that\n")
@@ -113,7 +138,7 @@ fn refuse(denied: Denied) -> Response<Full<Bytes>> {
     }
 }
 
-fn text(code: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+fn text(code: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = code;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));

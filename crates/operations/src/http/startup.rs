@@ -11,7 +11,6 @@ use milena_server_common::events::timeline::Timeline;
 
 use super::exposition::{Page, Scrape};
 use super::metrics;
-use super::pages::HttpPages;
 use super::probe::Probed;
 use super::readiness::Readiness;
 use crate::http::progress::Progress;
@@ -20,8 +19,6 @@ use crate::http::progress::Progress;
 pub struct Startup {
     /// The current step of the start.
     pub progress: Progress,
-    /// Further pages, added after the start.
-    pub pages: OnceLock<Box<dyn HttpPages>>,
     node: OnceLock<Arc<dyn Probed>>,
 }
 
@@ -34,11 +31,7 @@ impl Default for Startup {
 impl Startup {
     /// A node at the first step of its start.
     pub fn new() -> Self {
-        Self {
-            progress: Progress::new("opening data directories"),
-            pages: OnceLock::new(),
-            node: OnceLock::new(),
-        }
+        Self { progress: Progress::new("opening data directories"), node: OnceLock::new() }
     }
 
     /// Reports the next step of the start.

@@ -5,13 +5,12 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, HOST};
+use hyper::header::HOST;
 use hyper::http::uri::Authority;
 use milena_config::BrokerConfig;
+use milena_http::logins::basic_credentials;
 use milena_listeners::sasl::ListenerSasl;
 use milena_listeners::sasl_settings::SaslSettings;
 use milena_listeners::sockets::machine_name;
@@ -145,16 +144,10 @@ pub(super) fn is_from_proxy(address: IpAddr, headers: &HeaderMap) -> bool {
         || address.to_canonical().is_loopback() && host.is_some_and(|host| !is_own(&host))
 }
 
-/// User and password of a request (RFC 7617), as a token of PLAIN.
+/// User and password of a request, as a token of PLAIN.
 fn token(headers: &HeaderMap) -> Option<Bytes> {
-    let (scheme, credentials) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-    let credentials = STANDARD.decode(credentials.trim()).ok()?;
-    let colon = credentials.iter().position(|byte| *byte == b':')?;
-    let (user, password) = (&credentials[..colon], &credentials[colon + 1..]);
-    Some([b"\0", user, b"\0", password].concat().into())
+    let (user, password) = basic_credentials(headers)?;
+    Some([&b"\0"[..], &user, b"\0", &password].concat().into())
 }
 
 #[cfg(test)]

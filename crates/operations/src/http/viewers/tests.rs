@@ -1,5 +1,7 @@
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt;
-use hyper::header::HeaderValue;
+use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Method, StatusCode};
 use milena_cluster::{ClusterMachine, Committed};
 use milena_metadata::Command;

@@ -1,4 +1,4 @@
-//! Bounds the connections of the HTTP port so that idle ones cannot keep a probe out: a new connection replaces the one
+//! Bounds the connections of a port so that idle ones cannot keep a probe out: a new connection replaces the one
 //! that has been idle for longest.
 
 use std::sync::{Arc, Mutex, Weak};
@@ -6,38 +6,42 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Most connections of one socket that are kept open.
-pub(super) const KEPT: usize = 64;
-
 /// The connections of one socket that have not been asked to close.
-#[derive(Default)]
-pub(super) struct Connections(Vec<Weak<Activity>>);
+pub(crate) struct Connections {
+    open: Vec<Weak<Activity>>,
+    limit: usize,
+}
 
 /// What one connection is doing.
-pub(super) struct Activity {
+pub(crate) struct Activity {
     /// Whether a request is being answered, and since when that is so.
     state: Mutex<(bool, Instant)>,
-    /// Cancelled when the connection must make room.
-    pub(super) replaced: CancellationToken,
+    /// Cancelled when the connection must close for a new one.
+    pub(crate) replaced: CancellationToken,
 }
 
 impl Connections {
+    /// Keeps at most `limit` connections open.
+    pub(crate) fn new(limit: usize) -> Self {
+        Self { open: Vec::new(), limit }
+    }
+
     /// Counts a new connection until its activity is dropped.
-    pub(super) fn admit(&mut self) -> Arc<Activity> {
-        let mut open: Vec<_> = self.0.iter().filter_map(Weak::upgrade).collect();
-        if open.len() >= KEPT {
+    pub(crate) fn admit(&mut self) -> Arc<Activity> {
+        let mut open: Vec<_> = self.open.iter().filter_map(Weak::upgrade).collect();
+        if open.len() >= self.limit {
             let first = (0..open.len()).min_by_key(|at| *open[*at].state.lock().unwrap());
             open.swap_remove(first.expect("there are connections")).replaced.cancel();
         }
         let new =
             Arc::new(Activity { state: Mutex::new((false, Instant::now())), replaced: Default::default() });
-        self.0 = open.iter().chain([&new]).map(Arc::downgrade).collect();
+        self.open = open.iter().chain([&new]).map(Arc::downgrade).collect();
         new
     }
 }
 
 impl Activity {
-    pub(super) fn set_busy(&self, is_busy: bool) {
+    pub(crate) fn set_busy(&self, is_busy: bool) {
         *self.state.lock().unwrap() = (is_busy, Instant::now());
     }
 }
@@ -50,8 +54,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn new_connection_replaces_the_one_that_is_idle_for_longest() {
-        let (mut connections, mut open) = (Connections::default(), Vec::new());
-        for _ in 0..KEPT {
+        let (mut connections, mut open) = (Connections::new(4), Vec::new());
+        for _ in 0..4 {
             open.push(connections.admit());
             tokio::time::advance(Duration::from_millis(1)).await;
         }

@@ -1,0 +1,22 @@
+//! The HTTP server for probes, metrics, the console, and whatever else a node or a tool serves over HTTP.
+//!
+//! An [`HttpServer`] serves one port. It bounds the connections and passes each request to the [`HttpPages`] that its
+//! [`Routes`] name. Pages decide themselves who may see them, with the parts in [`logins`] and [`limits`]. This crate knows
+//! no Kafka and no certificate.
+
+mod connections;
+pub mod limits;
+pub mod logins;
+mod routes;
+mod server;
+
+use bytes::Bytes;
+use http_body_util::Full;
+
+pub use routes::{HttpPages, HttpPeer, Routes};
+pub use server::{ConnectionLimits, Handshake, HttpServer, Unencrypted, is_local};
+
+/// A request as it arrives.
+pub type HttpRequest = hyper::Request<hyper::body::Incoming>;
+/// A whole response.
+pub type HttpResponse = hyper::Response<Full<Bytes>>;
