@@ -37,7 +37,7 @@ struct NodeSecurity {
     unprotected: Vec<NodeId>,
 }
 
-/// All nodes, with what those said that have answered.
+/// All nodes, with the answers of those that have answered.
 type Nodes = BTreeMap<NodeId, Option<NodeSecurity>>;
 
 async fn ask(members: &Members, image: &Image) -> Nodes {
@@ -100,7 +100,7 @@ fn obstacle(nodes: &Nodes, next: Option<Mode>) -> Option<String> {
 
 /// Why the setting must not be changed to `value` now, or be removed if that is `None`.
 pub async fn refusal(members: &Members, image: &Image, value: Option<&str>) -> Option<Explained> {
-    // What is no mode is refused elsewhere, and `auto` leaves the decision to each node.
+    // An invalid value is refused elsewhere, and `auto` leaves the decision to each node.
     let next = value.and_then(|value| value.trim().parse().ok());
     let reason = obstacle(&ask(members, image).await, next)?;
     Some(Explained::new(ErrorCode::InvalidConfig, reason))

@@ -14,7 +14,7 @@ use crate::http::PageResult;
 use crate::records::fetch;
 use crate::visit::Visit;
 
-/// Age of the oldest unread record from which on a group counts as behind.
+/// A group counts as behind once its oldest unread record has this age.
 const BEHIND_SECONDS: f64 = 60.0;
 /// Most records that are fetched for their time: those of the highest lags.
 const DATED: usize = 100;

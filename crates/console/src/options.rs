@@ -14,7 +14,7 @@ pub struct ConsoleOptions {
     pub bootstrap: String,
     /// Makes the options of a new client. Certificates may have been renewed since the last call.
     pub client: Box<dyn Fn() -> Outcome<ClientOptions> + Send + Sync>,
-    /// Who is let in.
+    /// Which browsers are admitted.
     pub admission: Admission,
     /// Whether all actions are refused.
     pub is_read_only: bool,
@@ -28,7 +28,7 @@ pub struct ConsoleOptions {
     pub groups: &'static dyn GroupSource,
 }
 
-/// Who is let in.
+/// Which browsers are admitted.
 pub enum Admission {
     /// Every browser sees names and figures. Records and actions are for loopback, or for all.
     Anonymous {

@@ -108,7 +108,7 @@ impl Visit<'_> {
         }
     }
 
-    /// Asked before questions that need an operation on the cluster: each refusal would stand in the audit log.
+    /// Asked before questions that need an operation on the cluster: each refusal would be written to the audit log.
     pub async fn may(&self, operation: Operation) -> bool {
         let request =
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
@@ -164,7 +164,7 @@ impl Visit<'_> {
         let leader = |it: &TopicPartition| metadata.topic(&it.topic)?.partition(it.partition)?.leader;
         let led = partitions.iter().filter(|it| leader(it).is_some_and(|id| self.live.contains(&id)));
         let wanted: Vec<_> = led.map(|it| (it.clone(), time)).collect();
-        // A leader that is changing is waited for; one that stays away fails only its own partitions.
+        // A leader that is changing is waited for; one that stays unavailable fails only its own partitions.
         let answers = match offsets::list(self.client, wanted.clone()).await {
             Ok(answers) => answers,
             Err(_) => offsets::list_once(self.client, &wanted).await,

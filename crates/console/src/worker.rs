@@ -1,4 +1,4 @@
-//! Runs the console on one thread of its own. A search so takes no thread from a broker's clients. The first request
+//! Runs the console on one thread of its own. A search therefore takes no thread from a broker's clients. The first request
 //! starts the thread, and it ends with all its connections and caches when no further one comes.
 
 use std::net::IpAddr;

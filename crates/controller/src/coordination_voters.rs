@@ -10,9 +10,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_cluster::Committed;
 use milena_cluster::liveness::broker;
-use milena_cluster::raft_leadership;
+use milena_cluster::{Committed, raft_leadership};
 use milena_metadata::Image;
 use milena_quorum::{GroupHandle, NodeId};
 use tokio_util::sync::CancellationToken;

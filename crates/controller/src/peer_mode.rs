@@ -17,7 +17,7 @@ use tracing::{debug, info, warn};
 
 /// Interval at which nodes check whether others can protect connections by now.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Checks after which a node that still accepts unprotected connections says so.
+/// Checks after which a node that still accepts unprotected connections logs a warning.
 const CHECKS_TO_WARNING: u32 = 6;
 
 /// Follows the committed metadata while it is polled. `configured` is the mode in the node's own settings. `store` may
@@ -56,7 +56,7 @@ pub async fn follow<E: Display + Send + 'static>(
     }
 }
 
-/// Requires protection while this node is the controller, as soon as every node can give it and no one has said otherwise.
+/// Requires protection while this node is the controller, as soon as every node supports it, unless a setting names a mode.
 pub async fn require_when_possible(
     members: Members,
     committed: Committed,

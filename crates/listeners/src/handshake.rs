@@ -24,7 +24,7 @@ pub const LOOKS_LIKE_TLS: &str = "; it looks like TLS, but this listener is PLAI
 /// Why a connection ended in its handshake.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// The client left without a word, as load balancers do when they check a port.
+    /// The client disconnected before it sent anything, as load balancers do when they check a port.
     #[error("closed by the client")]
     Silent,
     /// The client does not speak TLS.
@@ -45,7 +45,7 @@ pub enum HandshakeError {
 pub async fn open(accepted: Accepted, tls: Option<&ListenerTls>) -> Result<Stream, HandshakeError> {
     let stream = match tls {
         None => accepted.open().await?,
-        // Boxed, so that the task of an unencrypted connection has no room for a handshake.
+        // Boxed, so that the task of an unencrypted connection reserves no memory for a handshake.
         Some(tls) => {
             timeout(TIMEOUT, Box::pin(encrypt(accepted, tls))).await.unwrap_or(Err(HandshakeError::Slow))?
         }

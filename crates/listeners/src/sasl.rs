@@ -20,7 +20,7 @@ use crate::sasl_settings::SaslSettings;
 
 /// Passwords that are hashed at the same time: more would take the processors from clients that have logged in.
 const HASHERS: usize = 1;
-/// Longest that a token lasts here, whatever it says: a hundred years.
+/// Longest lifetime of a token, whatever its expiry: a hundred years.
 const LONGEST_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
 /// The logins of a listener.
@@ -41,7 +41,7 @@ pub struct ListenerSasl {
     suspects: Semaphore,
 }
 
-/// Who a client is, and by what it has proved it.
+/// The identity of a client, and the proof that it has shown.
 pub struct Identity {
     /// The client's principal.
     pub principal: Principal,
@@ -49,7 +49,7 @@ pub struct Identity {
     pub mechanism: Mechanism,
     /// When its token expires, in milliseconds since 1970.
     ends_ms: Option<u64>,
-    /// What was kept of its password then; none for a user of the JAAS text or of a token.
+    /// The stored credential at the time of the login; none for a user of the JAAS text or of a token.
     credential: Option<(ScramHash, ScramCredential)>,
     /// Id of its delegation token, if it has logged in by one.
     pub delegation_token: Option<String>,

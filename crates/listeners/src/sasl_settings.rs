@@ -54,7 +54,7 @@ pub enum SaslError {
     /// Tokens cannot be checked.
     #[error(transparent)]
     Tokens(#[from] TokenError),
-    /// A listener's own `connections.max.reauth.ms` is no number.
+    /// A listener's own `connections.max.reauth.ms` is not a number.
     #[error("{setting}={value:?}: expected a number of milliseconds, or 0 for no limit")]
     Lifetime {
         /// Name of the setting.
@@ -70,7 +70,7 @@ pub fn exposed_keys(config: &BrokerConfig, listener: &Listener) -> Option<String
 }
 
 impl SaslSettings {
-    /// For users of the cluster who send their password on another way than a listener's.
+    /// For users of the cluster who send their password outside a listener, such as over HTTP.
     pub fn of_cluster_users(config: &BrokerConfig) -> Self {
         Self {
             mechanisms: vec![Mechanism::Plain],

@@ -96,7 +96,7 @@ pub(crate) struct LagReport {
     pub(crate) preparing: BTreeSet<String>,
 }
 
-/// Timestamps of records by topic, partition and offset. With them a group that stands still costs no read.
+/// Timestamps of records by topic, partition and offset. With them a group without progress costs no read.
 type Timestamps = HashMap<(Uuid, i32, i64), i64>;
 
 /// Keeps the newest report. Metrics do not compute one themselves, as that reads from the disk, which may hang.

@@ -17,7 +17,7 @@ pub use crate::generated::balance::{
 use crate::identity::Identity;
 use crate::network::{Call, Peers, Purpose};
 
-/// A node that takes part in balancing.
+/// A node that answers the balancer's calls.
 #[async_trait]
 pub trait Balancing: Send + Sync + 'static {
     /// Returns the load of this broker; `None` if it cannot be measured now.

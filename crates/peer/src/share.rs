@@ -31,7 +31,7 @@ pub trait Storing: Send + Sync + 'static {
 /// A broker that leads partitions.
 #[async_trait]
 pub trait Leading: Send + Sync + 'static {
-    /// Tells the offsets of partitions, and the records that a share group has in flight in them.
+    /// Returns the offsets of partitions, and the records that a share group has in flight in them.
     async fn inspect(&self, request: InspectRequest) -> InspectResponse;
 
     /// Appends a batch to a dead letter queue, and waits for its in-sync replicas.

@@ -2,7 +2,7 @@
 //!
 //! openraft saves the vote, waits for the disk, and only then asks the others: two flushes one after the other, of 10
 //! ms and more each on a busy disk. Raft only requires that no candidate wins with a vote of its own that a crash may
-//! undo. So openraft is told at once that the vote of a candidate that needs other votes is saved, and the answers of
+//! undo. So this store reports at once that the vote of a candidate that needs other votes is saved, and the answers of
 //! the other voters are held back until that is true.
 
 use crate::types::Vote;

@@ -20,8 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_cluster::Cluster;
-use milena_cluster::raft_status;
+use milena_cluster::{Cluster, raft_status};
 use milena_coordinators::groups::CoordinationState;
 use milena_group::TopicId;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
@@ -171,7 +170,7 @@ impl Shares {
         tokio::time::timeout(CATCH_UP_TIME, caught_up).await.unwrap_or(false)
     }
 
-    /// On what terms this broker leads the share partition now.
+    /// The replica, leader epoch and start with which this broker leads the share partition now.
     fn tenure(&self, id: &SharePartitionId) -> Result<Option<Tenure>, ErrorCode> {
         let replica = self.partitions.find(&TopicRef::Id(id.topic_id), id.partition)?;
         let leader_epoch = replica.leading_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;

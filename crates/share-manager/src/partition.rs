@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::dead_letters;
 use super::settings::ShareSettings;
 
-/// The terms on which a broker leads a share partition. With other terms it is loaded anew, and all locks are gone.
+/// The replica, leader epoch and start of a share partition. If one changes, it is loaded anew, and all locks are gone.
 pub(crate) struct Tenure {
     pub(crate) replica: Arc<Replica>,
     pub(crate) leader_epoch: i32,
@@ -32,7 +32,7 @@ pub struct SharePartition {
     /// Held while the log is read, so that members do not read the same batches. The value is the size of a record.
     pub(crate) reading: tokio::sync::Mutex<usize>,
     pub(crate) is_writing_dead_letters: AtomicBool,
-    /// The log says that this is a partition of the group's own dead letter queue.
+    /// A warning was logged that this is a partition of the group's own dead letter queue.
     has_warned_of_loop: AtomicBool,
     /// When a request last asked for it, in monotonic milliseconds.
     pub(crate) used_ms: AtomicU64,

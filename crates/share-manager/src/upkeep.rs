@@ -9,7 +9,7 @@ use super::partition::{SharePartition, now_ms};
 
 /// Interval between checks of the locks.
 const TICK: Duration = Duration::from_millis(100);
-/// The rest is checked in one of so many ticks. Requests check it themselves.
+/// Everything else is checked once in this many ticks, and by each request.
 const TICKS_PER_REVIEW: u64 = 10;
 /// A share partition without requests is unloaded after this time.
 const IDLE_MS: u64 = 10 * 60 * 1_000;

@@ -115,7 +115,7 @@ fn distribute(gathered: &Gathered, answer: Answer) {
 
 fn lead(partition: &Arc<SharePartition>, state: &PartitionState) {
     let end_of_epoch = |epoch| partition.replica().end_of_epoch(epoch, partition.tenure.leader_epoch);
-    // Without the log nothing says which of the stored offsets still exist.
+    // Without the log it is unknown which of the stored offsets still exist.
     let Ok(end) = state.seen_in_epoch.map_or(Ok(None), end_of_epoch) else { return fence(partition) };
     let state = LeaderState::new(state, |_| end.map(|(_, end)| end.0));
     let (id, start_offset) = (&partition.id, state.window.start());

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::Explained;
-use milena_cluster::{ChangeError, Committed, raft_leadership};
+use milena_cluster::{ChangeError, Committed, Explained, raft_leadership};
 use milena_controller::levels;
 use milena_metadata::decide::controllers;
 use milena_metadata::{BrokerId, DedicatedController, Refusal};

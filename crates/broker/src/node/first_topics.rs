@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use milena_cluster::Controller;
-use milena_cluster::Explained;
+use milena_cluster::{Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::topic_list::TopicToCreate;
 use milena_metadata::decide::topics;

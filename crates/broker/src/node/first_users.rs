@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::Explained;
-use milena_cluster::{ChangeError, Controller};
+use milena_cluster::{ChangeError, Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
 use milena_formatting::stored_users;

@@ -12,8 +12,7 @@ use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;
 use milena_peer::security::Mode;
 use milena_replica_manager::data_dir::DataDir;
-use milena_server_common::clock;
-use milena_server_common::task;
+use milena_server_common::{clock, task};
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -42,7 +41,7 @@ pub(crate) struct Joined {
     /// `None` on a node without peers.
     pub(crate) peering: Option<Peering>,
     pub(crate) controller: Controller,
-    /// Who belongs to the quorum.
+    /// The members of the quorums.
     pub(crate) members: Members,
 }
 

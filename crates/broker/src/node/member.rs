@@ -8,8 +8,9 @@ use milena_cluster::{Controller, Members};
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_controller::balancer::Balancer;
-use milena_controller::failure_detection;
-use milena_controller::{ControllerTasks, coordination_voters, expired_tokens, levels, peer_mode};
+use milena_controller::{
+    ControllerTasks, coordination_voters, expired_tokens, failure_detection, levels, peer_mode,
+};
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
 use milena_operations::http::{self, HttpPort, Startup};

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_cluster::Explained;
 use milena_cluster::liveness::Liveness;
-use milena_cluster::{ChangeError, Controller, Members};
+use milena_cluster::{ChangeError, Controller, Explained, Members};
 use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::MetaProperties;
@@ -35,7 +34,7 @@ pub(crate) struct BrokerRegistration<'a> {
     pub(crate) data_dirs: &'a DataDirs,
     /// State of the other brokers; `None` if there are no peers.
     pub(crate) liveness: Option<Liveness>,
-    /// Who belongs to the quorum.
+    /// The members of the quorums.
     pub(crate) members: &'a Members,
 }
 

@@ -7,8 +7,7 @@ use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use milena_cluster::Explained;
-use milena_cluster::MembersError;
+use milena_cluster::{Explained, MembersError};
 use milena_config::BrokerConfig;
 use milena_listeners::peer::node_port::EarlierRun;
 use milena_listeners::sockets::ListenError;

@@ -1,4 +1,4 @@
-//! Adds partitions to a topic, and empties those that it has.
+//! Adds partitions to a topic, and deletes the records of its partitions.
 
 use maud::html;
 use milena_admin::topics::{self, TopicDescription};
@@ -109,7 +109,7 @@ async fn ends(visit: &Visit<'_>, topic: &TopicDescription) -> PageResult<(Vec<(i
 }
 
 fn previewed(visit: &Visit<'_>, topic: &TopicDescription) -> PageResult<Vec<(i32, i64)>> {
-    // The id tells a topic that has been created anew under the same name.
+    // The id shows whether the topic was created anew under the same name.
     let ends = serde_json::from_str(visit.params.text("ends"))
         .ok()
         .filter(|_| visit.params.text("id") == topic.id.to_string());

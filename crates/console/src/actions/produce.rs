@@ -1,4 +1,4 @@
-//! Writes a record: a new one, or one that is there once more.
+//! Produces a new record, or a copy of an existing one.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ impl ActionForm {
         Self { title: title.to_owned(), fields: Markup::default(), at_once: None }
     }
 
-    /// For an action that destroys something: the viewer types the name that stands in the field `kind`.
+    /// For an action that destroys something: the viewer types the name in the field `kind`.
     pub fn typed(params: &Params, verb: &str, kind: &str) -> Self {
         let name = params.text(kind);
         let fields = html! {

@@ -7,7 +7,7 @@ use super::units::span;
 use crate::http::{Params, url};
 use crate::visit::Visit;
 
-/// How good a state is. A word always says the same as the colour.
+/// How good a state is. The colour is always accompanied by a word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tone {
     Bad,
@@ -56,13 +56,13 @@ pub(crate) fn time(ms: i64) -> Markup {
     html! { @if !utc.is_empty() { time datetime=(utc) { (utc.replace('T', " ").replace('Z', " UTC")) } } }
 }
 
-/// A part of a whole, beside the figure that says the same.
+/// A bar for a part of a whole, shown beside its figure.
 pub(crate) fn bar(part: f64, whole: f64) -> Markup {
     let percent = if whole > 0.0 { (100.0 * part / whole).ceil() } else { 0.0 };
     html! { svg.bar aria-hidden="true" { rect width={ (percent) "%" } height="100%" {} } }
 }
 
-/// A small chart of a figure, of which `values` has one for every `step_seconds`, the newest first. Nothing without two.
+/// A small chart of a figure, of which `values` has one for every `step_seconds`, the newest first. It needs two values.
 pub(crate) fn columns(name: &str, values: &[i64], step_seconds: u64, show: fn(i64) -> String) -> Markup {
     let highest = values.iter().copied().max().unwrap_or_default();
     let (period, peak) = (span((values.len() as u64 * step_seconds) as f64), show(highest));
@@ -136,7 +136,7 @@ pub(crate) fn input(params: &Params, label: &str, name: &str, example: &str) -> 
     html! { label { (label) input name=(name) value=(params.text(name)) placeholder=(example) autocapitalize="off"; } }
 }
 
-/// Browsers drop a line break at the beginning, so one is added.
+/// Browsers drop a leading line break, so one is added.
 pub(crate) fn text_area(params: &Params, label: &str, name: &str, example: &str) -> Markup {
     html! { label { (label) textarea name=(name) placeholder=(example) spellcheck="false" { "\n" (params.text(name)) } } }
 }

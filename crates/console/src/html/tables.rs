@@ -8,13 +8,13 @@ use crate::http::PageRequest;
 /// Rows of a page.
 const ROWS: usize = 100;
 
-/// A table, or the text `empty` if it has no rows. A heading that begins with `#` stands above numbers.
+/// A table, or the text `empty` if it has no rows. A heading that begins with `#` marks a column of numbers.
 pub(crate) fn table(label: &str, headings: &[&str], empty: &str, rows: Markup) -> Markup {
     let headings = html! { @for it in headings { th.n[it.starts_with('#')] scope="col" { (it.trim_start_matches('#')) } } };
     framed(label, headings, empty, rows)
 }
 
-/// The same with the value of the field `sort` for each heading that has one.
+/// A table whose headings may sort it: each such heading has its value of the field `sort`.
 pub(crate) fn sortable_table(
     asked: &PageRequest,
     label: &str,

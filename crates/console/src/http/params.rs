@@ -1,4 +1,4 @@
-//! Queries and forms. Names of topics and groups stand in the query, because a path cannot hold a group named `..`.
+//! Queries and forms. Names of topics and groups are passed in the query, because a path cannot hold a group named `..`.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -88,7 +88,7 @@ impl Placement {
                 Tone::Warning,
                 format!("not safe yet: {}", stop.map(|it| it.wait_for.join("; ")).unwrap_or_default()),
             ),
-            // Only a broker of Milena knows who votes on groups and transactions.
+            // Only Milena's brokers report the voters of the Raft group `coordination`.
             _ if stop.is_none() && !self.hosts.is_empty() => {
                 (Tone::Plain, "no partition breaks; ask its /safe-to-stop about groups".to_owned())
             }

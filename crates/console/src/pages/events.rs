@@ -81,7 +81,7 @@ fn timeline(visit: &Visit<'_>, mut found: EventList, since_ms: i64, until_ms: i6
             (&**label, visit.asked.with(&[("kind", kind), ("page", "")]), *kind == visit.params.text("kind"))
         })
         .collect();
-    // Who searches wants to see each event that was found.
+    // A search shows each matching event by itself.
     let is_search = ["q", "kind"].iter().any(|name| visit.params.given(name).is_some());
     let entries = if is_search { singly(found.events.iter().cloned()) } else { joined(found.events.clone()) };
     let (shown, pages) = paged(visit.asked, &entries);

@@ -21,7 +21,7 @@ use crate::visit::{Visit, partitions_of};
 
 /// Shortest time between two readings.
 const SHORTEST: Duration = Duration::from_millis(400);
-/// Age from which on the reading of an earlier request is replaced, and no longer used.
+/// The reading of an earlier request is discarded at this age.
 const RENEWED: Duration = Duration::from_secs(4);
 const LONGEST: Duration = Duration::from_secs(30);
 /// Rows of each table.

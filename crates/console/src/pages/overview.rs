@@ -20,14 +20,14 @@ use crate::visit::Visit;
 
 /// Groups, partitions and events that are named.
 const NAMED: usize = 6;
-/// Events that are asked for; those of one incident become one entry.
+/// Number of events to request; those of one incident become one entry.
 const EVENTS: usize = 200;
 
 pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
     let recent = events::ask(visit, EventFilter { limit: EVENTS, ..EventFilter::default() });
     let (found, lags, recent) = tokio::join!(examine(visit), lags::all(visit, None), recent);
     let mut found = found?;
-    // A broker that the controller does not hear either is down; its address is not the fault.
+    // If the controller gets no heartbeats from a broker either, the broker is down and its address is not at fault.
     let silent = found.quorum.as_ref().map(Quorum::silent_voters).unwrap_or_default();
     found.misadvertised.retain(|id, _| !silent.contains(id));
     let (mut health, mut diagnosis, no_lags) =

@@ -19,7 +19,7 @@ const DISORDER_MS: i64 = 60_000;
 /// How often a search replaces JSON's escapes: a string in JSON often holds JSON itself.
 const NESTING: usize = 3;
 
-/// Offsets by partition. A partition that is missing stands at its log start offset.
+/// Offsets by partition. A missing partition begins at its log start offset.
 pub(crate) type ScanPositions = BTreeMap<i32, i64>;
 
 pub(crate) struct RecordQuery<'a> {

@@ -27,7 +27,7 @@ impl<K: Clone + Eq + Hash, V: Clone> Cache<K, V> {
         self.0.borrow().get(key).map(|it| it.1.clone())
     }
 
-    /// In a full cache it replaces the value that grows old first.
+    /// In a full cache it replaces the value that expires first.
     pub fn put(&self, key: K, value: V, lasts: Duration) {
         let mut all = self.0.borrow_mut();
         if all.len() >= KEPT

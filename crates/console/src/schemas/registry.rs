@@ -113,7 +113,7 @@ impl SchemaRegistry {
             .get(&format!("schemas/ids/{id}/subjects?subject={}&deleted=true", encoded(subject)))
             .await
         {
-            // A registry that lacks this question has no contexts either.
+            // A registry without this endpoint has no contexts either.
             Err(LookupError::Refused(status)) if status.starts_with('4') => Value::Null,
             owners => owners?,
         };
@@ -184,7 +184,7 @@ impl Reference {
     }
 }
 
-/// Lists names and texts of the references, each after its own. Of two with one name the first counts.
+/// Lists names and texts of the references, each after its own. If two have the same name, the first counts.
 fn order(
     schema: &Value,
     owner: &str,

@@ -15,8 +15,9 @@ use milena_peer::transactions::message::{Marker, Partition};
 use milena_quorum::NodeId;
 use milena_server_common::clock;
 use milena_server_common::view::View;
-use milena_txn::{Answer, Command, MarkersOutcome, MarkersWritten, Partitions, ProducerIdAndEpoch};
-use milena_txn::{TopicId, Transactions};
+use milena_txn::{
+    Answer, Command, MarkersOutcome, MarkersWritten, Partitions, ProducerIdAndEpoch, TopicId, Transactions,
+};
 use milena_wire::{ErrorCode, Uuid};
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -1,4 +1,4 @@
-//! The port for other nodes: how nodes prove who they are, and when strangers are refused.
+//! The port for other nodes: how nodes prove who they are, and when those without a proof are refused.
 
 pub mod credentials;
 pub mod credentials_error;

@@ -23,7 +23,7 @@ pub enum EarlierRun {
 pub enum NodePort {
     /// Only nodes that have this proof are let in.
     Closed(NodeProof),
-    /// No one is let in: the settings ask for protection, have no proof, and name no other node.
+    /// All connections are refused: the settings ask for protection, have no proof, and name no other node.
     Unused,
     /// Everyone is let in until all nodes of the cluster recognise each other by this proof.
     Closing(NodeProof),
@@ -59,7 +59,7 @@ impl NodePort {
         })
     }
 
-    /// Whether strangers are refused.
+    /// Whether nodes without a proof are refused.
     pub fn is_closed(self) -> bool {
         matches!(self, Self::Closed(_) | Self::Unused)
     }

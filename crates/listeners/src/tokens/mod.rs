@@ -18,9 +18,9 @@ use tracing::{debug, info, warn};
 
 pub use settings::TokenError;
 
-/// Shortest time between two fetches for unknown keys, which strangers can name as they like.
+/// Shortest time between two fetches for unknown keys, which any client can name before its login.
 const ASKED_INTERVAL: Duration = Duration::from_secs(10);
-/// Longest that a client with an unknown key waits for new ones.
+/// Longest time that a client with an unknown key waits for new ones.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a file is read again.
 const FILE_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Who may see what names topics, directories and nodes: metrics, and the reasons of probes.
+//! Decides which clients may see metrics and the reasons of probes, which name topics, directories and nodes.
 //!
 //! Every client may ask whether a node is alive, is ready and may stop: an orchestrator has no password.
 

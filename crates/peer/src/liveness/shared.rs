@@ -40,7 +40,7 @@ pub struct HeartbeatBody {
 pub struct PeerHealth {
     /// The process that sent the latest heartbeat.
     pub incarnation: Option<Incarnation>,
-    /// What it reports about itself.
+    /// The body of its latest heartbeat.
     pub saying: HeartbeatBody,
     /// Whether it is alive.
     pub verdict: Verdict,

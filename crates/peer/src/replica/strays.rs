@@ -18,7 +18,7 @@ use crate::routes::Routes;
 /// A broker that leads partitions.
 #[async_trait]
 pub trait Comparing: Send + Sync + 'static {
-    /// Tells whether its partitions have all records of stray logs.
+    /// Reports whether its partitions have all records of stray logs.
     async fn compare(&self, request: CompareRequest) -> CompareResponse;
 }
 

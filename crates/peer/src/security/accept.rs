@@ -111,7 +111,7 @@ impl PeerSecurity {
         Ok((stream, node))
     }
 
-    /// Ends an unencrypted connection as soon as such are no longer accepted.
+    /// Ends an unencrypted connection as soon as the mode requires encryption.
     fn end_when_required(&self, accepted: &Accepted) -> io::Result<EndedWithMode> {
         let socket = closed_first(accepted.second_descriptor()?);
         let mut current = self.shared.current.subscribe();

@@ -27,7 +27,7 @@ impl PeerSecurity {
     /// Protects a connection to `address` that has just been opened, as the mode says. `to` is the node there, if known.
     ///
     /// # Errors
-    /// If the other end is no node of the cluster, or does not understand an encrypted connection. In [`Mode::Prefer`]
+    /// If the other end is not a node of the cluster, or does not understand an encrypted connection. In [`Mode::Prefer`]
     /// the next attempt is then unencrypted.
     pub(crate) async fn protect(
         &self,
@@ -116,7 +116,7 @@ impl PeerSecurity {
             && self.shared.plain.lock().unwrap().get(address).is_some_and(|until| *until > Instant::now())
     }
 
-    /// Takes note of a node that does not understand encryption, such as one of an earlier release, or does not recognise
+    /// Records a node that does not understand encryption, such as one of an earlier release, or does not recognise
     /// this one.
     fn note_failure(&self, address: &str, error: &io::Error) {
         use ErrorKind::{ConnectionAborted, ConnectionReset, InvalidData, PermissionDenied, UnexpectedEof};

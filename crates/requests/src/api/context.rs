@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_metadata::decide::Decision;
 use milena_metadata::{Image, Refusal};
 use milena_quotas::QuotaKind;
@@ -30,7 +29,7 @@ pub struct Session {
     pub(crate) listener: Arc<str>,
     /// The client's address.
     pub(crate) peer: SocketAddr,
-    /// Who the client is.
+    /// The client's principal and address.
     pub client: Client,
     /// Whether it has logged in by a delegation token.
     pub(crate) has_token: bool,
@@ -96,7 +95,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Whether the client may do this. A refusal stands in the audit log.
+    /// Whether the client may do this. A refusal is written to the audit log.
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.session
             .access

@@ -212,7 +212,7 @@ async fn serve(
     let pending = pending.expect("a listener with logins counts those that are pending");
     let mut frames = FrameReader::for_login(sasl.max_token, &limits.login_budget);
     let stranger = dispatcher(Principal::anonymous());
-    // Boxed, so that the task of a client without a login has no room for one.
+    // Boxed, so that the task of a client without a login reserves no memory for one.
     let versions = |frame| stranger.start(frame, true);
     let login = Box::pin(login::login(peer.ip(), &pending, &mut stream, &mut frames, sasl, versions));
     let Some(identity) = pending.end.run_until_cancelled(login).await else { return Ok(()) };

@@ -151,7 +151,7 @@ impl Quota {
         wait
     }
 
-    /// Counts what the client has used. It is not told to wait before its next request.
+    /// Counts what the client has used. The response contains no throttle time for it.
     pub(crate) fn record(&self, amount: f64) -> Duration {
         self.quotas.usage(self.kind).spend(&self.held, amount, self.now())
     }

@@ -4,8 +4,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_cluster::answer_of;
-use milena_cluster::{Committed, members, raft_status, releases};
+use milena_cluster::{Committed, answer_of, members, raft_status, releases};
 use milena_metadata::{BrokerId, Command};
 use milena_peer::message::{
     Applied, ChangeMembersRequest, ChangeMembersResponse, HelloRequest, HelloResponse, NotLeader, Peer,

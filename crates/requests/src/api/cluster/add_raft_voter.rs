@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_metadata::BrokerId;
 use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;

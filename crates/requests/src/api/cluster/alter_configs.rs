@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
-use milena_cluster::peer_security;
+use milena_cluster::{Cluster, Explained, peer_security};
 use milena_metadata::decide::configs::{self, Replacement, Target};
 use milena_metadata::{Image, Resource};
 use milena_wire::alter_configs::{

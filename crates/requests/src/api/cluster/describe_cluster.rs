@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::releases;
+use milena_cluster::{Cluster, releases};
 use milena_levels::{LEVELS, Level};
 use milena_metadata::decide::upgrade::{Hindrance, Member, hindrances, release_of};
 use milena_security::{CLUSTER_NAME, ResourceType};

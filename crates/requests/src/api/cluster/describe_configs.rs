@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_config::describe::{self, Entry};
 use milena_metadata::{Image, Refusal, Resource};
 use milena_wire::ErrorCode;

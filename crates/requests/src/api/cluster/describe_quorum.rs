@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::raft_status;
+use milena_cluster::{Cluster, raft_status};
 use milena_metadata::{Broker, BrokerId, DedicatedController, Image};
 use milena_quorum::{GroupStatus, NodeId};
 use milena_server_common::clock;

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::releases;
+use milena_cluster::{Cluster, releases};
 use milena_levels::FEATURE;
 use milena_metadata::decide::features::{self, FeatureUpdate, UpgradeType};
 use milena_wire::ErrorCode;

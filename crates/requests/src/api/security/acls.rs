@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_metadata::decide::acls;
 use milena_security::{Acl, AclFields, AclFilter, FilterFields};
 use milena_wire::create_acls::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};

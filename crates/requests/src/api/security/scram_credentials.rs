@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_metadata::Image;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;

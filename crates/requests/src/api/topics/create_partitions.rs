@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_metadata::BrokerId;
 use milena_metadata::decide::partitions::{self, MorePartitions};
 use milena_wire::create_partitions::{

@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_cluster::Cluster;
-use milena_cluster::Explained;
+use milena_cluster::{Cluster, Explained};
 use milena_config::describe;
 use milena_metadata::BrokerId;
 use milena_metadata::decide::topics::{self, CreatedTopic, NewTopic};

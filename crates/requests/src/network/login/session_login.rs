@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Shortest time between two logins on one connection, as in Apache Kafka.
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Who the client of a connection is, and for how long.
+/// The identity of a connection's client, and how long it is valid.
 pub(crate) struct SessionLogin {
     address: IpAddr,
     sasl: Arc<ListenerSasl>,
