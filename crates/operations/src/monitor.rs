@@ -11,7 +11,8 @@ use crate::traffic::TrafficHistory;
 
 /// The parts of a running broker, and the measurements that only operators ask for.
 pub struct BrokerMonitor {
-    pub(crate) services: Arc<Services>,
+    /// The parts of the broker.
+    pub services: Arc<Services>,
     pub(crate) balancer: Arc<Balancer>,
     pub(crate) timeline: Arc<Timeline>,
     /// How far consumer groups are behind.
