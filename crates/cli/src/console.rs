@@ -1,16 +1,13 @@
 //! Adds the console to a broker's HTTP port, and decides from the broker's settings which viewers are admitted.
 
-use std::pin::Pin;
-
 use milena_admin::failure::{Failure, Outcome};
-use milena_broker::{HttpPages, HttpPeer, Server};
+use milena_broker::Server;
 use milena_client::{ClientOptions, Security};
 use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, is_any};
 use milena_config::quorum::join_address;
 use milena_console::{
-    AdminGroups, Admission, ClientEndpoint, Console, ConsoleOptions, HttpRequest, HttpResponse, PathPrefix,
-    SchemaRegistry,
+    AdminGroups, Admission, ClientEndpoint, Console, ConsoleOptions, PathPrefix, SchemaRegistry,
 };
 use milena_metadata::Endpoint;
 use tracing::{info, warn};
@@ -30,7 +27,7 @@ pub fn add_to(server: &Server, config: BrokerConfig) {
     match prefix.and_then(|prefix| Ok((options(server, &config)?, prefix))) {
         Ok((options, prefix)) => {
             let root = prefix.root();
-            server.add_pages(Box::new(ConsolePages(Console::new(options).below(prefix.clone()), prefix)));
+            server.add_pages(Box::new(Console::new(options).below(prefix)));
             let scheme = if config.http_security().eq_ignore_ascii_case("SSL") { "https" } else { "http" };
             info!(url = %format!("{scheme}://{address}{root}"), "browsers find the console here");
         }
@@ -131,21 +128,5 @@ fn client_options(
             .map_err(|error| Failure::new(error.to_string()))?;
         let security = Security { tls: tls.map(|it| it.config), login: None };
         Ok(ClientOptions { security, own_broker: own_broker.clone(), ..ClientOptions::default() })
-    }
-}
-
-struct ConsolePages(Console, PathPrefix);
-
-impl HttpPages for ConsolePages {
-    fn serves(&self, request: &HttpRequest) -> bool {
-        Console::serves_below(&self.1, request)
-    }
-
-    fn answer(
-        &self,
-        request: HttpRequest,
-        peer: HttpPeer,
-    ) -> Pin<Box<dyn Future<Output = HttpResponse> + Send + '_>> {
-        self.0.answer(request, peer.address, peer.is_encrypted)
     }
 }
