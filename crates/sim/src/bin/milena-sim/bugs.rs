@@ -6,7 +6,7 @@ use crate::arguments::Arguments;
 
 /// Injects every known bug in turn, or one, and prints the table of `crates/sim/README.md`.
 pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
-    println!("| row | the mistake | seeds until noticed | how |");
+    println!("| switch | the mistake | seeds until noticed | how |");
     println!("|---|---|---|---|");
     for &bug in milena_bugs::Bug::ALL.iter().filter(|it| only.is_empty() || format!("{it:?}") == only) {
         let found = hunted(bug, arguments);
@@ -22,7 +22,7 @@ pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
             .take(160)
             .map(|it| if it == '|' { ' ' } else { it })
             .collect();
-        println!("| {bug:?} | {} | {seeds} | {how} |", bug.what());
+        println!("| `{bug:?}` | {} | {seeds} | {how} |", bug.what());
     }
     ExitCode::SUCCESS
 }
