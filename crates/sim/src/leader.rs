@@ -44,10 +44,18 @@ impl World {
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
             return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
         };
-        let (replica, acks) = (&mut hosted.replica, if request.all { Acks::All } else { Acks::Leader });
+        let acks = if request.all { Acks::All } else { Acks::Leader };
+        let batch = hosted.replica.admit(records::batch(&request, now.unix_ms), acks, now);
+        let batch = batch.and_then(|it| it.validate(true));
+        // A broker validates without the replica's lock, so newer metadata may be applied meanwhile.
+        if self.nodes[node].applied < self.known_to(node) && self.random.per_mille(500) {
+            self.on_push(node);
+        }
+        let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
+            return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
+        };
+        let replica = &mut hosted.replica;
         let end = replica.log_end();
-        let batch =
-            replica.admit(records::batch(&request, now.unix_ms), acks, now).and_then(|it| it.validate(true));
         let appended = match batch.and_then(|batch| replica.append(batch, None, now)) {
             Ok(appended) => appended,
             Err(refusal) => {

@@ -286,6 +286,7 @@ impl World {
         }
         match partition.produce(&request, produce, guard) {
             Taken::Waits => {}
+            Taken::Stored => self.reply(&request, Ok(None)),
             Taken::Failed(failure) => self.reply(&request, Err(failure)),
             Taken::Ask(guard) => {
                 let leader_epoch = partition.leader_epoch;

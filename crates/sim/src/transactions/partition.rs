@@ -71,6 +71,8 @@ pub(super) struct Partition {
 pub(super) enum Taken {
     /// It is in the log; the client waits for its replication.
     Waits,
+    /// It is acknowledged at once.
+    Stored,
     Failed(Failure),
     /// The coordinator must be asked first.
     Ask(Guard),
@@ -114,9 +116,14 @@ impl Partition {
         {
             return Taken::Ask(guard);
         }
-        let batch = leader.admit(batch.to_bytes(), Acks::All, NOW).and_then(|it| it.validate(true));
+        // The leader must wait for the replicas all the same.
+        let batch = leader.admit(batch.to_bytes(), Acks::Leader, NOW).and_then(|it| it.validate(true));
         let appended = batch.and_then(|batch| leader.append(batch, guard.or(Some(Guard::UNASKED)), NOW));
         match appended.map_err(|refusal| refusal.code()) {
+            Ok(appended) if !appended.needs_replicas() => {
+                self.read_back();
+                Taken::Stored
+            }
             Ok(appended) => {
                 self.wait(&appended, Waiter::Client(request.clone()));
                 Taken::Waits
