@@ -81,6 +81,16 @@ impl World {
             let produces = !self.healing && self.random.per_mille(500);
             let now = self.now;
             let stream = &mut self.clients[client].streams[partition];
+            // A producer is replaced now and then. Leaders accept any first sequence of a producer that they do not know.
+            if produces
+                && stream.all
+                && stream.queue.is_empty()
+                && self.random.per_mille(self.plan.replaced_per_mille)
+            {
+                (stream.producer, stream.next_sequence) = (self.next_producer, 0);
+                self.acks_all.insert(self.next_producer);
+                self.next_producer += 1;
+            }
             if produces && stream.queue.len() < IN_FLIGHT {
                 let (sequence, count) = (stream.next_sequence, 1 + self.random.below(3) as i32);
                 stream.next_sequence += count;

@@ -20,6 +20,8 @@ pub struct Plan {
     pub producer_pace_us: u64,
     /// Share of producers that use `acks=1`, per mille.
     pub leader_acks_per_mille: u64,
+    /// Share of batches that a new producer sends if no earlier one is unanswered, per mille.
+    pub replaced_per_mille: u64,
     /// Share of messages that are late, per mille.
     pub late_per_mille: u64,
     /// The maximum delay of a late message, in microseconds.
@@ -95,6 +97,7 @@ impl Plan {
             segment_ms: [1_000, 5_000, 600_000][random.below(3)],
             flushes_each_batch: random.per_mille(100),
             drift_ppm: [0, 100, 50_000][random.below(3)],
+            replaced_per_mille: [0, 0, 0, 100][random.below(4)],
             events,
             faults: Vec::new(),
         };

@@ -34,6 +34,7 @@ fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
         Bug::CommitBelowMinIsr,
         Bug::TrustLogAfterPowerLoss,
         Bug::RememberOneBatch,
+        Bug::OvertakeRefusedBatch,
         Bug::AckDuplicateBeforeReplication,
         Bug::SkipProducersOnFollower,
         Bug::AckInLaterLeaderEpoch,
