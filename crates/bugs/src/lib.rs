@@ -90,6 +90,8 @@ bugs! {
     DropOpenTxnsFromSnapshot;
     /// A write is acknowledged by a later epoch's high watermark (KAFKA-20634).
     AckInLaterLeaderEpoch;
+    /// An offset commit is acknowledged although its proposal has failed (KAFKA-20634).
+    AckFailedCommit;
     /// A node answers a read of replicated state without a quorum, although it may have been deposed.
     ReadWithoutQuorum;
     /// A commit is fenced when it is proposed, and not when it is applied (KAFKA-2555).

@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 
+use milena_bugs::{Bug, is_on};
 use prost::Message;
 
 use crate::classic::live::{ClassicState, LiveClassicGroup};
@@ -141,6 +142,10 @@ impl CommitQueue {
 
     /// The batch has failed, or its outcome is unknown.
     pub fn failed(&mut self, step: &mut Step<'_>, batch: Batch, refusal: Refusal) {
+        if is_on(Bug::AckFailedCommit) {
+            let outcomes = vec![Ok(()); batch.0.len()];
+            return self.applied(step, batch, outcomes);
+        }
         self.finish_batch(&batch);
         for commit in batch.0 {
             step.refuse(commit.request, refusal);

@@ -365,5 +365,5 @@ proptest! {
 fn a_fenced_member_that_commits_is_noticed() {
     let zombie = vec![Act::Rebalance, Act::Pend { producer: 1, partition: 0, as_generation: -1 }];
     let outcome = spawn(move || with(Some(Bug::AcceptOffsetsOfFencedMember), || play(&zombie))).join();
-    assert!(outcome.is_err(), "T12 goes unnoticed");
+    assert!(outcome.is_err(), "the mistake goes unnoticed");
 }

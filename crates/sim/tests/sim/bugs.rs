@@ -106,8 +106,10 @@ fn the_simulation_of_groups_notices_a_commit_that_is_fenced_too_early() {
 
 #[test]
 fn the_simulation_of_groups_notices_offsets_that_are_acknowledged_or_expired_without_right() {
-    let found = hunt_in_groups(Bug::ExpireOffsetsInUse, Mode::Model, LIMIT).expect("it is noticed");
-    assert!(found.1.contains("is in use"), "{found:?}");
+    for (bug, how) in [(Bug::AckFailedCommit, "is acknowledged"), (Bug::ExpireOffsetsInUse, "is in use")] {
+        let found = hunt_in_groups(bug, Mode::Model, LIMIT).expect("it is noticed");
+        assert!(found.1.contains(how), "{found:?}");
+    }
 }
 
 /// A follower with offsets 0 to 9 in epochs 1, 2 and 5, which follows broker 1 in epoch 6.
