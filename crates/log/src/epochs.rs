@@ -1,5 +1,6 @@
 //! The text of `leader-epoch-checkpoint`, and the repair of a file that lacks the oldest epochs.
 
+use milena_bugs::{Bug, is_on};
 use milena_partition::{EpochCache, EpochEntry};
 use milena_records::LeaderEpoch;
 
@@ -13,7 +14,7 @@ impl Log {
     /// a follower's log diverges there.
     pub(crate) fn restore_early_epochs(&mut self) -> Result<(), Error> {
         let known_from = self.epochs.entries().first().map_or(self.log_end, |first| first.start_offset);
-        if known_from <= self.log_start {
+        if known_from <= self.log_start || is_on(Bug::SkipEpochFileSync) {
             return Ok(());
         }
         let (mut epochs, mut end) = (EpochCache::default(), self.log_start);

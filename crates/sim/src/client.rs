@@ -28,7 +28,8 @@ pub(crate) struct Stream {
     /// Waits for all in-sync replicas.
     all: bool,
     pub(crate) queue: VecDeque<Outstanding>,
-    leader: Option<usize>,
+    /// The broker and its process at the other end of the connection.
+    leader: Option<(usize, u32)>,
     /// Counts connections: answers of an earlier one are ignored.
     generation: u32,
     retry_at: Time,
@@ -109,7 +110,7 @@ impl World {
         if stream.retry_at > self.now || stream.queue.iter().all(|it| it.sent_at.is_some()) {
             return;
         }
-        let leader = match stream.leader {
+        let (to, to_life) = match stream.leader {
             Some(leader) => leader,
             None => {
                 let asked = self.random.below(self.nodes.len());
@@ -118,12 +119,17 @@ impl World {
                 }
                 let record = self.nodes[asked].image.partition(TOPIC, partition as i32);
                 let Some(leader) = record.and_then(|it| it.leader) else { return };
-                leader.0 as usize
+                // A connection is refused while the broker is down.
+                let node = &self.nodes[leader.0 as usize];
+                if !node.up {
+                    return;
+                }
+                (leader.0 as usize, node.life)
             }
         };
         let now = self.now;
         let stream = &mut self.clients[client].streams[partition];
-        stream.leader = Some(leader);
+        stream.leader = Some((to, to_life));
         for it in stream.queue.iter_mut().filter(|it| it.sent_at.is_none()) {
             it.sent_at = Some(now);
             // Now and then a network keeps packets for long, and the connection is given up meanwhile.
@@ -140,7 +146,7 @@ impl World {
                 count: it.count,
                 all: stream.all,
             };
-            self.queue.push(stream.arrival, Event::Produce { to: leader, request });
+            self.queue.push(stream.arrival, Event::Produce { to, to_life, request });
         }
     }
 

@@ -14,7 +14,7 @@ pub(crate) enum Event {
     /// An answer arrives at a producer.
     ToClient { to: usize, generation: u32, partition: usize, sequence: i32, answer: ProduceAnswer },
     /// A request of a producer arrives at a broker.
-    Produce { to: usize, request: Produce },
+    Produce { to: usize, to_life: u32, request: Produce },
     /// A broker's periodic timer.
     Tick { node: usize, life: u32 },
     /// A broker asks its leader again.

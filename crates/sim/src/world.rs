@@ -308,7 +308,7 @@ impl World {
     fn handle(&mut self, event: Event) {
         let (kind, node, life) = match &event {
             Event::ToNode { to, to_life, .. } => (1, *to, Some(*to_life)),
-            Event::Produce { to, .. } => (2, *to, None),
+            Event::Produce { to, to_life, .. } => (2, *to, Some(*to_life)),
             Event::Tick { node, life } => (3, *node, Some(*life)),
             Event::Refetch { node, life, .. } => (4, *node, Some(*life)),
             Event::LateRead { node, life, .. } => (5, *node, Some(*life)),
@@ -342,7 +342,7 @@ impl World {
             Event::ToClient { to, generation, partition, sequence, answer } => {
                 self.on_answer(to, generation, partition, sequence, answer);
             }
-            Event::Produce { to, request } => self.on_produce(to, request),
+            Event::Produce { to, request, .. } => self.on_produce(to, request),
             Event::Tick { node, .. } => self.on_tick(node),
             Event::Refetch { node, partition, .. } => self.send_position(node, partition),
             Event::LateRead { node, partition, number, .. } => self.on_late_read(node, partition, number),
