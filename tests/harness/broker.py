@@ -21,7 +21,6 @@ MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/debug/milena"))
 FULL = os.environ.get("MILENA_TEST_FULL") == "1"
 # Set by the gate, `tests/run`.
 SHORT = os.environ.get("MILENA_TEST_SHORT") == "1"
-UNOPTIMISED = os.environ.get("MILENA_TEST_UNOPTIMISED") == "1" or "MILENA_BIN" not in os.environ
 START_PATIENCE = 60.0
 # Ports that were given away: who has them may not listen yet, or not just now.
 taken = set()
