@@ -112,3 +112,19 @@ fn tools_and_drills_do_not_depend_on_the_broker() {
         assert!(!reaches(&edges, package, "server-common"), "{package} depends on a part of the broker");
     }
 }
+
+#[test]
+fn each_walk_names_existing_files_once() {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let section = page.split("\n## ").find(|it| it.starts_with("Four walks")).unwrap();
+    let walks: Vec<_> = section.split("\n### ").collect();
+    assert_eq!(walks.len(), 1 + 4);
+    for walk in walks {
+        let files: Vec<_> = walk.split('`').filter(|it| it.ends_with(".rs")).collect();
+        assert!(!files.is_empty(), "{walk}");
+        for (at, file) in files.iter().enumerate() {
+            assert!(read(&format!("crates/{file}")).is_some(), "crates/{file} does not exist");
+            assert!(!files[..at].contains(file), "a walk comes to {file} twice");
+        }
+    }
+}
