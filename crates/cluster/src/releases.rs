@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use milena_levels::{Level, RELEASE};
-use milena_metadata::decide::upgrade::{Member, Said};
+use milena_metadata::decide::upgrade::{Member, ReleaseReport};
 use milena_metadata::{BrokerId, Image};
 use milena_peer::message::HelloRequest;
 use milena_quorum::NodeId;
@@ -17,9 +17,9 @@ use crate::{Members, raft_status};
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The release of this process.
-pub fn own() -> Said {
+pub fn own() -> ReleaseReport {
     let up_for = Duration::from_millis(clock::monotonic_ms().max(0) as u64);
-    Said { release: RELEASE.to_owned(), newest: Level::NEWEST, up_for }
+    ReleaseReport { release: RELEASE.to_owned(), newest: Level::NEWEST, up_for }
 }
 
 /// Asks every node for its release.
@@ -53,10 +53,10 @@ pub async fn ask_one(members: &Members, node: NodeId) -> Member {
         return Member { id, said: None };
     };
     let answer = peers.security().hello(&address, HelloRequest::default(), TIMEOUT).await.ok();
-    let said = answer.filter(|answer| answer.node == node.0).map(|answer| Said {
+    let report = answer.filter(|answer| answer.node == node.0).map(|answer| ReleaseReport {
         release: answer.release,
         newest: Level::of_feature(i16::try_from(answer.newest_level).unwrap_or(i16::MAX)),
         up_for: Duration::from_millis(answer.up_ms),
     });
-    Member { id, said }
+    Member { id, said: report }
 }

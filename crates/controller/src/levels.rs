@@ -95,7 +95,7 @@ pub async fn raise_when_due(
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
         let after = Duration::from_millis(settings.broker().upgrade_finalize_after_ms().max(0) as u64);
-        let after = upgrade::patience(&committed.image(), after);
+        let after = upgrade::finalize_delay(&committed.image(), after);
         let leads = members.groups[0].leader().borrow().is_self;
         if !leads || settings.broker().upgrade_finalize() != "auto" || own().up_for < after {
             continue;

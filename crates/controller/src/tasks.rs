@@ -151,12 +151,12 @@ impl ControllerTasks {
             Action::Unfence(..) => None,
         });
         let decision = brokers::fence(image, &config, &gone.collect::<Vec<_>>())?;
-        let mut next = decision.foresee(image);
+        let mut next = decision.preview(image);
         let mut records = decision.records;
         for action in &actions {
             if let Action::Unfence(id, epoch) = *action {
                 let decision = brokers::unfence(&next, &config, id, epoch)?;
-                next = decision.foresee(&next);
+                next = decision.preview(&next);
                 records.extend(decision.records);
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::health::{KINDS, Kind, Seen};
 
 /// Extra time allowed for flushes on a file system without device statistics, where a busy disk looks like a hung one.
-const BLIND_PATIENCE: Duration = Duration::from_secs(40);
+const UNOBSERVED_SYNC_LIMIT: Duration = Duration::from_secs(40);
 
 /// One sample of the disk's state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,11 +47,11 @@ impl StallMeter {
             let has_moved =
                 before.finished[at] != seen.finished[at] || before.device_writes != seen.device_writes;
             self.still[at] = if has_moved { Duration::ZERO } else { self.still[at] + elapsed };
-            let patience = match (kind, seen.device_writes) {
-                (Kind::Sync, None) => BLIND_PATIENCE,
+            let limit = match (kind, seen.device_writes) {
+                (Kind::Sync, None) => UNOBSERVED_SYNC_LIMIT,
                 (Kind::Sync, Some(_)) | (Kind::Change, _) => Duration::ZERO,
             };
-            standstill = standstill.max(self.still[at].saturating_sub(patience));
+            standstill = standstill.max(self.still[at].saturating_sub(limit));
         }
         Seen { standstill, oldest_unfinished: self.unfinished.into_iter().max().unwrap_or_default() }
     }
@@ -111,7 +111,7 @@ mod tests {
     fn flush_on_a_file_system_without_a_device_is_given_more_time() {
         let mut meter = StallMeter::default();
         let seen = after(&mut meter, 401, |_| syncing(1, None));
-        assert_eq!(seen, Seen { standstill: Duration::ZERO, oldest_unfinished: BLIND_PATIENCE });
+        assert_eq!(seen, Seen { standstill: Duration::ZERO, oldest_unfinished: UNOBSERVED_SYNC_LIMIT });
         assert_eq!(after(&mut meter, 10, |_| syncing(1, None)).standstill, Duration::from_secs(1));
     }
 }

@@ -94,26 +94,26 @@ mod tests {
     #[test]
     fn operation_that_does_not_end_is_reported_and_its_end_as_well() {
         let health = Arc::new(Health::default());
-        let (told, reports) = channel();
+        let (sender, reports) = channel();
         let watch = watch(
             Arc::clone(&health),
             Path::new("/proc"),
             LIMIT,
             || (),
             move |still| {
-                let _ = told.send(still);
+                let _ = sender.send(still);
             },
         )
         .unwrap();
         let (release, held) = channel::<()>();
         let hanging = Arc::clone(&health);
         let thread = std::thread::spawn(move || hanging.during(Kind::Change, || Ok(held.recv())));
-        let patience = Duration::from_secs(60);
-        assert_eq!(reports.recv_timeout(patience).expect("it stands still"), LIMIT);
+        let limit = Duration::from_secs(60);
+        assert_eq!(reports.recv_timeout(limit).expect("it stands still"), LIMIT);
         let seen = health.seen().expect("it is watched");
         assert!(seen.standstill >= LIMIT && seen.oldest_unfinished >= LIMIT, "{seen:?}");
         drop(release);
-        while !reports.recv_timeout(patience).expect("it moves again").is_zero() {}
+        while !reports.recv_timeout(limit).expect("it moves again").is_zero() {}
         drop(watch);
         assert_eq!(health.seen(), None);
         assert!(thread.join().unwrap().unwrap().is_err());

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::address::Origin;
 use crate::proxies::Proxy;
-use crate::{FetchError, PATIENCE, USER_AGENT};
+use crate::{FetchError, TIMEOUT, USER_AGENT};
 
 /// For how long an idle connection is used again. Firewalls forget older ones without a word.
 const IDLE: Duration = Duration::from_secs(20);
@@ -101,7 +101,7 @@ async fn close_idle(all: Weak<Connections>) {
 
 async fn reach(server: &Origin) -> io::Result<Stream> {
     // Half, so that the error says which step has failed.
-    connect(&resolve((&*server.host, server.port)).await?, PATIENCE / 2).await
+    connect(&resolve((&*server.host, server.port)).await?, TIMEOUT / 2).await
 }
 
 /// A connection to the proxy. For an encrypted server it is a tunnel, so the proxy sees only host and port.

@@ -1,6 +1,6 @@
 //! Reads small documents whose address stands in a setting: key sets, tokens, schemas. They are files, or come over HTTP.
 //!
-//! Keys and tokens decide who is let in, so they come encrypted. Only this machine may answer without, unless the caller
+//! Keys and tokens decide which clients log in, so they need TLS. Only this machine may answer without, unless the caller
 //! allows more. A redirect never leads from `https` to `http`, and takes no login to another server.
 //!
 //! Absent on purpose: caches and retries, which are left to the caller.
@@ -25,7 +25,7 @@ use address::{Address, Url};
 use web::{Question, Web};
 
 /// Longest time that a document may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest document. Key sets and tokens have a few KiB.
 const MAX_BYTES: usize = 1 << 20;
 /// Web firewalls refuse requests without one.
@@ -40,7 +40,7 @@ pub enum InvalidAddress {
     /// Neither of the three schemes, or no host.
     #[error("{0:?} is no address; use https://HOST/PATH or file:///PATH")]
     Form(String),
-    /// Whoever is on the way could change the document.
+    /// The document could be changed on its way.
     #[error(
         "{0:?} is not encrypted, which only localhost may be; use https://, or set {ALLOW_HTTP}=true if you trust the \
          network"
@@ -72,7 +72,7 @@ pub enum FetchError {
     #[error("it is longer than {MAX_BYTES} bytes")]
     Long,
     /// The server may come back.
-    #[error("no answer within {} s", PATIENCE.as_secs())]
+    #[error("no answer within {} s", TIMEOUT.as_secs())]
     Slow,
     /// A redirect is not followed, or the next server fails.
     #[error("the server redirects to {to:?}: {reason}")]
@@ -145,7 +145,7 @@ impl Document {
             Source::File(path) => {
                 let path = path.clone();
                 let reading = tokio::task::spawn_blocking(move || std::fs::read(path));
-                let read = tokio::time::timeout(PATIENCE, reading).await.map_err(|_| FetchError::Slow)?;
+                let read = tokio::time::timeout(TIMEOUT, reading).await.map_err(|_| FetchError::Slow)?;
                 Ok(read.map_err(std::io::Error::other)??)
             }
             Source::Web(url, web) => web.ask(Question { url: url.clone(), authorization, form }).await,

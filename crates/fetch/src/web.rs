@@ -13,7 +13,7 @@ use milena_tls::rustls::ClientConfig;
 use crate::address::{Unencrypted, Url};
 use crate::connections::{Connections, Sender};
 use crate::proxies::{Proxies, Proxy};
-use crate::{FetchError, InvalidAddress, MAX_BYTES, PATIENCE, USER_AGENT};
+use crate::{FetchError, InvalidAddress, MAX_BYTES, TIMEOUT, USER_AGENT};
 
 /// Limit of the characters of a refusal in an error.
 const QUOTED_LENGTH: usize = 200;
@@ -60,7 +60,7 @@ impl Web {
     /// The body of the answer.
     pub async fn ask(&self, question: Question) -> Result<Vec<u8>, FetchError> {
         let asking = Box::pin(self.follow(question, Proxies::installed()));
-        tokio::time::timeout(PATIENCE, asking).await.unwrap_or(Err(FetchError::Slow))
+        tokio::time::timeout(TIMEOUT, asking).await.unwrap_or(Err(FetchError::Slow))
     }
 
     /// Asks, and follows redirects.

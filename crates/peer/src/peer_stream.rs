@@ -49,7 +49,7 @@ impl PeerStream {
 
     /// Ends the connection if sent data is not acknowledged within `max_wait`.
     pub(crate) fn set_user_timeout(&self, max_wait: Duration) -> io::Result<()> {
-        self.stream.set_patience(max_wait)
+        self.stream.set_user_timeout(max_wait)
     }
 }
 

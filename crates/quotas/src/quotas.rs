@@ -24,7 +24,7 @@ pub struct Held {
     pub limit: Limit,
     /// Whom it was set for.
     pub entity: Entity,
-    /// Who uses it up together: all clients of a user, for example. A default is used up by each for itself.
+    /// The clients that share it, for example all clients of a user. A default applies to each separately.
     pub share: Entity,
 }
 

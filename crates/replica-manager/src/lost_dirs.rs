@@ -112,7 +112,7 @@ impl LostDirs {
         let place = |it: &Arc<Replica>| ((it.topic_id, it.index), it.was_handed_over());
         let damaged: BTreeMap<_, _> = replica.iter().map(place).collect();
         let decide =
-            |image: &Image| directories::found_rotten(image, &config, self.broker, self.epoch, &damaged);
+            |image: &Image| directories::found_corrupt(image, &config, self.broker, self.epoch, &damaged);
         let is_due = |image: &Image| decide(image).is_ok_and(|decision| !decision.records.is_empty());
         if damaged.is_empty() || config.log_damage() != "refetch" || !is_due(&self.partitions.view().image())
         {

@@ -16,7 +16,7 @@ use milena_config::BrokerConfig;
 use milena_levels::{Ability, FEATURE, Level};
 use milena_metadata::decide::brokers::{self, Kept, Registration};
 use milena_metadata::decide::features::{FeatureUpdate, UpgradeType, update};
-use milena_metadata::decide::upgrade::{Member, Said, due};
+use milena_metadata::decide::upgrade::{Member, ReleaseReport, due};
 use milena_metadata::records::{ConfigSet, FeatureSet};
 use milena_metadata::{BrokerId, Command, Image, Outcome, Record, Resource, State};
 use milena_state::Changes;
@@ -201,7 +201,7 @@ impl World {
     /// Asks all nodes what they know. One that has stopped does not answer.
     fn ask(&mut self) {
         self.asked_at = self.now;
-        let said = |node: &Node| Said {
+        let said = |node: &Node| ReleaseReport {
             release: node.newest.row().unwrap().release.to_owned(),
             newest: node.newest,
             up_for: Duration::from_secs(self.now - node.started_at),

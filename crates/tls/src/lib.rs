@@ -5,7 +5,7 @@
 //! files that they name and check everything before a connection uses it. Every [`Error`] names the setting, the file
 //! and what to do.
 //!
-//! [`Authority`] makes keys and certificates for those who have none.
+//! [`Authority`] makes keys and certificates for clusters that have none.
 //!
 //! Left to others: sockets, handshakes, and when files are read again.
 

@@ -14,11 +14,11 @@ pub async fn resolve(address: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>>
     Ok(lookup_host(address).await?.collect())
 }
 
-/// Connects to the first of `addresses` that accepts. All attempts together take at most `patience`: if packets are
+/// Connects to the first of `addresses` that accepts. All attempts together take at most `limit`: if packets are
 /// dropped, as on the way to a container's own address, nothing else would end an attempt.
-pub async fn connect(addresses: &[SocketAddr], patience: Duration) -> io::Result<Stream> {
+pub async fn connect(addresses: &[SocketAddr], limit: Duration) -> io::Result<Stream> {
     let mut last = io::ErrorKind::AddrNotAvailable.into();
-    let each = patience / addresses.len().max(1) as u32;
+    let each = limit / addresses.len().max(1) as u32;
     for address in addresses {
         match timeout(each, connect_to(*address)).await {
             Ok(Ok(stream)) => return Ok(stream),
@@ -48,13 +48,13 @@ mod tests {
         let closed = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         closed.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         let refuses = closed.local_addr().unwrap().as_socket().unwrap();
-        let patience = Duration::from_secs(10);
+        let limit = Duration::from_secs(10);
         for (addresses, want) in [
             (&[refuses, accepts][..], Ok(accepts)),
             (&[refuses, refuses], Err(io::ErrorKind::ConnectionRefused)),
             (&[], Err(io::ErrorKind::AddrNotAvailable)),
         ] {
-            let found = connect(addresses, patience).await.and_then(|stream| stream.peer_addr());
+            let found = connect(addresses, limit).await.and_then(|stream| stream.peer_addr());
             assert_eq!(found.map_err(|error| error.kind()), want, "{addresses:?}");
         }
     }

@@ -90,7 +90,7 @@ impl Accepted {
     }
 
     /// Waits for the first byte. If it is `mark`, removes it and returns `true`.
-    pub async fn begins_with(&mut self, mark: u8, patience: Duration) -> io::Result<bool> {
+    pub async fn begins_with(&mut self, mark: u8, limit: Duration) -> io::Result<bool> {
         let look = async {
             let mut first = [0];
             let is_marked = self.stream.peek(&mut first).await? == 1 && first[0] == mark;
@@ -99,7 +99,7 @@ impl Accepted {
             }
             Ok(is_marked)
         };
-        timeout(patience, look).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        timeout(limit, look).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// A second descriptor of the socket, with which another thread can end the connection: [`crate::end`].

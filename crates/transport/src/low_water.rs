@@ -18,7 +18,7 @@ const RECORD: usize = 5 + 16 * 1024 + 2 * 1024;
 /// Limit of the mark, so that most of a message is decrypted while the rest arrives.
 const HIGHEST: usize = 512 * 1024;
 /// Longest time that bytes below the mark stay unread. Otherwise a slow client would seem idle.
-const PATIENCE: Duration = Duration::from_millis(250);
+const MAX_WAIT: Duration = Duration::from_millis(250);
 
 /// The number of unread bytes at which a socket becomes readable.
 #[derive(Debug)]
@@ -28,12 +28,12 @@ pub(crate) struct LowWaterMark {
     /// The value that the socket has.
     mark: usize,
     /// Runs from the first wait for a raised mark until the next read.
-    patience: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl LowWaterMark {
     pub(crate) fn new() -> Self {
-        Self { expected: 0, mark: 1, patience: None }
+        Self { expected: 0, mark: 1, timer: None }
     }
 
     /// To be called before every wait for the socket. If the mark falls to the bytes that have arrived, Linux reports
@@ -52,11 +52,11 @@ impl LowWaterMark {
 
     /// Bytes were read from the socket.
     pub(crate) fn has_read(&mut self) {
-        self.patience = None;
+        self.timer = None;
     }
 
     fn is_overdue(&mut self, context: &mut Context<'_>) -> bool {
-        self.patience.get_or_insert_with(|| Box::pin(sleep(PATIENCE))).as_mut().poll(context).is_ready()
+        self.timer.get_or_insert_with(|| Box::pin(sleep(MAX_WAIT))).as_mut().poll(context).is_ready()
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
             ([0; 2], 1, 1),
             ([2 * RECORD - 1; 2], RECORD, 1),
             ([2 * RECORD; 2], RECORD, RECORD),
-            // Too few bytes: they are read when the patience is over.
+            // Too few bytes: they are read when the time is over.
             ([2 * RECORD; 2], RECORD - 1, 1),
             ([usize::MAX, 2 * RECORD], RECORD, RECORD),
         ] {

@@ -103,10 +103,16 @@ impl Stream {
         SockRef::from(self.socket()).set_keepalive(true)
     }
 
-    /// Ends the connection if sent data is not acknowledged within `patience`. Only Linux can; other systems use
+    /// Ends the connection if sent data is not acknowledged within `limit`. Only Linux can; other systems use
     /// their own, longer limit.
-    pub fn set_patience(&self, patience: Duration) -> io::Result<()> {
-        platform::set_user_timeout(self.socket(), patience)
+    pub fn set_user_timeout(&self, limit: Duration) -> io::Result<()> {
+        platform::set_user_timeout(self.socket(), limit)
+    }
+
+    /// The name of [`Self::set_user_timeout`] in release 0.5.0.
+    #[doc(hidden)]
+    pub fn set_patience(&self, limit: Duration) -> io::Result<()> {
+        self.set_user_timeout(limit)
     }
 
     fn socket(&self) -> &TcpStream {

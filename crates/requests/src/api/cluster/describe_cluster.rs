@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use milena_cluster::{Cluster, releases};
 use milena_levels::{LEVELS, Level};
-use milena_metadata::decide::upgrade::{Hindrance, Member, hindrances, release_of};
+use milena_metadata::decide::upgrade::{Member, UpgradeBlocker, blockers, release_of};
 use milena_security::{CLUSTER_NAME, ResourceType};
 use milena_wire::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, Upgrade, UpgradeMember,
@@ -83,12 +83,12 @@ async fn upgrade(cluster: &Cluster) -> Upgrade {
     let members = releases::ask(&cluster.members, &image).await;
     let (level, next) = (image.level(), Level::NEWEST);
     let unlocked = LEVELS.iter().filter(|row| row.level > level).flat_map(|row| row.unlocks);
-    let text = |hindrance: &Hindrance| Text::from(hindrance.to_string().as_str());
+    let text = |blocker: &UpgradeBlocker| Text::from(blocker.to_string().as_str());
     Upgrade {
         level: level.0,
         next_level: next.0,
         unlocks: unlocked.map(|(_, words)| Text::from(*words)).collect(),
-        in_the_way: hindrances(&image, &members, next).iter().map(text).collect(),
+        in_the_way: blockers(&image, &members, next).iter().map(text).collect(),
         finalize: cluster.settings().upgrade_finalize().into(),
         members: members.iter().map(member).collect(),
     }

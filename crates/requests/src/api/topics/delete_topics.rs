@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
-use milena_metadata::decide::topics::{self, DoomedTopic};
+use milena_metadata::decide::topics::{self, TopicToDelete};
 use milena_wire::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use milena_wire::{ErrorCode, Uuid};
 
@@ -20,15 +20,15 @@ pub(crate) async fn answer(
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let cluster = &context.parts;
-    let wanted: Vec<DoomedTopic> = if context.version >= 6 {
-        let named = request.topics.iter().map(|topic| DoomedTopic {
+    let wanted: Vec<TopicToDelete> = if context.version >= 6 {
+        let named = request.topics.iter().map(|topic| TopicToDelete {
             name: topic.name.as_ref().map(|name| name.to_string()),
             id: topic.topic_id,
         });
         named.collect()
     } else {
         let named = request.topic_names.iter();
-        named.map(|name| DoomedTopic { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
+        named.map(|name| TopicToDelete { name: Some(name.to_string()), id: Uuid::ZERO }).collect()
     };
     let mut mutations = context.mutations(REFUSED_FROM);
     let (refused, wanted) = refuse(cluster, wanted, &mut mutations);
@@ -52,9 +52,9 @@ pub(crate) async fn answer(
 /// Separates what the client's quota does not allow yet from the rest.
 fn refuse(
     cluster: &Cluster,
-    wanted: Vec<DoomedTopic>,
+    wanted: Vec<TopicToDelete>,
     mutations: &mut MutationQuota,
-) -> (Vec<DoomedTopic>, Vec<DoomedTopic>) {
+) -> (Vec<TopicToDelete>, Vec<TopicToDelete>) {
     let image = cluster.committed.image();
     wanted.into_iter().partition(|topic| {
         let found = match &topic.name {
