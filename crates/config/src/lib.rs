@@ -20,6 +20,7 @@ pub mod docs;
 pub mod environment;
 mod error;
 pub mod first_user;
+mod foreign_classes;
 pub mod host_numbers;
 mod java_properties;
 mod key_files;

@@ -18,6 +18,9 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     found.extend(nodes(node, &ports));
     found.extend(excessive_access(node.config, &ports));
     found.extend(passwords::findings(node));
+    found.extend(node.config.foreign_classes().into_iter().map(|problem| {
+        Finding::warning(problem).hint("make its rules with settings and ACLs, then remove the setting")
+    }));
     found.extend(logins_in_clear(node.config));
     found.extend(keys_in_clear(node.config));
     found.extend(certificates::findings(node));

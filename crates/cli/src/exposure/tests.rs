@@ -155,6 +155,14 @@ fn findings_name_the_line_to_add() {
             ],
         ),
         (&["listeners=SASL_PLAINTEXT://localhost:9092", LOGINS, AUTHORIZER], vec![]),
+        (
+            &[sasl, LOGINS, KEY, AUTHORIZER, "ssl.engine.factory.class=a.B"],
+            vec![
+                "warning: the class a.B of ssl.engine.factory.class is not loaded: certificates are checked only against \
+                 the truststore"
+                    .to_owned(),
+            ],
+        ),
         (&[public], vec![format!("{metrics} + milena.http.listener=127.0.0.1:9644")]),
         (&[public, AUTHORIZER], vec![]),
         (

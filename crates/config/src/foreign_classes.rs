@@ -1,0 +1,64 @@
+//! Settings that name a Java class which decides who is let in, or under which name. Such a class is not loaded, so the
+//! broker may accept a client that the class would refuse.
+
+use crate::{BrokerConfig, Layer};
+
+/// The package of Kafka's own classes, whose work the broker does itself.
+const OF_KAFKA: &str = "org.apache.kafka.";
+
+/// The settings, and what counts in place of their classes.
+const DECIDING: [(&str, &str); 4] = [
+    (
+        "principal.builder.class",
+        "clients are named by their login or by ssl.principal.mapping.rules, and ACLs for other names do not \
+         apply to them",
+    ),
+    (
+        "sasl.server.callback.handler.class",
+        "its checks and its options in the JAAS text do not apply. Passwords in that text count as they are written, and \
+         tokens are checked only by the settings sasl.oauthbearer.*",
+    ),
+    ("sasl.oauthbearer.jwt.validator.class", "tokens are checked only by the settings sasl.oauthbearer.*"),
+    ("ssl.engine.factory.class", "certificates are checked only against the truststore"),
+];
+
+impl BrokerConfig {
+    /// A sentence for each class that would decide about clients in Kafka and is not one of Kafka's own.
+    pub fn foreign_classes(&self) -> Vec<String> {
+        let sentence = |(name, class): (&String, &String)| {
+            let (_, instead) = DECIDING.iter().find(|(key, _)| name.ends_with(key))?;
+            let class = class.trim();
+            (!class.is_empty() && !class.starts_with(OF_KAFKA))
+                .then(|| format!("the class {class} of {name} is not loaded: {instead}"))
+        };
+        self.layer(Layer::Static).iter().filter_map(sentence).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::load::Sources;
+
+    #[test]
+    fn start_warns_of_deciding_classes_that_are_not_those_of_kafka() {
+        let handler = "listener.name.plaintext.oauthbearer.sasl.server.callback.handler.class";
+        for (name, class, want) in [
+            (handler, "com.example.Handler", true),
+            (
+                handler,
+                "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+                false,
+            ),
+            (handler, "", false),
+            ("principal.builder.class", "com.example.Builder", true),
+            ("sasl.oauthbearer.jwt.validator.class", "com.example.Validator", true),
+            ("ssl.engine.factory.class", "com.example.Factory", true),
+            ("sasl.login.callback.handler.class", "com.example.OwnLogin", false),
+        ] {
+            let loaded =
+                Sources { set: vec![format!("{name}={class}")], ..Sources::default() }.load().unwrap();
+            let beginning = format!("the class {class} of {name} is not loaded: ");
+            assert_eq!(loaded.warnings.iter().any(|it| it.starts_with(&beginning)), want, "{name}={class}");
+        }
+    }
+}
