@@ -92,19 +92,22 @@ fn excessive_access(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
 
 /// Listeners whose logins and data can be read in transit.
 fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
-    let ports = Port::for_clients(config);
-    let listeners = config.listeners().bind.iter().zip(ports);
-    let in_clear = |listener: &Listener| listener.protocol == SecurityProtocol::SaslPlaintext;
+    let listeners = config.listeners().bind.iter().zip(Port::for_clients(config));
+    let in_clear: Vec<&Listener> = listeners
+        .filter(|(it, port)| !port.local && it.protocol == SecurityProtocol::SaslPlaintext)
+        .map(|(it, _)| it)
+        .collect();
+    // One line for all of them: a second line of this name would undo the first.
+    let is_in_clear = |name: &str| in_clear.iter().any(|it| name.trim().eq_ignore_ascii_case(&it.name));
+    let encrypted = |entry: &str| match entry.rsplit_once(':') {
+        Some((name, _)) if is_in_clear(name) => format!("{name}:SASL_SSL"),
+        _ => entry.to_owned(),
+    };
+    let map = config.listener_security_protocol_map().split(',').map(str::trim).map(encrypted);
+    let map = map.collect::<Vec<_>>().join(",");
     let finding = |listener: &Listener| {
         let name = &listener.name;
         let problem = format!("logins and data of listener {name} can be read on the way");
-        let map = config.listener_security_protocol_map().split(',').map(str::trim).map(|entry| match entry
-            .rsplit_once(':')
-        {
-            Some((of, _)) if of.trim().eq_ignore_ascii_case(name) => format!("{of}:SASL_SSL"),
-            _ => entry.to_owned(),
-        });
-        let map = map.collect::<Vec<_>>().join(",");
         let finding = Finding::warning(problem).add(format!("listener.security.protocol.map={map}"));
         let has_key = |key| config.of_listener(name, key).is_some();
         match has_key("ssl.keystore.location") || has_key("ssl.keystore.key") {
@@ -114,7 +117,7 @@ fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
                 .hint("`milena security init` makes that file"),
         }
     };
-    listeners.filter(|(it, port)| !port.local && in_clear(it)).map(|(it, _)| finding(it)).collect()
+    in_clear.iter().copied().map(finding).collect()
 }
 
 /// Listeners whose keys for tokens can be replaced in transit.

@@ -46,6 +46,7 @@ pub(super) fn findings(node: &Node<'_>) -> Vec<Finding> {
 }
 
 /// A user with an example's password.
+#[derive(PartialEq)]
 struct Found {
     user: String,
     /// Where the password is written.
@@ -65,14 +66,18 @@ fn users(node: &Node<'_>) -> Vec<Found> {
             hint: Some("after the first start, `milena security user add` changes a password"),
         });
     }
+    // A broker logs in to others as one of its users: all options of a user need the same password.
+    let mut passwords = BTreeMap::new();
     for (place, module) in modules(node) {
         for (user, options) in examples(&module) {
-            // A broker logs in to others as one of its users: both options need the same password.
-            let password = (node.new_secret)();
+            let password = passwords.entry(user.clone()).or_insert_with(node.new_secret);
             let replacement: Vec<String> =
                 options.iter().map(|option| format!("{option}=\"{password}\"")).collect();
             let (place, replacement) = (place.clone(), replacement.join(" "));
-            found.push(Found { user, place, replacement, hint: Some("the same on every broker") });
+            let user = Found { user, place, replacement, hint: Some("the same on every broker") };
+            if !found.contains(&user) {
+                found.push(user);
+            }
         }
     }
     found
@@ -106,15 +111,12 @@ fn modules(node: &Node<'_>) -> Vec<(String, JaasModule)> {
     if let Some((name, text)) = node.jaas_file
         && let Ok(file) = JaasFile::parse(text)
     {
-        let mut sections: Vec<&[JaasModule]> = Vec::new();
-        for listener in &node.config.listeners().bind {
-            let section = file.for_listener(&listener.name).unwrap_or_default();
-            if !sections.contains(&section) {
-                sections.push(section);
-            }
-        }
+        let listeners = node.config.listeners();
+        let of_controllers = listeners.controller_protocol.iter().filter(|(_, it)| it.is_sasl());
+        let names = listeners.bind.iter().map(|it| &it.name).chain(of_controllers.map(|(name, _)| name));
+        let sections = names.filter_map(|name| file.for_listener(name));
         let expand = |value: &str| node.config.java_properties().expand(value);
-        let expanded = sections.into_iter().flatten().filter_map(|module| module.expanded(expand).ok());
+        let expanded = sections.flatten().filter_map(|module| module.expanded(expand).ok());
         modules.extend(expanded.map(|module| (name.to_owned(), module)));
     }
     modules

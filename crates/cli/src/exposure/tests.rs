@@ -229,6 +229,33 @@ fn passwords_of_examples_are_found_and_not_repeated() {
 }
 
 #[test]
+fn lines_to_add_do_not_undo_each_other() {
+    let loaded = load(&[
+        "listeners=A://:9092,B://:9094,CONTROLLER://:9093",
+        "controller.listener.names=CONTROLLER",
+        "inter.broker.listener.name=A",
+        "listener.security.protocol.map=A:SASL_PLAINTEXT,B:SASL_PLAINTEXT,CONTROLLER:SASL_SSL",
+        LOGINS,
+        KEY,
+        AUTHORIZER,
+    ]);
+    let section = |name: &str, users: &str| {
+        format!(
+            "{name}.KafkaServer {{ org.apache.kafka.common.security.plain.PlainLoginModule required {users}; }};"
+        )
+    };
+    let file = section("a", "user_x=secret")
+        + &section("b", "user_x=secret user_y=Kx72")
+        + &section("controller", "username=x password=secret");
+    let made = std::cell::Cell::new(0);
+    let new_secret = || format!("NEW{}", made.replace(made.get() + 1));
+    let node = Node { jaas_file: Some(("j", &file)), new_secret: &new_secret, ..node(&loaded) };
+    let map = "listener.security.protocol.map=A:SASL_SSL,B:SASL_SSL,CONTROLLER:SASL_SSL";
+    let lines: Vec<String> = findings(&node).into_iter().flat_map(|it| it.add).collect();
+    assert_eq!(lines, ["user_x=\"NEW0\"", "password=\"NEW0\"", map, map]);
+}
+
+#[test]
 fn certificates_are_valid_for_a_month_and_for_what_is_advertised() {
     let loaded = load(&["listeners=SASL_SSL://:9092", LOGINS, KEY, AUTHORIZER]);
     let certificate = |begins: i32, ends: i32, missing_hosts: &[&str]| {
