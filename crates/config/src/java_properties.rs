@@ -5,8 +5,19 @@ use std::fmt;
 
 use crate::Overrides;
 
-/// Variables with options of the Java machine; a later one wins.
-const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"];
+/// Variables that Java itself or Kafka's start script reads options from; a later one wins.
+const VARIABLES: [&str; 10] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "EXTRA_ARGS",
+    "KAFKA_OPTS",
+    "_JAVA_OPTIONS",
+];
 /// The property that names the JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 /// The property that lists the addresses from which Kafka 4 may fetch keys and tokens.
@@ -134,6 +145,21 @@ mod tests {
             assert_eq!(properties.expand(text).as_deref(), want, "{text}");
         }
         assert!(!format!("{properties:?}").contains("cret"));
+    }
+
+    #[test]
+    fn options_count_in_every_variable_that_reaches_java() {
+        for (name, want) in [
+            ("KAFKA_HEAP_OPTS", (Some("x"), "usual")),
+            ("KAFKA_JMX_OPTS", (Some("x"), "usual")),
+            ("JDK_JAVA_OPTIONS", (Some("x"), "usual")),
+            ("_JAVA_OPTIONS", (Some("x"), "other")),
+            ("MAVEN_OPTS", (None, "usual")),
+        ] {
+            let variables = [(name, "-Xmx1g -Downer=x -Dboth=other"), ("KAFKA_OPTS", "-Dboth=usual")];
+            let read = JavaProperties::read(&variables.map(|(name, it)| (name.to_owned(), it.to_owned())));
+            assert_eq!((read.get("owner"), read.get("both").unwrap()), want, "{name}");
+        }
     }
 
     #[test]
