@@ -89,10 +89,14 @@ impl TokenSource {
         let authorization = String::from_utf8_lossy(authorization.expose()).into_owned();
         let answer =
             self.document.post(authorization, form.clone()).await.map_err(|error| error.to_string())?;
-        let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
-        let token = answer.get("access_token").and_then(|token| usable(token.as_str()?));
-        token.ok_or_else(|| "the answer has no access_token".to_owned())
+        token_in(&answer).ok_or_else(|| "the answer has no access_token".to_owned())
     }
+}
+
+/// As in Java's client, the id token counts where a provider sends no other.
+fn token_in(answer: &[u8]) -> Option<Secret> {
+    let answer: serde_json::Value = serde_json::from_slice(answer).ok()?;
+    ["access_token", "id_token"].into_iter().find_map(|name| usable(answer.get(name)?.as_str()?))
 }
 
 fn extensions(module: &JaasModule) -> Result<Vec<TokenExtension>, InvalidSecurity> {
@@ -143,6 +147,18 @@ mod tests {
             assert_eq!(authorization.expose(), format!("Basic {}", STANDARD.encode(want)).as_bytes());
         }
         assert_eq!(source(&[(setting, "yes")], "").unwrap_err(), format!("{setting} must be true or false"));
+    }
+
+    #[test]
+    fn id_token_counts_only_without_an_access_token() {
+        for (answer, want) in [
+            (r#"{"id_token":"i","access_token":"a"}"#, Some("a")),
+            (r#"{"id_token":"i","access_token":""}"#, Some("i")),
+            (r#"{"refresh_token":"r"}"#, None),
+            ("<html>", None),
+        ] {
+            assert_eq!(token_in(answer.as_bytes()), want.map(Secret::from), "{answer}");
+        }
     }
 
     #[test]

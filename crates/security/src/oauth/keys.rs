@@ -29,7 +29,8 @@ pub enum InvalidKeySet {
     #[error("not a key set (JWKS): expected a JSON document with a list of keys")]
     Form,
     #[error(
-        "none of its {0} keys is an RSA key, or one of the curves P-256, P-384 and Ed25519, for signatures"
+        "a key set without a usable key (of {0}): a key must be of RSA, P-256, P-384 or Ed25519, and its use, key_ops and \
+         alg must allow signatures"
     )]
     NoKey(usize),
 }
