@@ -98,6 +98,8 @@ def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
         for _ in range(3):
             last.stop()
             finds(asked, "fenced-broker", "it was stopped")
+            unchecked = milena_json(asked, "doctor", code=1)["unchecked"]
+            assert unchecked == ["broker 4: it is fenced and cannot be asked"]
             cluster.make_whole()
         assert "unsteady-node" not in findings(asked)
         cluster.wait_whole("t")

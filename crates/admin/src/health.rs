@@ -59,15 +59,27 @@ impl Health {
         let judged = Self::judge(&members, &fenced, quorum.as_ref(), unhealthy, wanted.unwrap_or(1) as usize);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
         let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
-        let judged = judged.with_open_node_ports(hosts.values().flatten());
+        let judged = judged
+            .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
+            .with_open_node_ports(hosts.values().flatten());
         Ok(judged.with_misadvertised(misadvertised))
     }
 
     /// The same from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
+            .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
+    }
+
+    /// Names them as a cause. Once other directories have the replicas, only the doctor reports them.
+    fn with_failed_directories<'a>(mut self, hosts: impl Iterator<Item = (i32, &'a HostReport)>) -> Self {
+        if !self.offline.is_empty() || !self.under_replicated.is_empty() {
+            let failed = hosts.filter(|(_, host)| host.dirs.iter().any(|dir| dir.failed));
+            self.reasons.extend(failed.map(|(id, _)| format!("a data directory of broker {id} has failed")));
+        }
+        self
     }
 
     fn with_open_node_ports<'a>(mut self, hosts: impl Iterator<Item = &'a HostReport>) -> Self {
@@ -217,6 +229,26 @@ mod tests {
                     .reasons,
                 want
             );
+        }
+    }
+
+    #[test]
+    fn failed_directory_is_named_while_replicas_are_missing() {
+        let host = |failed| HostReport {
+            dirs: vec![milena_reports::DirReport { failed, ..Default::default() }],
+            ..Default::default()
+        };
+        let (sound, failed) = (host(false), host(true));
+        for (under_replicated, want) in [
+            (
+                vec!["t-0".to_owned()],
+                &["1 partition under-replicated", "a data directory of broker 2 has failed"][..],
+            ),
+            (vec![], &[]),
+        ] {
+            let unhealthy = UnhealthyPartitions { under_replicated, ..Default::default() };
+            let health = judged(&members(&[false, false]), None, unhealthy, 1);
+            assert_eq!(health.with_failed_directories([(1, &sound), (2, &failed)].into_iter()).reasons, want);
         }
     }
 

@@ -106,8 +106,8 @@ pub enum Error {
         /// The versions that the client supports.
         ours: RangeInclusive<i16>,
     },
-    /// A broker id that the cluster does not have.
-    #[error("broker {id} is not in the cluster; known are {known:?}")]
+    /// A broker id that the metadata does not list. It lists no fenced broker.
+    #[error("broker {id} is not in the cluster, or is fenced; live brokers are {known:?}")]
     UnknownBroker {
         /// As asked for.
         id: i32,

@@ -90,6 +90,11 @@ impl Examination {
             if conditions::is_retired(&found.fenced.get(broker.id)) {
                 continue;
             }
+            // The error of a request would blame its address.
+            if broker.fenced && !answering.contains(&broker.id) {
+                found.unchecked.push(format!("broker {}: it is fenced and cannot be asked", broker.id));
+                continue;
+            }
             found.examine_broker(client, broker.id).await;
         }
         let brokers: Vec<_> = found.hosts.keys().copied().collect();
