@@ -1,6 +1,7 @@
 //! Collects facts about this process and its machine. `milena doctor` judges them.
 
 use milena_cluster::peer_security;
+use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
 use milena_reports::{DirReport, HostReport};
@@ -38,7 +39,7 @@ fn is_node_port_open(services: &Services) -> bool {
     let (config, node) = (cluster.settings(), cluster.cluster_raft.node_id());
     let chosen =
         peer_security::of_cluster(&cluster.view.image(), node).or(config.peer_security().parse().ok());
-    peers.security().mode() != Mode::Require
+    (peers.security().mode() != Mode::Require || NodeProof::is_public(&config))
         && chosen.is_none_or(|mode| mode == Mode::Require)
         && listeners_ask_for_protection(&config)
 }

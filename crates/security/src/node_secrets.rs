@@ -60,6 +60,11 @@ impl NodeSecrets {
         self.own == 0
     }
 
+    /// Whether one of this node's own secrets is empty, so that everyone can prove it.
+    pub fn proves_empty_secret(&self) -> bool {
+        self.keys[..self.own].iter().any(|key| key.secret.expose().is_empty())
+    }
+
     /// The proofs with which `node` opens a connection.
     pub fn prove(&self, material: &KeyingMaterial, node: u64) -> Vec<Proof> {
         let own = self.keys[..self.own].iter();

@@ -139,7 +139,7 @@ fn listeners(id: i32, host: &HostReport, max_connections: Option<u64>, out: &mut
     if host.node_port_open {
         let problem = format!(
             "the port for other nodes of broker {id} is open to everyone, although it is configured as protected: the nodes \
-             do not recognise each other"
+             do not recognise each other, or their password is empty"
         );
         let fix = "milena.peer.secret=SECRET, the same on every node; restart one after the other";
         out.add(Network, "node-port-open", problem, fix);

@@ -94,7 +94,9 @@ impl Port {
 
     fn for_nodes(config: &BrokerConfig, node_port: Option<NodePort>) -> Option<Self> {
         let ((host, port), node_port) = config.quorum().listen.as_ref().zip(node_port)?;
+        let is_public = NodeProof::is_public(config);
         let admits = match node_port {
+            NodePort::Closed(_) if is_public => "everyone: the password of brokers is empty",
             NodePort::Closed(NodeProof::Secret) => "nodes that know milena.peer.secret",
             NodePort::Closed(NodeProof::Login) => "nodes that know a login of brokers",
             NodePort::Closed(NodeProof::Certificate) => "nodes with a certificate",
@@ -102,16 +104,12 @@ impl Port {
             NodePort::Closing(_) => "everyone, until all nodes recognise each other",
             NodePort::Open(_) => "everyone, as a node",
         };
-        let anonymous_access =
-            if node_port.is_closed() { AnonymousAccess::Nothing } else { AnonymousAccess::Everything };
-        Some(Self::new(
-            "nodes",
-            host,
-            *port,
-            anonymous_access == AnonymousAccess::Nothing,
-            admits,
-            anonymous_access,
-        ))
+        let anonymous_access = if node_port.is_closed() && !is_public {
+            AnonymousAccess::Nothing
+        } else {
+            AnonymousAccess::Everything
+        };
+        Some(Self::new("nodes", host, *port, node_port.is_closed(), admits, anonymous_access))
     }
 
     fn for_http(config: &BrokerConfig) -> Option<Self> {

@@ -115,6 +115,12 @@ fn port_for_nodes_is_open_without_a_proof() {
         assert_eq!(found.first().map(String::as_str), want, "{settings:?}");
         assert!(found.len() <= 1, "{found:?}");
     }
+    let empty = login.replace("Kx72", "");
+    let loaded = load(&[&by_login[..5], &[empty.as_str()]].concat());
+    let node_port = NodePort::of(&loaded.broker, EarlierRun::Protected).ok();
+    let ports: Vec<_> =
+        Port::all(&loaded.broker, node_port).into_iter().filter(|it| it.name == "nodes").collect();
+    assert_eq!(ports[0].anonymous_access, AnonymousAccess::Everything);
 }
 
 #[test]

@@ -36,6 +36,12 @@ impl NodeProof {
             Found::Certificate(..) => Self::Certificate,
         }))
     }
+
+    /// Whether everyone has the proof of these settings: it is a login with an empty password, as after a variable that
+    /// was not set.
+    pub fn is_public(config: &BrokerConfig) -> bool {
+        matches!(find(config), Ok(Some(Found::Login(secrets))) if secrets.proves_empty_secret())
+    }
 }
 
 /// What the settings have to prove a node with.
@@ -145,8 +151,11 @@ fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {
     // The authorizer reports what is wrong with them.
     let super_users = super_users(config.super_users()).map(|(users, _)| users).unwrap_or_default();
     let has_rules = !config.authorizer_class_name().trim().is_empty();
-    let nodes =
-        users.into_iter().filter(|(name, _)| !has_rules || super_users.contains(&Principal::user(name)));
+    // An empty password lets no client in.
+    let nodes = users
+        .into_iter()
+        .filter(|(_, password)| !password.expose().is_empty())
+        .filter(|(name, _)| !has_rules || super_users.contains(&Principal::user(name)));
     Some(NodeSecrets::new([own], nodes))
 }
 
@@ -156,7 +165,7 @@ mod tests {
 
     fn config(more: &[(&str, &str)]) -> BrokerConfig {
         let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=one password=one \
-                    user_one=one user_two=two user_shop=shop;";
+                    user_one=one user_two=two user_shop=shop user_unset=\"\";";
         let base = [
             ("listeners", "SASL_PLAINTEXT://:9092"),
             ("listener.name.sasl_plaintext.plain.sasl.jaas.config", jaas),
@@ -174,6 +183,15 @@ mod tests {
         let node = login(&config, "SASL_PLAINTEXT").unwrap();
         for (user, want) in [("one", true), ("two", true), ("shop", false)] {
             let proofs = NodeSecrets::new([(user.to_owned(), user.into())], []).prove(&[7; 32], 2);
+            assert_eq!(node.judge(&[7; 32], 2, &proofs).is_some(), want, "{user}");
+        }
+    }
+
+    #[test]
+    fn empty_password_of_another_user_proves_no_node() {
+        let node = login(&config(&[]), "SASL_PLAINTEXT").unwrap();
+        for (user, password, want) in [("shop", "shop", true), ("unset", "", false)] {
+            let proofs = NodeSecrets::new([(user.to_owned(), password.into())], []).prove(&[7; 32], 2);
             assert_eq!(node.judge(&[7; 32], 2, &proofs).is_some(), want, "{user}");
         }
     }

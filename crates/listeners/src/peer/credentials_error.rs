@@ -29,6 +29,12 @@ pub enum CredentialsError {
          every node; `openssl rand -base64 24` makes one"
     )]
     NoProof(String),
+    /// The login of the brokers is one that everyone knows.
+    #[error(
+        "the password of the brokers in the JAAS text is empty, so everyone could join as a node: give it a value, or set \
+         milena.peer.secret to the same text on every node; `openssl rand -base64 24` makes one"
+    )]
+    EmptyPassword,
     /// Other nodes would refuse the certificate of this one.
     #[error(
         "listener {0} requires certificates of other nodes, and this node's is for servers only: issue it with \

@@ -36,6 +36,14 @@ impl NodePort {
     pub fn of(config: &BrokerConfig, earlier: EarlierRun) -> Result<Self, CredentialsError> {
         let proof = NodeProof::of(config)?;
         let is_alone = !config.quorum().names_others(config.node_id());
+        // A cluster that already runs with such a password goes on, and is reported as unhealthy.
+        if earlier == EarlierRun::None
+            && config.quorum().listen.is_some()
+            && NodeProof::is_public(config)
+            && listeners_ask_for_protection(config)
+        {
+            return Err(CredentialsError::EmptyPassword);
+        }
         Ok(match (config.peer_security().parse().ok(), proof) {
             (Some(mode), None) if mode >= Mode::Prefer => {
                 return Err(CredentialsError::Missing(mode.name().to_owned()));
@@ -106,6 +114,25 @@ mod tests {
         let pairs = base.iter().chain(more).filter_map(|line| line.split_once('='));
         let config = BrokerConfig::new(pairs.map(|(name, it)| (name.to_owned(), it.to_owned())).collect());
         NodePort::of(&config.unwrap(), earlier).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn empty_password_of_the_brokers_stops_only_a_new_node() {
+        let login = |password: &str| {
+            format!(
+                "listener.name.controller.plain.sasl.jaas.config=\
+                 org.apache.kafka.common.security.plain.PlainLoginModule required username=b password=\"{password}\";"
+            )
+        };
+        let (empty, given, secret) = (login(""), login("Kx72"), "milena.peer.secret=0123456789abcdef");
+        for (more, earlier, want) in [
+            (&[THREE, &empty][..], EarlierRun::None, Err(CredentialsError::EmptyPassword.to_string())),
+            (&[THREE, &given], EarlierRun::None, Ok(NodePort::Closed(NodeProof::Login))),
+            (&[THREE, &empty, secret], EarlierRun::None, Ok(NodePort::Closed(NodeProof::Secret))),
+            (&[THREE, &empty], EarlierRun::Unprotected, Ok(NodePort::Closing(NodeProof::Login))),
+        ] {
+            assert_eq!(port("SASL_PLAINTEXT", more, earlier), want, "{more:?} {earlier:?}");
+        }
     }
 
     #[test]

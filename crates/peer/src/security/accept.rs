@@ -29,7 +29,8 @@ enum Refused {
     )]
     Encrypted,
     #[error(
-        "node {0} does not know the secret of this cluster: set the same milena.peer.secret on all nodes"
+        "node {0} does not know the secret of this cluster: set the same milena.peer.secret on all nodes, or \
+         without it the same password of brokers in the JAAS text"
     )]
     Secret(NodeId),
     #[error(
