@@ -92,6 +92,23 @@ def test_further_broker_needs_cluster_action(tmp_path):
             broker.kill()
 
 
+@pytest.mark.parametrize("protocol", ["SSL", "SASL_SSL"])
+def test_any_certificate_of_the_authority_will_do_only_where_kafka_asks_for_no_login(tmp_path, protocol):
+    protocols = {"listener.security.protocol.map": f"PLAINTEXT:PLAINTEXT,CONTROLLER:{protocol}"}
+    cluster, authority = encrypted(tmp_path, protocols, hosts="IP:127.0.0.1")
+    broker = further_broker(cluster, authority.issue("third", hosts="IP:127.0.0.1"))
+    with cluster:
+        broker.launch()
+        try:
+            if protocol == "SSL":
+                until(lambda: len(cluster.metadata([])["brokers"]) == 3, 30, broker.log.read_text)
+            else:
+                await_line(cluster.brokers[1], "its certificate is not that of node 3")
+                assert len(cluster.metadata([])["brokers"]) == 2
+        finally:
+            broker.kill()
+
+
 def test_certificates_for_servers_will_do_unless_client_certificates_are_required(tmp_path):
     cluster, _ = encrypted(tmp_path, {}, hosts="IP:127.0.0.1", usage="serverAuth")
     with cluster:

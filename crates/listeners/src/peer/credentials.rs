@@ -138,6 +138,13 @@ fn of_kafka(config: &BrokerConfig) -> Vec<(&str, SecurityProtocol)> {
     both.filter(|(_, protocol)| *protocol != SecurityProtocol::Plaintext).collect()
 }
 
+/// Whether Kafka's nodes would have to log in where these have only the certificates of `listener`.
+pub(super) fn replaces_login(config: &BrokerConfig, listener: &str) -> bool {
+    let all = of_kafka(config);
+    let used = all.iter().position(|(name, _)| *name == listener).map_or(all.len(), |at| at + 1);
+    all[..used].iter().any(|(_, protocol)| protocol.is_sasl())
+}
+
 /// The user and password with which this node would log in to others, and the users whom it lets in as nodes. A node can do
 /// everything, so these are only users who may do so as clients, too.
 fn login(config: &BrokerConfig, listener: &str) -> Option<NodeSecrets> {

@@ -18,6 +18,7 @@ use milena_tls::rustls::{ClientConfig, ServerConfig};
 use milena_tls::{Certificate, Settings, names_host};
 use tracing::warn;
 
+use crate::peer::credentials::replaces_login;
 use crate::peer::credentials_error::CredentialsError;
 use crate::tls::ListenerTls;
 
@@ -32,6 +33,8 @@ pub struct Certificates {
     super_users: Vec<Principal>,
     names: MappingRules,
     access: Access,
+    /// Kafka would ask for a login, such as a token, so a certificate of a trusted authority gives no permission.
+    replaces_login: bool,
     /// Has the access control lists, once the node has joined its cluster.
     pub committed: OnceLock<Committed>,
 }
@@ -61,7 +64,19 @@ impl Certificates {
         let node = NodeId(config.node_id() as u64);
         let (access, committed) =
             (Access::new(config, Arc::new(View::new(Arc::default())))?, OnceLock::new());
-        Ok(Arc::new(Self { node, tls, settings, client, addresses, super_users, names, access, committed }))
+        let replaces_login = replaces_login(config, listener);
+        Ok(Arc::new(Self {
+            node,
+            tls,
+            settings,
+            client,
+            addresses,
+            super_users,
+            names,
+            access,
+            replaces_login,
+            committed,
+        }))
     }
 
     /// Reads renewed certificates as long as it is polled.
@@ -128,6 +143,9 @@ impl NodeCertificates for Certificates {
     }
 
     fn may_act_as_node(&self, certificate: &CertificateDer<'_>, node: Option<NodeId>, from: IpAddr) -> bool {
+        if self.replaces_login {
+            return false;
+        }
         // Where names are checked, the certificate of a known node has its host, or no other node could connect to it.
         if node == Some(self.node) || self.settings.checks_names() && self.host_of(node).is_some() {
             return false;
