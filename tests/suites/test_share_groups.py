@@ -12,6 +12,7 @@ from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from harness import wire
 from harness.broker import KIND
 from harness.cluster import Cluster
+from harness.monitoring import milena
 from harness.share_groups import ShareGroup
 from harness.share_sessions import (
     ACCEPT,
@@ -276,8 +277,11 @@ def test_log_says_why_a_partition_has_stopped_and_when_it_goes_on(
     reject_first_record(group).disconnect()
     stop = ("has stopped in this partition", queue, "max.message.bytes; raise")
     group.wait(lambda: logged(cluster, *stop))
+    finding = f"cannot write dead letters to {queue}, and has stopped in {topic}-0"
+    assert finding in milena(cluster.brokers[1], "doctor", code=1).stdout
     group.configure({"errors.deadletterqueue.topic.name": ""})
     group.wait(lambda: logged(cluster, "no longer waits", topic))
+    assert queue not in milena(cluster.brokers[1], "doctor", code=None).stdout
     group.wait_finished()
 
 

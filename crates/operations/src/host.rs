@@ -29,6 +29,7 @@ pub(crate) fn report(services: &Services) -> HostReport {
         node_port_open: is_node_port_open(services),
         stop: Some(Readiness::of(services).into_report()),
         dirs: dirs(services),
+        dead_letter_failures: services.shares.dead_letter_failures(),
     }
 }
 

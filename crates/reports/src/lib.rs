@@ -279,6 +279,24 @@ pub struct HostReport {
     pub stop: Option<StopReport>,
     /// The data directories.
     pub dirs: Vec<DirReport>,
+    /// Some of the partitions led here whose dead letters cannot be written, the stopped ones first.
+    pub dead_letter_failures: Vec<DeadLetterFailure>,
+}
+
+/// A partition in which a share group keeps records because its dead letter queue does not take them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeadLetterFailure {
+    /// The share group.
+    pub group: String,
+    /// The partition, as `topic-index`.
+    pub partition: String,
+    /// Name of the queue.
+    pub queue: String,
+    /// Why it cannot be written, and what to do.
+    pub cause: String,
+    /// Whether the window is full, so that the partition delivers no new records.
+    pub stopped: bool,
 }
 
 /// Facts about a data directory.

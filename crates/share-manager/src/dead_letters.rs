@@ -11,6 +11,7 @@ use milena_config::TopicConfig;
 use milena_metadata::decide::topics::{self, NewTopic};
 use milena_metadata::{Image, Resource};
 use milena_replica::FetchRefusal;
+use milena_reports::DeadLetterFailure;
 use milena_server_common::clock;
 use milena_share::{DeadLetterFormat, GivenUp, Window};
 use milena_wire::ErrorCode;
@@ -32,6 +33,19 @@ const MAX_BATCH_BYTES: usize = milena_quorum::MAX_COMMAND;
 /// Most ranges of records for one batch.
 const MAX_RANGES: usize = 1_000;
 const CREATE_TIMEOUT_MS: i32 = 5_000;
+/// Most failures in a report.
+const MAX_REPORTED: usize = 100;
+
+impl Shares {
+    /// Partitions led here whose dead letters cannot be written, the stopped ones first.
+    pub fn dead_letter_failures(&self) -> Vec<DeadLetterFailure> {
+        let failure = |it: &Arc<SharePartition>| it.dead_letter_failure.lock().unwrap().as_deref().cloned();
+        let mut failures: Vec<_> = self.all().iter().filter_map(failure).collect();
+        failures.sort_by_key(|it| !it.stopped);
+        failures.truncate(MAX_REPORTED);
+        failures
+    }
+}
 
 /// Whether the caller must run [`write_all`]: records wait, and no earlier call is at work.
 pub(crate) fn begins(partition: &Arc<SharePartition>) -> bool {
@@ -59,6 +73,7 @@ pub(crate) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
                 partition.change(|window| written.for_each(|offsets| window.dead_lettered(offsets)));
                 pause = PAUSES[0];
                 if logged.take().is_some() {
+                    *partition.dead_letter_failure.lock().unwrap() = None;
                     log_recovery(&partition);
                 }
             }
@@ -70,7 +85,10 @@ pub(crate) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
                     logged.as_ref().is_none_or(|(it, at)| *it != failure || at.elapsed() >= REMINDER);
                 // The first failure is often a change of leaders.
                 if pause > PAUSES[0] && is_news {
-                    failure.log(&partition, settings.config.dead_letter_queue());
+                    let queue = settings.config.dead_letter_queue();
+                    *partition.dead_letter_failure.lock().unwrap() =
+                        Some(failure.report(&partition, queue).into());
+                    failure.log(&partition, queue);
                     logged = Some((failure, Instant::now()));
                 }
                 tokio::time::sleep(pause).await;
@@ -78,6 +96,7 @@ pub(crate) async fn write_all(shares: &Shares, partition: Arc<SharePartition>) {
             }
         }
     }
+    *partition.dead_letter_failure.lock().unwrap() = None;
     partition.is_writing_dead_letters.store(false, Ordering::Release);
 }
 
@@ -103,6 +122,17 @@ struct Failure {
 }
 
 impl Failure {
+    fn report(&self, partition: &SharePartition, queue: &str) -> DeadLetterFailure {
+        let (group, topic, index) = names(partition);
+        DeadLetterFailure {
+            group,
+            partition: format!("{topic}-{index}"),
+            queue: format!("{queue:.250}"),
+            cause: self.cause.clone(),
+            stopped: self.is_stopped,
+        }
+    }
+
     fn log(&self, partition: &SharePartition, queue: &str) {
         let ((group, topic, partition), queue) = (names(partition), format!("{queue:.250}"));
         let cause = self.cause.as_str();

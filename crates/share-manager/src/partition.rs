@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use milena_group::ShareStart;
 use milena_replica_manager::replica::Replica;
 use milena_replica_manager::waiters::Waiters;
+use milena_reports::DeadLetterFailure;
 use milena_server_common::clock;
 use milena_share::{InFlight, LeaderState, SharePartitionId, Window};
 use milena_wire::ErrorCode;
@@ -32,6 +33,8 @@ pub struct SharePartition {
     /// Held while the log is read, so that members do not read the same batches. The value is the size of a record.
     pub(crate) reading: tokio::sync::Mutex<usize>,
     pub(crate) is_writing_dead_letters: AtomicBool,
+    /// Why dead letters wait, as the log last said.
+    pub(crate) dead_letter_failure: Mutex<Option<Box<DeadLetterFailure>>>,
     /// A warning was logged that this is a partition of the group's own dead letter queue.
     has_warned_of_loop: AtomicBool,
     /// When a request last asked for it, in monotonic milliseconds.
@@ -75,6 +78,7 @@ impl SharePartition {
             tenure,
             reading: tokio::sync::Mutex::default(),
             is_writing_dead_letters: AtomicBool::new(false),
+            dead_letter_failure: Mutex::default(),
             has_warned_of_loop: AtomicBool::new(false),
             used_ms: AtomicU64::new(now_ms()),
             start_since_ms: AtomicU64::new(now_ms()),

@@ -36,6 +36,7 @@ const NAMED: usize = 5;
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     members(found, out);
     partitions(found, out);
+    dead_letters(found, out);
     topics(found, out);
     racks(found, out);
     differences(found, out);
@@ -105,6 +106,27 @@ fn partitions(found: &Examination, out: &mut Diagnosis) {
             let fix = format!("milena explain partition {topic} {index}");
             out.add(Cluster, check, format!("partitions {what}: {}", some_of(&names)), &fix);
         }
+    }
+}
+
+/// One finding for each group and cause.
+fn dead_letters(found: &Examination, out: &mut Diagnosis) {
+    let mut failures = BTreeMap::<_, Vec<String>>::new();
+    for it in found.hosts.values().flat_map(|host| &host.report.dead_letter_failures) {
+        failures
+            .entry((!it.stopped, &it.group, &it.queue, &it.cause))
+            .or_default()
+            .push(it.partition.clone());
+    }
+    for ((is_running, group, queue, cause), mut partitions) in failures {
+        partitions.sort();
+        let effect = if is_running { "will stop" } else { "has stopped" };
+        let problem = format!(
+            "share group {group} cannot write dead letters to {queue}, and {effect} in {}: {cause}",
+            some_of(&partitions)
+        );
+        let fix = "repair the queue, or remove the group's errors.deadletterqueue.topic.name to drop the waiting records";
+        out.add(Cluster, "dead-letters", problem, fix);
     }
 }
 

@@ -83,6 +83,7 @@ fn each_fault_has_its_finding_and_no_other() {
         ("stray-logs", |it| host(it).dirs[0].stray_bytes = vec![5]),
         ("disk-standstill", |it| host(it).dirs[0].standstill_ms = 6_000),
         ("file-system", |it| host(it).dirs[0].file_system = Some("tmpfs".to_owned())),
+        ("dead-letters", |it| host(it).dead_letter_failures = vec![Default::default(); 2]),
         ("connections", |it| host(it).connections = 10),
         ("certificate", |it| host(it).certificate_seconds = [("SSL".to_owned(), -1)].into()),
         ("", |it| host(it).certificate_seconds = [("SSL".to_owned(), 14 * 86_400)].into()),
