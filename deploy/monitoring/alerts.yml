@@ -2,13 +2,36 @@
 groups:
   - name: milena
     rules:
+      # A broker that was stopped on purpose has an alert of its own. Its last scrape tells its id.
       - alert: MilenaBrokerDown
-        expr: up{kafka_cluster!=""} == 0
+        expr: up{kafka_cluster!=""} == 0 unless on (kafka_cluster, instance) (last_over_time(kafka_broker_info[1d])
+          and on (kafka_cluster, id) milena_broker_condition{condition=~"stopped|drained"})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer the scraper."
-          action: "Start the broker. `milena cluster events --kind node,fencing` shows when it was lost."
+          action: "Start the node if `milena doctor` says that it has ended. Otherwise check its HTTP port."
+      - alert: MilenaBrokerStopped
+        expr: max by (kafka_cluster, id) (milena_broker_condition{condition="stopped"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.id }} was stopped and has not come back."
+          action: "Start it, or remove it for good with `milena cluster drain`."
+      - alert: MilenaBrokerDrained
+        expr: max by (kafka_cluster, id) (milena_broker_condition{condition="drained"})
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "Broker {{ $labels.id }} is drained and no longer runs."
+          action: "Remove it from the scraper's targets, and run `milena cluster unregister {{ $labels.id }}`."
+      - alert: MilenaBrokerDiskFull
+        expr: max by (kafka_cluster, id) (milena_broker_condition{condition="disk-full"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Broker {{ $labels.id }} runs, but leads nothing because its disk is full."
+          action: "Enlarge the volume or delete other files on it. The broker needs no restart."
       - alert: MilenaNoController
         expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_activecontrollercount) != 1
         for: 30s
@@ -37,8 +60,11 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have replicas out of sync."
           action: "Restart no further broker, and run `milena doctor`."
+      # The second half is for a controller of release 0.5.0 or earlier, which reports no conditions.
       - alert: MilenaFencedBrokers
-        expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        expr: count by (kafka_cluster) (milena_broker_condition{condition!~"up|stopped|drained|disk-full"})
+          or (sum by (kafka_cluster) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+          unless on (kafka_cluster) milena_broker_condition)
         for: 10m
         labels: {severity: warning}
         annotations:

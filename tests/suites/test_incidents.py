@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, Producer
 from harness.broker import KIND, Broker
 from harness.cluster import Cluster, Isolated
 from harness.drivers import until
-from harness.monitoring import PATIENT, get, milena, milena_json, with_http
+from harness.monitoring import PATIENT, get, milena, milena_json, scrape, with_http
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the tools are Milena's")
 
@@ -33,6 +33,16 @@ def findings(broker):
 
 def finds(broker, check, words):
     until(lambda: words in findings(broker).get(check, ""), 60, lambda: findings(broker))
+
+
+def has_condition(cluster, broker, condition):
+    """By the metric that the alerts use. The first three nodes vote."""
+
+    def reported():
+        samples = scrape([cluster.brokers[it] for it in (1, 2, 3)])["milena_broker_condition"]
+        return sorted((int(labels["id"]), labels["condition"]) for labels, _ in samples)
+
+    until(lambda: reported() == [(1, "up"), (2, "up"), (3, "up"), (broker, condition)], 60, reported)
 
 
 def answers(broker, path):
@@ -80,6 +90,7 @@ def test_broker_with_a_full_disk_is_called_so_and_relieved(tmp_path):
             milena(asked, "cluster", "balance", "pause")
             (full.data / "other-file").write_bytes(bytes(shutil.disk_usage(full.data).free - 100_000))
             finds(asked, "fenced-broker", "broker 4 is fenced and leads nothing: it runs, but its disk is full")
+            has_condition(cluster, 4, "disk-full")
             assert "start it" not in findings(asked)["fenced-broker"]
             assert "the disk of broker 4 is full" in milena_json(asked, "cluster", "health", code=1)["reasons"]
             assert "the disk is full" in milena(asked, "cluster", "events", "--kind", "disk").stdout
@@ -98,6 +109,7 @@ def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
         for _ in range(3):
             last.stop()
             finds(asked, "fenced-broker", "it was stopped")
+            has_condition(cluster, 4, "stopped")
             unchecked = milena_json(asked, "doctor", code=1)["unchecked"]
             assert unchecked == ["broker 4: it is fenced and cannot be asked"]
             cluster.make_whole()
@@ -105,6 +117,7 @@ def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
         cluster.wait_whole("t")
         last.kill()
         finds(asked, "fenced-broker", "its process has ended or cannot be reached -> start it")
+        has_condition(cluster, 4, "down")
         shows(asked, "events", "broker 4 is fenced", "it left the ISR of 40 partitions")
         kinds = ("--kind", "fencing,isr,election")
         newest = milena_json(asked, "cluster", "events", "--incidents", *kinds)["events"][-1]
@@ -114,6 +127,7 @@ def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
         assert "left the ISR" not in page(asked, "events?q=t-40")
         milena(asked, "cluster", "drain", "4")
         finds(asked, "fenced-broker", "is drained and no longer runs -> milena cluster unregister 4")
+        has_condition(cluster, 4, "drained")
         milena(asked, "cluster", "health", "--wait")
 
 

@@ -55,7 +55,7 @@ impl Fenced {
 
 /// Whether the cluster is complete without a fenced broker.
 pub fn is_retired(broker: &BrokerReport) -> bool {
-    broker.drained && matches!(broker.condition, BrokerCondition::Stopped | BrokerCondition::Down)
+    broker.is_retired()
 }
 
 /// What is wrong with a fenced broker, and what to do.

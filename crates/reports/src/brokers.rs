@@ -14,6 +14,28 @@ pub struct BrokerReport {
     pub drained: bool,
 }
 
+impl BrokerReport {
+    /// Whether the cluster is complete without this broker: it is drained and no longer runs.
+    pub fn is_retired(&self) -> bool {
+        self.drained && matches!(self.condition, BrokerCondition::Stopped | BrokerCondition::Down)
+    }
+
+    /// The label `condition` of the metric `milena_broker_condition`.
+    pub fn metric_label(&self) -> &'static str {
+        match self.condition {
+            _ if self.is_retired() => "drained",
+            BrokerCondition::Up => "up",
+            BrokerCondition::Starting => "starting",
+            BrokerCondition::DiskFull => "disk-full",
+            BrokerCondition::DiskStandsStill => "disk-stands-still",
+            BrokerCondition::ShuttingDown => "shutting-down",
+            BrokerCondition::Stopped => "stopped",
+            BrokerCondition::Down => "down",
+            BrokerCondition::Unknown => "unknown",
+        }
+    }
+}
+
 /// What a broker does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

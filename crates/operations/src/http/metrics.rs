@@ -11,7 +11,9 @@ pub(super) mod quorum;
 
 use std::time::Instant;
 
+use milena_cluster::liveness::Liveness;
 use milena_cluster::raft_leadership::is_followed;
+use milena_controller::conditions;
 use milena_metadata::{Image, Partition};
 use milena_requests::api::services::Services;
 use milena_server_common::meters::Traffic;
@@ -36,7 +38,12 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     broker(&mut page, services, &image);
     replicas(&mut page, services, &image);
     changes(&mut page, services);
-    controller(&mut page, is_followed(&services.cluster.cluster_raft), &image);
+    controller(
+        &mut page,
+        is_followed(&services.cluster.cluster_raft),
+        &image,
+        services.cluster.liveness.as_ref(),
+    );
     traffic(&mut page, services);
     requests::render(&mut page, services);
     quotas::render(&mut page, services);
@@ -138,7 +145,7 @@ fn changes(page: &mut Page, services: &Services) {
 
 /// Cluster metrics, reported by the controller. Other brokers report 0, and so does a controller without contact to a
 /// quorum: it can decide nothing, and there may be another one.
-pub(super) fn controller(page: &mut Page, is_controller: bool, image: &Image) {
+pub(super) fn controller(page: &mut Page, is_controller: bool, image: &Image, liveness: Option<&Liveness>) {
     let reported = |count: usize| if is_controller { count } else { 0 };
     let offline = all(image).filter(|(_, _, it)| it.leader.is_none()).count();
     let imbalanced =
@@ -163,6 +170,13 @@ pub(super) fn controller(page: &mut Page, is_controller: bool, image: &Image) {
         "Brokers that are not fenced, as this one sees it.",
         image.live_brokers().count(),
     );
+    if is_controller {
+        let help = "Always 1; the labels say what each registered broker does.";
+        let mut family = page.family("milena_broker_condition", Kind::Gauge, help);
+        for broker in conditions::of_all(image, &liveness.map(Liveness::all).unwrap_or_default()) {
+            family.sample(&[("id", &broker.id), ("condition", &broker.metric_label())], 1);
+        }
+    }
 }
 
 type TrafficMetric = fn(&Traffic) -> u64;

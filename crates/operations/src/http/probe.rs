@@ -74,7 +74,12 @@ impl Probed for ControllerProbe {
 
     fn metrics(&self, scrape: Scrape) -> String {
         let mut page = Page::new(scrape);
-        metrics::controller(&mut page, is_followed(&self.members.groups[0]), &self.committed.image());
+        metrics::controller(
+            &mut page,
+            is_followed(&self.members.groups[0]),
+            &self.committed.image(),
+            Some(&self.liveness),
+        );
         metrics::quorum::render(&mut page, &self.members.groups[0], &self.changes, &self.rates);
         metrics::process(&mut page);
         page.into_text()
