@@ -4,7 +4,9 @@
 import subprocess
 
 import pytest
+from harness import wire
 from harness.broker import MILENA
+from harness.cluster import Cluster
 from harness.drivers import until
 from harness.golden import Writer, add_consumer_group, share_group, static_consumer
 from harness.golden_archives import cluster_archive, unpacked
@@ -27,6 +29,35 @@ def test_a_release_takes_its_directory_back(tmp_path, commit):
             broker.binary = release
         cluster.start()
         assert differences(expected, inventory(cluster.bootstrap)) == []
+
+
+def test_stray_log_stays_until_its_leader_can_confirm_it(tmp_path):
+    """A leader of release 0.5.0 does not know the question."""
+    cluster = Cluster(tmp_path)
+    leader, away = cluster.brokers[1], cluster.brokers[3]
+    leader.binary = cluster.brokers[2].binary = released("012b59e")
+
+    def said(words):
+        return words in away.log.read_text()
+
+    with cluster:
+        cluster.create("moved", assignment=[[3, 1]], min_insync_replicas=1)
+        cluster.produce("moved", wire.batch())
+        away.stop()
+        moves = [{"name": "moved", "partitions": [{"partition_index": 0, "replicas": [1]}]}]
+        cluster.ask("AlterPartitionReassignments", 0, to=1, timeout_ms=10_000, topics=moves)
+        until(lambda: cluster.partitions("moved", to=1)[0]["replica_nodes"] == [1], 30, lambda: "not moved")
+        away.start()
+        until(lambda: said("has not confirmed yet"), 30, away.log.read_text)
+        cluster.create("later", assignment=[[1, 3]], min_insync_replicas=2)
+        cluster.produce("later", wire.batch())
+        assert len(list(away.data.glob("moved-0.*-stray"))) == 1
+
+        leader.stop()
+        leader.binary = None
+        leader.start()
+        until(lambda: said("stray logs deleted"), 30, away.log.read_text)
+        assert not list(away.data.glob("moved*"))
 
 
 def test_level_rises_once_no_node_is_of_the_first_release(tmp_path):
