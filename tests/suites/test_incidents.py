@@ -74,7 +74,8 @@ def four_brokers(directory, settings):
 
 @pytest.mark.full
 def test_broker_with_a_full_disk_is_called_so_and_relieved(tmp_path):
-    cluster = four_brokers(tmp_path, {"milena.balance.interval.ms": "1000"})
+    # The other brokers take its replicas however full this machine's disk is.
+    cluster = four_brokers(tmp_path, {"milena.balance.interval.ms": "1000", "milena.balance.disk.percent": "100"})
     asked, full = cluster.brokers[1], cluster.brokers[4]
     full.data.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=64m", "none", full.data]
