@@ -114,6 +114,12 @@ impl Sources {
         warnings.extend(renamed);
         warnings.extend(comments);
         warnings.extend(without_effect(&settings));
+        if settings.get("milena.peer.secret").is_some_and(|secret| secret.trim().is_empty()) {
+            warnings.push(
+                "milena.peer.secret is empty, as after a variable that was not set, and protects nothing"
+                    .into(),
+            );
+        }
         // Read the raw value: parsed settings are trimmed, but a password may end in blanks.
         let first_user = match (first_user, settings.get(FIRST_USER_SETTING)) {
             (None, Some(text)) => first_user::parse(FIRST_USER_SETTING, text)?,

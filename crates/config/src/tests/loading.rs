@@ -440,3 +440,16 @@ proptest::proptest! {
         proptest::prop_assert_eq!(read, overrides(&[("a", &value), ("b", "1")]));
     }
 }
+
+#[test]
+fn start_warns_of_an_empty_secret_of_the_nodes() {
+    for (secret, want) in [("", true), (" ", true), ("0123456789abcdef", false)] {
+        let sources = Sources { set: vec![format!("milena.peer.secret={secret}")], ..Default::default() };
+        let warnings = sources.load().unwrap().warnings;
+        assert_eq!(
+            warnings.iter().any(|it| it.starts_with("milena.peer.secret is empty")),
+            want,
+            "{secret:?}"
+        );
+    }
+}
