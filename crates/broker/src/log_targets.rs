@@ -26,7 +26,7 @@ const MOVED: &[(&str, &[&str])] = &[
     ("::node::formation", &["milena_listeners::peer"]),
     ("::operations", &["milena_operations"]),
     ("::quotas", &["milena_requests::quotas"]),
-    ("::replicas", &["milena_replica_manager"]),
+    ("::replicas", &["milena_replica_manager", "milena_replica"]),
     ("::shares", &["milena_share_manager"]),
 ];
 
