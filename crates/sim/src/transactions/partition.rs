@@ -61,6 +61,8 @@ pub(super) struct Partition {
     pub(super) leader_epoch: i32,
     /// The leader's log, as read back from its files; each batch has one offset.
     entries: Vec<Entry>,
+    /// The highest high watermark that a leader has had. That of a new leader may be lower for a while.
+    committed: usize,
     waiting: WaitingAcks<Waiter>,
     pub(super) is_deleted: bool,
     /// How far a reader of committed data has come.
@@ -93,6 +95,7 @@ impl Default for Partition {
             leader: 0,
             leader_epoch: 0,
             entries: Vec::new(),
+            committed: 0,
             waiting: WaitingAcks::default(),
             is_deleted: false,
             read_to: 0,
@@ -165,6 +168,7 @@ impl Partition {
             let rounds = if all { usize::MAX } else { random.below(4) };
             (0..rounds).take_while(|_| self.fetch(follower)).for_each(drop);
         }
+        self.committed = self.committed.max(self.replicas[self.leader].high_watermark().0 as usize);
         let mut released = Vec::new();
         self.waiting.settle(&self.replicas[self.leader], |waiter, code| {
             assert_eq!(code, ErrorCode::None, "{waiter:?}");
@@ -187,13 +191,15 @@ impl Partition {
 
     /// Elects a leader. Returns the waiters of the old leader.
     pub(super) fn elect(&mut self, random: &mut Random) -> Vec<Waiter> {
-        let committed = self.replicas[self.leader].high_watermark().0 as usize;
         self.leader = random.below(REPLICAS.len());
         self.leader_epoch += 1;
         self.apply_roles();
         let before = std::mem::take(&mut self.entries);
         self.read_back();
-        assert!(self.entries.starts_with(&before[..committed]), "the new leader lacks what was committed");
+        assert!(
+            self.entries.starts_with(&before[..self.committed]),
+            "the new leader lacks what was committed"
+        );
         for producer in self.replicas[self.leader].producers() {
             let is_open = producer.current_transaction_first_offset >= Offset::ZERO;
             assert_eq!(
@@ -256,7 +262,7 @@ impl Partition {
             let is_aborted = fetched.aborted.iter().any(|it| {
                 it.producer_id == header.producer_id && (it.first_offset..=it.last_offset).contains(&offset)
             });
-            let later = self.entries[offset.0 as usize..fetched.high_watermark.0 as usize].iter();
+            let later = self.entries[offset.0 as usize..self.committed].iter();
             let mut own = later.filter(|it| it.producer.producer_id == entry.producer.producer_id);
             let marker = own.find(|it| matches!(it.kind, Kind::Marker { .. })).map(|it| it.kind);
             assert_eq!(marker, Some(Kind::Marker { commit: !is_aborted }), "{unit:?} is read at {offset}");
@@ -268,7 +274,7 @@ impl Partition {
     /// Whether the record is below the high watermark.
     pub(super) fn has(&self, produce: Produce) -> bool {
         let kind = Kind::Data { sequence: produce.sequence, unit: produce.unit };
-        let committed = &self.entries[..self.replicas[self.leader].high_watermark().0 as usize];
+        let committed = &self.entries[..self.committed];
         committed.iter().any(|it| it.producer == produce.producer && it.kind == kind)
     }
 
