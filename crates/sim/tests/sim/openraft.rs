@@ -91,5 +91,5 @@ fn mistakes_of_the_quorum_are_noticed() {
 #[test]
 fn a_read_without_a_quorum_is_noticed() {
     let found = milena_sim::hunt::hunt_in_groups(milena_bugs::Bug::ReadWithoutQuorum, Mode::Openraft, 80);
-    assert!(found.as_ref().is_some_and(|(_, what)| what.contains("an old offset")), "{found:?}");
+    assert!(found.as_ref().is_some_and(|(_, what)| what.contains("a read at")), "{found:?}");
 }
