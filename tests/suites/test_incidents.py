@@ -74,13 +74,14 @@ def four_brokers(directory, settings):
 
 @pytest.mark.full
 def test_broker_with_a_full_disk_is_called_so_and_relieved(tmp_path):
-    # The other brokers take its replicas however full this machine's disk is.
-    cluster = four_brokers(tmp_path, {"milena.balance.interval.ms": "1000", "milena.balance.disk.percent": "100"})
+    cluster = four_brokers(tmp_path, {"milena.balance.interval.ms": "1000"})
     asked, full = cluster.brokers[1], cluster.brokers[4]
-    full.data.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", "size=64m", "none", full.data]
-    if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
-        pytest.skip("cannot mount a small file system")
+    # The others get disks of their own too: the balancer would not fill them on a machine whose disk is 80 % full.
+    for broker in cluster.brokers.values():
+        broker.data.mkdir()
+        mount = ["mount", "-t", "tmpfs", "-o", "size=64m" if broker is full else "size=1g", "none", broker.data]
+        if subprocess.run(mount, capture_output=True, check=False).returncode != 0:
+            pytest.skip("cannot mount a small file system")
     try:
         with cluster:
             cluster.create("big", 8)
@@ -100,7 +101,7 @@ def test_broker_with_a_full_disk_is_called_so_and_relieved(tmp_path):
             until(lambda: answers(full, "/readyz"), 90, lambda: milena(asked, "cluster", "balance").stdout)
             assert any(4 in it["replica_nodes"] for it in cluster.partitions("big").values())
     finally:
-        subprocess.run(["umount", "--lazy", full.data], check=True)
+        subprocess.run(["umount", "--lazy", *(it.data for it in cluster.brokers.values())], check=True)
 
 
 def test_planned_stops_are_no_deaths_and_a_death_is_one_incident(tmp_path):
