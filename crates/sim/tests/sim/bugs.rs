@@ -101,7 +101,7 @@ fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
 #[test]
 fn the_simulation_of_groups_notices_a_commit_that_is_fenced_too_early() {
     let found = hunt_in_groups(Bug::FenceCommitOnlyWhenProposed, Mode::Model, LIMIT).expect("it is noticed");
-    assert!(found.1.contains("took effect"), "{found:?}");
+    assert!(found.1.contains("which is no member, took effect"), "{found:?}");
 }
 
 #[test]
