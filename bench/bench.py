@@ -15,13 +15,32 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "tests"))
 
+import bare  # noqa: E402
 import cluster  # noqa: E402
+import delay  # noqa: E402
 import encrypted  # noqa: E402
 import full_load  # noqa: E402
+import idle_clusters  # noqa: E402
+import partitions  # noqa: E402
 import single  # noqa: E402
 import transactions  # noqa: E402
 from harness.broker import REPO  # noqa: E402
 from table import Bench  # noqa: E402
+
+# Parts that start what they need themselves, by their word for --only.
+SEPARATE = {"full load": full_load, "delay": delay, "bare": bare, "brokers": idle_clusters, "partitions": partitions}
+
+
+def numbers(least, step=1):
+    """The type of an argument that lists sizes."""
+
+    def sizes(text):
+        found = [int(word) for word in text.split(",")]
+        if any(it < least or it % step for it in found):
+            raise argparse.ArgumentTypeError(f"each must be at least {least}" + (f" and a multiple of {step}" if step > 1 else ""))
+        return found
+
+    return sizes
 
 
 def main():
@@ -32,9 +51,13 @@ def main():
     parser.add_argument("--transactions", action="store_true", help="one broker on each side: transactions, the cleaner, many producer ids")
     parser.add_argument("--tls", action="store_true", help="one broker on each side: the same load with and without TLS, the memory of encrypted connections")
     parser.add_argument("--all", action="store_true", help="one broker, then three, then transactions, then TLS")
-    parser.add_argument("--only", help="only measures whose name begins so, separated by commas: start, idle, produce, 'produce 1024 none', latency, end to end, commits, flush; replication, full load; transactions, ready-made, cleaner, producer ids; tls, connections, failover")
+    parser.add_argument("--only", help="only measures whose name begins so, separated by commas; the top of bench/run lists the names")
     parser.add_argument("--against", default="apache", help="the other side: apache, none, or the path of another binary of Milena")
     parser.add_argument("--seconds", type=int, help="length of a round of latency and commits (10)")
+    parser.add_argument("--warm-up-rounds", type=int, help="most rounds in which Kafka may get warm, for each load (15)")
+    parser.add_argument("--brokers", type=numbers(idle_clusters.VOTERS), help="sizes of the idle clusters (3,9,18,30)")
+    parser.add_argument("--partitions", type=numbers(partitions.PER_TOPIC, partitions.PER_TOPIC), help="numbers of partitions on one broker (10000,100000)")
+    parser.add_argument("--round-trip-ms", type=int, default=20, help="between two brokers, for the measure delay (20)")
     parser.add_argument("--out", default=str(REPO / "target/bench.json"))
     arguments = parser.parse_args()
     if arguments.against != "apache" and (arguments.all or arguments.transactions or arguments.tls):
@@ -43,17 +66,17 @@ def main():
         parser.error(f"--against: {arguments.against} is not a program; a relative path begins at the repository")
     bench = Bench(arguments.driver, arguments)
     if arguments.all:
-        parts = (single, cluster, full_load, transactions, encrypted)
+        parts = (single, cluster, delay, full_load, transactions, encrypted)
     elif arguments.cluster:
-        parts = (cluster, full_load)
+        parts = (cluster, delay, full_load)
     else:
         parts = (transactions if arguments.transactions else encrypted if arguments.tls else single,)
     if arguments.only:
-        wants_full_load = any("full load".startswith(word) for word in bench.only)
-        parts = [part for part in parts if (wants_full_load if part is full_load else bench.wanted_beyond("full load"))]
+        parts = [part for part in parts if part not in SEPARATE.values() and bench.wanted_beyond(*SEPARATE)]
+        parts += [part for word, part in SEPARATE.items() if any(word.startswith(it) for it in bench.only)]
     bench.head()
     for part in parts:
-        folder = pathlib.Path(tempfile.mkdtemp(prefix="milena-bench-"))
+        folder = bench.folder = pathlib.Path(tempfile.mkdtemp(prefix="milena-bench-"))
         bench.say(f"{part.__doc__} Load average {os.getloadavg()[0]:.1f}.")
         try:
             part.run(bench, folder)
@@ -62,7 +85,7 @@ def main():
     out = pathlib.Path(arguments.out)
     out.parent.mkdir(parents=True, exist_ok=True)
     machine = {"load_average": os.getloadavg(), "cores": os.cpu_count(), "kernel": os.uname().release, "seconds_since_epoch": int(time.time())}
-    out.write_text(json.dumps({"machine": machine, "against": arguments.against, "rounds": bench.rounds, "rows": bench.rows}, indent=1))
+    out.write_text(json.dumps({"machine": machine, "against": arguments.against, "profile": bench.profile, "rounds": bench.rounds, "notes": bench.notes, "rows": bench.rows}, indent=1))
     print(f"written to {out}")
 
 

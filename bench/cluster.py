@@ -4,13 +4,16 @@ import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import coordinator
 import measures
+import move
 import transactions
+from goals import AIMS
 from harness.broker import Broker
 from harness.wire import Peer, Refused
 from host import back_memory, cpu_seconds, memory_mib
-from single import warm_up
-from table import AIMS
+from rounds import Series
+from table import prompt_deletion
 
 PARTITIONS = 6
 MIB = float(1 << 20)
@@ -36,6 +39,10 @@ class Cluster:
                 "min.insync.replicas": 2,
                 "offsets.topic.replication.factor": 3,
                 "offsets.topic.num.partitions": 50,
+                "transaction.state.log.replication.factor": 3,
+                "transaction.state.log.min.isr": 2,
+                "transaction.state.log.num.partitions": 50,
+                **prompt_deletion(kind),
             }
 
     @property
@@ -73,8 +80,7 @@ def run(bench, folder):
         sides = [running.enter_context(Cluster(folder, kind, bench.binary(kind))) for kind in bench.kinds]
         if bench.wanted("idle"):
             idle(bench, sides)
-        warm_up(bench, sides, replicas=3)
-        throughput(bench, sides, [codec for codec in ("none", "lz4") if bench.wanted(f"produce 1024 {codec}")])
+        throughput(bench, sides)
         if bench.wanted("replication"):
             replication(bench, sides)
         if bench.wanted("latency"):
@@ -84,21 +90,24 @@ def run(bench, folder):
         if bench.wanted("commits"):
             measures.offset_commits(bench, sides, AIMS["commits, k/s"])
         transactions.load(bench, sides, replicas=3, kinds=("ready-made",))
-        bench.add("resident memory, highest, sum of three", "MiB", {side.kind: [memory_mib(side, "VmHWM")] for side in sides})
+        bench.add("resident memory, highest, sum of three", "MiB", {side.kind: [memory_mib(side, "VmHWM")] for side in sides}, aim=AIMS["memory of three brokers, MiB"])
+        if bench.wanted("move"):
+            move.run(bench, sides)
+        coordinator.run(bench, sides, replicas=3)
 
 
-def throughput(bench, sides, codecs):
+def throughput(bench, sides):
     """As applications see it, and as the brokers can; and whether compression costs anything there."""
     common = {"partitions": PARTITIONS, "replicas": 3, "acks": "all"}
     each = measures.produce_as_much_as_goes
     ready_made = {}
-    for codec in codecs:
+    for codec in ("none", "lz4"):
         each(bench, sides, 1024, codec, command="produce", label="2 producers", producers=2, **common)
-        aims = (AIMS["produce, 1 KiB, no codec, k rec/s"], AIMS["broker CPU produced, s/GiB"]) if codec == "none" else None
-        figures = each(bench, sides, 1024, codec, command="ready-made", label="ready-made requests", aims=aims, **common)
-        ready_made[codec] = figures["produce"]
+        if figures := each(bench, sides, 1024, codec, command="ready-made", label="ready-made requests", **common):
+            ready_made[codec] = figures["produce"]
     if {"none", "lz4"} <= ready_made.keys():
         of = {kind: [lz4 / none * 100 for lz4, none in zip(ready_made["lz4"][kind], ready_made["none"][kind])] for kind in ready_made["none"]}
+        of = Series(of, [*ready_made["none"].objections, *ready_made["lz4"].objections])
         bench.add("lz4 beside no codec, 1 KiB, ready-made requests", "%", of, True, aim=AIMS["compressed beside uncompressed, %"])
 
 

@@ -9,14 +9,14 @@ import statistics
 import subprocess
 
 import confluent_kafka
+from goals import TARGETS
 from harness.broker import Broker, free_port
 from harness.certificates import Authority
 from harness.cluster import MILENA
 from harness.wire import Peer
-from host import back_memory, cpu_seconds, memory_mib
+from host import GIB, back_memory, cpu_seconds, memory_mib
 from table import Bench
 
-GIB = float(1 << 30)
 # Both brokers and the client have it.
 CIPHER = "TLS_AES_256_GCM_SHA384"
 # Large enough that librdkafka's Python costs less than the broker.
@@ -102,7 +102,7 @@ def cpu(bench, sides, authority):
     figures = bench.alternate("TLS", sides, measure)
     for way in ("produced", "consumed"):
         bench.add(f"broker CPU {way}, 10 KiB, unencrypted", "s/GiB", figures[f"plain {way}"])
-        bench.add(f"broker CPU {way}, 10 KiB, TLS", "s/GiB", figures[f"TLS {way}"], target=3)
+        bench.add(f"broker CPU {way}, 10 KiB, TLS", "s/GiB", figures[f"TLS {way}"], target=TARGETS["broker CPU with TLS"])
         plain, encrypted = (sorted(figures[f"{name} {way}"]["milena"])[bench.rounds // 2] for name in ("plain", "TLS"))
         bench.judge(f"  TLS beside unencrypted, {way}", "times", encrypted / plain, aim=2)
 

@@ -4,8 +4,8 @@ import os
 import time
 
 import cluster
+from goals import AIMS
 from host import memory_mib
-from table import AIMS
 
 PARTITIONS = 6
 # Enough per partition that the disk has to take it before it is deleted.

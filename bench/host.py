@@ -1,8 +1,13 @@
 """What this machine says of processes: CPU time, memory."""
 
+import contextlib
 import mmap
 import os
 import pathlib
+import resource
+import time
+
+GIB = float(1 << 30)
 
 
 def cpu_seconds(brokers):
@@ -11,8 +16,40 @@ def cpu_seconds(brokers):
 
 
 def cpu_seconds_of(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    """From the clock that `clock_getcpuclockid` names: it counts nanoseconds, where /proc counts ticks of 10 ms."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def compiling_seconds(brokers):
+    """The part of `cpu_seconds` that the compiler threads of JVMs took."""
+    nanoseconds = 0
+    for pid in brokers.pids:
+        for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+            # A thread may end meanwhile.
+            with contextlib.suppress(OSError):
+                if "CompilerThre" in (thread / "comm").read_text():
+                    nanoseconds += int((thread / "schedstat").read_text().split()[0])
+    return nanoseconds / 1e9
+
+
+def foreign_cpu_seconds(pids):
+    """CPU time so far, with what the host withheld, that went neither to `pids` nor to this process and its children."""
+    user, nice, system, _, _, irq, softirq, steal = map(int, pathlib.Path("/proc/stat").read_text().split()[1:9])
+    busy = (user + nice + system + irq + softirq + steal) / os.sysconf("SC_CLK_TCK")
+    children = {int(pid) for it in pathlib.Path("/proc/self/task").glob("*/children") for pid in it.read_text().split()}
+    return busy - children_cpu_seconds() - sum(map(cpu_seconds_of, {os.getpid(), *pids, *children}))
+
+
+def children_cpu_seconds():
+    """Of those that have ended."""
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return used.ru_utime + used.ru_stime
+
+
+def disk_read_bytes(brokers):
+    """What the processes have read so far that was not in the page cache."""
+    counters = (pathlib.Path(f"/proc/{pid}/io").read_text().split() for pid in brokers.pids)
+    return sum(int(words[words.index("read_bytes:") + 1]) for words in counters)
 
 
 def memory_mib(brokers, field):

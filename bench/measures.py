@@ -5,22 +5,29 @@ import subprocess
 import sys
 import time
 
+import bare
+from goals import AIMS, TARGETS
 from harness.broker import REPO
-from host import back_memory, cpu_seconds
-from resource import RUSAGE_CHILDREN, getrusage
-from table import AIMS, TARGETS
+from host import GIB, back_memory, children_cpu_seconds, cpu_seconds
+from rounds import ERRORS
 
-GIB = float(1 << 30)
+# The load of a producer whose latency is measured.
+PACED = {"size": 1024, "rate": 2000}
+# The consumer that reads what a command of the driver has written: its own command, its name, its options.
+CONSUMERS = {"produce": ("consume", "librdkafka", {}), "ready-made": ("ready-made-fetch", "ready-made requests", {"passes": bare.PASSES})}
 
 
-def produce_as_much_as_goes(bench, sides, size, codec, *, command, label, partitions, replicas=1, also_consume=False, aims=None, **options):
+def produce_as_much_as_goes(bench, sides, size, codec, *, command, label, partitions, replicas=1, also_consume=False, **options):
     """Throughput, and the cores that the brokers and the client kept busy meanwhile: who is at the machine's limit is the limit.
 
-    `aims`: what Milena's throughput and CPU are to reach, instead of a ratio. Returns the figures.
+    Returns the figures, or None if they are not wanted.
     """
-    aim, cpu_aim = aims or (None, None)
-    target = {} if aims else {"target": TARGETS["produce"]}
-    cpu_target = {} if aims else {"target": TARGETS["broker CPU produced"]}
+    if not bench.wanted(f"produce {size} {codec} {label}"):
+        return None
+    is_plain = (size, codec) == (1024, "none")
+    targets = TARGETS if is_plain else {}
+    has_yardstick = is_plain and command == "ready-made"
+    consume, consumer, consumer_options = CONSUMERS[command]
     count = max(bench.megabytes * 1_000_000 // size, 1)
     if size < 1000:
         count //= 2
@@ -36,27 +43,33 @@ def produce_as_much_as_goes(bench, sides, size, codec, *, command, label, partit
             "client": sent["client_cpu_seconds"] / sent["seconds"],
             "brokers": spent / sent["seconds"],
             "CPU": spent / (sent["records"] * size / GIB),
+            ERRORS: sent.get("connection_errors", 0) + sent.get("refusals", 0),
         }
         if also_consume:
             before = cpu_seconds(side)
-            read = bench.drive("consume", side, topic, count=count)
-            figures["consume"] = count / read["seconds"] / 1000
+            read = bench.drive(consume, side, topic, count=count, **consumer_options)
+            figures["consume"] = read["records"] / read["seconds"] / 1000
             figures["consuming client"] = read["client_cpu_seconds"] / read["seconds"]
-            figures["consumed CPU"] = (cpu_seconds(side) - before) / (count * size / GIB)
+            figures["consumed CPU"] = (cpu_seconds(side) - before) / (read["records"] * size / GIB)
         bench.forget_topic(side, topic)
         return figures
 
-    what = f"{size} B, {'no codec' if codec == 'none' else codec}, {label}"
-    figures = bench.alternate(f"produce, {what}", sides, measure)
-    bench.add(f"produce, {what}", "k rec/s", figures["produce"], True, aim=aim, **target)
+    records = f"{size} B, {'no codec' if codec == 'none' else codec}"
+    what = f"{records}, {label}"
+    figures = bench.alternate(f"produce, {what}", sides, measure, costs=["CPU", "consumed CPU"] if also_consume else ["CPU"])
+    bench.add(f"produce, {what}", "k rec/s", figures["produce"], True, target=targets.get("produce, three brokers") if replicas > 1 else None)
     bench.add("  cores busy, broker", "cores", figures["brokers"])
     bench.add("  cores busy, client", "cores", figures["client"])
-    bench.add(f"broker CPU produced, {what}", "s/GiB", figures["CPU"], aim=cpu_aim, **cpu_target)
+    bench.add(f"broker CPU produced, {what}", "s/GiB", figures["CPU"], target=targets.get("broker CPU produced"))
+    if has_yardstick:
+        bare.compare(bench, figures["CPU"], bare.appending(bench, replicas))
     if also_consume:
-        what = f"{size} B, {'no codec' if codec == 'none' else codec}"
-        bench.add(f"consume, {what}", "k rec/s", figures["consume"], True)
+        what = f"{records}, {consumer}"
+        bench.add(f"consume, {what}", "k rec/s", figures["consume"], True, target=targets.get("consume"))
         bench.add("  cores busy, client", "cores", figures["consuming client"])
-        bench.add(f"broker CPU consumed, {what}", "s/GiB", figures["consumed CPU"], target=TARGETS["broker CPU consumed"])
+        bench.add(f"broker CPU consumed, {what}", "s/GiB", figures["consumed CPU"], target=targets.get("broker CPU consumed"))
+        if has_yardstick:
+            bare.compare(bench, figures["consumed CPU"], bare.serving(bench))
     return figures
 
 
@@ -65,17 +78,17 @@ def paced(bench, sides, command, label, partitions=1, replicas=1, acks="1", aims
 
     def measure(side):
         topic = bench.fresh_topic(side, partitions, replicas)
-        # Connections, and in the virtual machine code, are made by a load that does not count.
-        bench.drive(command, side, topic, size=1024, rate=2000, seconds=1, acks=acks)
-        back_memory(2000 * 1024 * bench.seconds * replicas)
+        # The first records of a topic open its files, and start its replication.
+        bench.drive(command, side, topic, seconds=1, acks=acks, **PACED)
+        back_memory(PACED["rate"] * PACED["size"] * bench.seconds * replicas)
         before, began = cpu_seconds(side), time.monotonic()
-        answer = bench.drive(command, side, topic, size=1024, rate=2000, seconds=bench.seconds, acks=acks)
+        answer = bench.drive(command, side, topic, seconds=bench.seconds, acks=acks, **PACED)
         # Not the seconds asked for: a side that cannot keep up takes longer.
         answer["broker CPU"] = (cpu_seconds(side) - before) / (time.monotonic() - began) * 100
         bench.forget_topic(side, topic)
         return answer
 
-    figures = bench.alternate(label, sides, measure)
+    figures = bench.alternate(label, sides, measure, costs=["broker CPU"])
     for name, shown in (("p50_ms", "p50"), ("p99_ms", "p99"), ("p999_ms", "p99.9")):
         aim = AIMS.get(f"{label} {shown}") if shown in aims else None
         target = None if aims else TARGETS.get(f"{label} {shown}")
@@ -101,7 +114,7 @@ def offset_commits(bench, sides, aim=None):
             "client": done["client_cpu_seconds"] / done["seconds"],
         }
 
-    figures = bench.alternate("offset commits", sides, measure)
+    figures = bench.alternate("offset commits", sides, measure, costs=["CPU"])
     bench.add("offset commits of one partition, 32 groups, 8 in flight", "k/s", figures["commits"], True, aim=aim)
     bench.add("  p50", "ms", figures["p50"])
     bench.add("  p99", "ms", figures["p99"])
@@ -126,8 +139,3 @@ def send_and_flush(bench, brokers):
     bench.add(what, "s", figures["seconds"], target=TARGETS["send and flush"])
     bench.add("  broker CPU of that", "s", figures["cpu"])
     bench.add("  client CPU of that", "s", figures["client"])
-
-
-def children_cpu_seconds():
-    used = getrusage(RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime

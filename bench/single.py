@@ -1,16 +1,20 @@
 """One broker beside one broker, acks=1."""
 
 import contextlib
-import math
 import os
 import subprocess
 import time
 
+import coordinator
+import fan_out
 import measures
+import old_data
+import wide
+from goals import TARGETS
 from harness.broker import CACHE, REPO, Broker
 from harness.wire import Peer, Refused, batch, create_topic, produce
 from host import cpu_seconds, memory_mib
-from table import TARGETS
+from table import prompt_deletion
 
 
 def run(bench, folder):
@@ -19,16 +23,14 @@ def run(bench, folder):
     if not bench.wanted_beyond("start"):
         return
     with contextlib.ExitStack() as running:
-        brokers = [running.enter_context(Broker(folder / kind, kind=kind, binary=bench.binary(kind))) for kind in bench.kinds]
+        brokers = [running.enter_context(Broker(folder / kind, prompt_deletion(kind), kind=kind, binary=bench.binary(kind))) for kind in bench.kinds]
         if bench.wanted("idle"):
             idle(bench, brokers)
         if not bench.wanted_beyond("start", "idle"):
             return
-        warm_up(bench, brokers)
         for size in (1024, 100):
             for codec in ("none", "lz4", "zstd"):
-                if bench.wanted(f"produce {size} {codec}"):
-                    throughput(bench, brokers, size, codec)
+                throughput(bench, brokers, size, codec)
         if bench.wanted("latency"):
             measures.paced(bench, brokers, "latency", "produce latency")
         if bench.wanted("end to end"):
@@ -37,7 +39,15 @@ def run(bench, folder):
             measures.offset_commits(bench, brokers)
         if bench.wanted("flush"):
             measures.send_and_flush(bench, brokers)
+        if bench.wanted("old data"):
+            old_data.run(bench, brokers)
+        if bench.wanted("fan-out"):
+            fan_out.run(bench, brokers)
         bench.add("resident memory, highest", "MiB", {broker.kind: [memory_mib(broker, "VmHWM")] for broker in brokers})
+        # These leave groups and partitions behind, which no other measure should carry.
+        coordinator.run(bench, brokers)
+        if bench.wanted("wide"):
+            wide.run(bench, brokers)
 
 
 def start(bench, folder):
@@ -57,32 +67,12 @@ def idle(bench, brokers):
     bench.add("CPU, idle", "% core", figures)
 
 
-def warm_up(bench, sides, replicas=1):
-    """Each side takes and serves 2 GB before anything counts: a JVM needs about that much to compile what is hot."""
-    count = 20_000 if bench.rounds == 1 else 200_000
-    loads = [("produce", {"codec": codec, "producers": 2}) for codec in ("none", "lz4", "zstd")]
-    loads += [("produce", {"codec": "none"}), ("ready-made", {"codec": "none"})]
-    acks = "all" if replicas > 1 else "1"
-    for side in sides:
-        bench.say(f"warming up: {side.kind}")
-        for _ in range(max(math.ceil(bench.warm_up_bytes / (len(loads) * count * 1024)), 1)):
-            topic = bench.fresh_topic(side, 4, replicas)
-            for command, options in loads:
-                bench.drive(command, side, topic, size=1024, count=count, acks=acks, **options)
-            bench.drive("consume", side, topic, count=len(loads) * count)
-            if bench.wanted("commits"):
-                bench.drive("commits", side, topic, seconds=2)
-            bench.forget_topic(side, topic)
-    # Or the kernel would write these records back during a measure.
-    os.sync()
-
-
 def throughput(bench, brokers, size, codec):
     """As one application sees it; as several do; and as the broker can, when the client costs nothing."""
     each = measures.produce_as_much_as_goes
     each(bench, brokers, size, codec, command="produce", label="1 producer", partitions=1, also_consume=True)
     each(bench, brokers, size, codec, command="produce", label="4 producers", partitions=4, producers=4)
-    each(bench, brokers, size, codec, command="ready-made", label="ready-made requests", partitions=4)
+    each(bench, brokers, size, codec, command="ready-made", label="ready-made requests", partitions=4, also_consume=True)
 
 
 def first_acknowledged(broker):

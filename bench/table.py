@@ -1,37 +1,22 @@
 """Runs the load of bench/driver, keeps the rounds, prints a row per measure."""
 
 import json
+import pathlib
 import statistics
 import subprocess
 import sys
 import time
 
-from harness.wire import Peer, create_topic
+import rounds
+from harness.broker import MILENA
+from harness.wire import Peer, Refused, create_topic
+from rounds import Series
+from warmth import STEADY_ROUNDS, is_warm
 
-# Kafka / Milena for what should be small, Milena / Kafka for what should be large; from the targets of the project.
-TARGETS = {
-    "start to first acknowledged record": 20,
-    "resident memory, idle": 10,
-    "produce": 2,
-    "broker CPU produced": 3,
-    "broker CPU consumed": 2,
-    "produce latency p99": 3,
-    "produce latency p99.9": 3,
-    "send and flush": 2,
-    "transactions": 2,
-}
-
-# What three brokers of Milena are to reach by themselves: three Kafka brokers and their load starve on a small machine.
-AIMS = {
-    "produce, 1 KiB, no codec, k rec/s": 200,
-    "broker CPU produced, s/GiB": 6,
-    "compressed beside uncompressed, %": 100,
-    "produce latency p50": 0.5,
-    "produce latency p99": 10,
-    "commits, k/s": 50,
-    # Requests under way may take 256 MiB in each broker (`milena.request.memory.bytes`), and the rest half as much.
-    "memory under full load, MiB": 3 * 384,
-}
+NAMES = {"apache": "Kafka", "baseline": "the baseline", "milena": "Milena"}
+DELETE_DELAY = "log.segment.delete.delay.ms"
+# How a load fails on a side that starves.
+FAILURES = (RuntimeError, AssertionError, OSError, Refused, subprocess.SubprocessError)
 
 
 class Bench:
@@ -40,14 +25,26 @@ class Bench:
         self.rounds = 1 if arguments.quick else 3
         self.megabytes = 50 if arguments.quick else 400
         self.seconds = arguments.seconds or (3 if arguments.quick else 10)
-        self.warm_up_bytes = 0 if arguments.quick else 2_000_000_000
+        # For the measures that have many rows or several steps.
+        self.short_seconds = min(self.seconds, 5)
+        self.warm_up_rounds = arguments.warm_up_rounds or (1 if arguments.quick else 15)
+        self.broker_counts = arguments.brokers or ([3, 5] if arguments.quick else [3, 9, 18, 30])
+        self.partition_counts = arguments.partitions or ([10_000] if arguments.quick else [10_000, 100_000])
+        self.round_trip_ms = arguments.round_trip_ms
         self.full_load_seconds = 30 if arguments.quick else 600
         self.only = [word.strip() for word in arguments.only.split(",")] if arguments.only else []
         # The kind of the other side, if there is one; a baseline is another binary of Milena.
         self.other = {"apache": "apache", "none": None}.get(arguments.against, "baseline")
         self.baseline = arguments.against if self.other == "baseline" else None
         self.kinds = (self.other, "milena") if self.other else ("milena",)
+        # Cargo puts a binary into a folder with the name of its profile.
+        folder = pathlib.Path(MILENA).resolve().parent.name
+        self.profile = folder if folder in ("debug", "release", "dist") else None
+        # For the files of the part that runs.
+        self.folder = None
         self.rows = []
+        self.notes = []
+        self.objections = None
         self.topics = 0
 
     def wanted(self, word):
@@ -64,38 +61,61 @@ class Bench:
 
     def head(self):
         other = "Kafka 4.3.1" if self.other == "apache" else self.other or ""
+        print(f"Milena: {MILENA}, profile {self.profile or 'unknown'}")
         print(f"{'':<72} {'unit':>9} {other:>12} {'Milena':>12} {'better':>8}  target", flush=True)
+
+    def note(self, what):
+        """A line of the table that has no figures."""
+        self.notes.append(what)
+        print(f"# {what}", flush=True)
 
     def say(self, what):
         """Tells a person what takes so long; the table is on standard output."""
         print(f"... {what}", file=sys.stderr, flush=True)
 
+    def driver_words(self, command, broker, topic, **options):
+        """`broker` is None for a command that needs none."""
+        address = broker.address if broker else "-"
+        return [self.driver, command, address, topic, *(f"{key.replace('_', '-')}={value}" for key, value in options.items())]
+
     def drive(self, command, broker, topic, **options):
-        words = [self.driver, command, broker.address, topic, *(f"{key.replace('_', '-')}={value}" for key, value in options.items())]
+        words = self.driver_words(command, broker, topic, **options)
         done = subprocess.run(words, capture_output=True, text=True, timeout=300)
         if done.returncode:
-            raise RuntimeError(f"{broker.kind}: driver {' '.join(words[1:])}: {done.stderr.strip()}")
+            raise RuntimeError(f"driver {' '.join(words[1:])}: {done.stderr.strip()}")
         return json.loads(done.stdout)
 
     def add(self, what, unit, figures, larger_is_better=False, target=None, aim=None):
-        """`figures` holds the rounds of each side, by its kind. `target` is a ratio, `aim` what Milena's own figure is to reach."""
-        milena = statistics.median(figures["milena"])
-        kafka = statistics.median(figures[self.other]) if self.other else 0
+        """`figures` holds the rounds of each side, by its kind. `target` is a `Target`, `aim` what Milena's own figure is to reach."""
+
+        def times_better(other, milena):
+            return (milena / other if larger_is_better else other / milena) if other and milena else None
+
+        ours, theirs, objections = figures["milena"], figures.get(self.other), getattr(figures, "objections", [])
+        milena, kafka = statistics.median(ours), statistics.median(theirs) if theirs else None
+        is_compared = bool(theirs) and not objections
+        ratio = times_better(kafka, milena) if is_compared else None
+        lowest = min(filter(None, map(times_better, theirs, ours)), default=None) if is_compared else None
         if self.other != "apache":
             target = None
-        ratio = (milena / kafka if larger_is_better else kafka / milena) if kafka and milena else None
+        verdicts = []
         if aim is not None:
-            sign, reached, wanted = (">=", milena >= aim, aim) if larger_is_better else ("<=", milena <= aim, aim)
-        else:
-            # Less than the clock's smallest step is less than any figure.
-            too_small = kafka > 0 and milena == 0 and not larger_is_better
-            sign, reached, wanted = ">=", target is not None and (too_small or (ratio or 0) >= target), f"{target}x"
-        verdict = f"{sign} {wanted} {'reached' if reached else 'missed'}" if (target, aim) != (None, None) else ""
-        row = {"what": what, "unit": unit, "kafka": kafka if self.other else None, "milena": milena, "times_better": ratio, "target": target, "aim": aim, "verdict": verdict, "rounds": figures}
-        self.rows.append(row)
+            sign, reached = (">=", milena >= aim) if larger_is_better else ("<=", milena <= aim)
+            verdicts.append(f"{sign} {aim} {'reached' if reached else 'missed'}")
+        elif target and ratio and target.in_every_round:
+            verdicts.append(f">= {target.times}x in every round {'reached' if lowest >= target.times else 'missed'}, lowest {lowest:.2f}x")
+        elif target and ratio:
+            verdicts.append(f">= {target.times}x {'reached' if ratio >= target.times else 'missed'}")
+        if objections and self.other:
+            # The rows of one measure share their reasons.
+            verdicts.append("no ratio: " + ("as above" if objections is self.objections else "; ".join(objections)))
+        self.objections = objections
+        verdict = "; ".join(verdicts)
+        row = {"what": what, "unit": unit, "kafka": kafka, "milena": milena, "times_better": ratio, "lowest_times_better": lowest, "objections": objections}
+        self.rows.append(row | {"target": target and target.times, "aim": aim, "verdict": verdict, "rounds": figures})
         shown = f"{ratio:.1f}x" if ratio else "-"
         digits = 3 if milena < 0.1 else 2
-        other = f"{kafka:,.{digits}f}" if self.other else "-"
+        other = f"{kafka:,.{digits}f}" if theirs else "-"
         print(f"{what:<72} {unit:>9} {other:>12} {milena:>12,.{digits}f} {shown:>8}  {verdict}", flush=True)
 
     def judge(self, what, unit, figure, aim=None):
@@ -104,14 +124,68 @@ class Bench:
         self.rows.append({"what": what, "unit": unit, "milena": figure, "aim": aim, "verdict": verdict})
         print(f"{what:<72} {unit:>9} {'-':>12} {figure:>12,.2f} {'-':>8}  {verdict}", flush=True)
 
-    def alternate(self, what, sides, measure):
-        """`measure(side)` returns a dictionary of figures; the result maps each to its rounds by kind."""
+    def alternate(self, what, sides, measure, costs=(), moves_replicas=False):
+        """Warms each side with `measure(side)`, which returns a dictionary of figures; the result maps each to its `Series`.
+
+        `costs` names the figures that are CPU time per unit of load. A load that is the same amount in each round needs none.
+        """
+        figures, objections, running = {}, [], list(sides)
+
+        def take(side):
+            return rounds.take(measure, side, sides, moves_replicas)
+
+        def warm_up(side):
+            objections.extend(self.warm_up(what, side, take, costs))
+
+        def count(side):
+            taken = take(side)
+            for name, value in taken.figures.items():
+                figures.setdefault(name, Series({kind: [] for kind in self.kinds}, objections))[side.kind].append(value)
+            seen = (f"with {NAMES[side.kind]} {it}" for it in taken.objections)
+            objections.extend([it for it in seen if it not in objections])
+
+        for round, step in enumerate([warm_up] + [count] * self.rounds):
+            for side in list(running):
+                self.say(f"{what}: {side.kind}, {f'round {round} of {self.rounds}' if round else 'warming up'}")
+                try:
+                    step(side)
+                except FAILURES as error:
+                    if side.kind != "apache":
+                        raise
+                    self.note(f"{what}: the load failed with Kafka: {error}")
+                    objections.append("the load failed with Kafka")
+                    running.remove(side)
+        if objections and not self.other:
+            self.note(f"{what}: {'; '.join(objections)}")
+        return figures
+
+    def warm_up(self, what, side, take, costs):
+        """Milena gets one round, Kafka as many as it needs for each of the `costs`. Returns the objections."""
+        taken = [take(side)]
+        if side.kind != "apache":
+            return []
+
+        def histories():
+            return [[it.figures[name] for it in taken] for name in costs] or [[it.cpu_seconds for it in taken]]
+
+        while not all(map(is_warm, histories())) and len(taken) < self.warm_up_rounds:
+            taken.append(take(side))
+        state = "warm" if all(map(is_warm, histories())) else "not warm"
+        said = f"Kafka is {state} after {len(taken)} round{'s' * (len(taken) > 1)}"
+        last = taken[-STEADY_ROUNDS:]
+        compiling = sum(it.compiling_seconds for it in last) / sum(it.cpu_seconds for it in last)
+        shown = " and ".join(" ".join(f"{cost:.3g}" for cost in history) for history in histories())
+        self.note(f"{what}: {said}; CPU {shown}; compiling took {compiling:.0%} of it at the end")
+        return [] if state == "warm" else [said]
+
+    def once_with_each_milena(self, what, measure):
+        """For a measure that needs the machine for itself, and has no Kafka: `measure(kind)` starts its own brokers."""
         figures = {}
-        for round in range(self.rounds):
-            for side in sides:
-                self.say(f"{what}: {side.kind}, round {round + 1} of {self.rounds}")
-                for name, value in measure(side).items():
-                    figures.setdefault(name, {kind: [] for kind in self.kinds})[side.kind].append(value)
+        for kind in self.kinds:
+            if kind != "apache":
+                self.say(f"{what}: {kind}")
+                for name, value in measure(kind).items():
+                    figures.setdefault(name, Series({}, []))[kind] = [value]
         return figures
 
     def fresh_topic(self, broker, partitions=1, replicas=1):
@@ -132,6 +206,16 @@ class Bench:
     def forget_topic(self, broker, name):
         with Peer(broker.address.split(",")[0], patience=60) as peer:
             peer.ask("DeleteTopics", 4, topic_names=[name], timeout_ms=30_000)
+        # Or the next round would pay for the deletion.
+        prompt = [node for node in rounds.nodes_of(broker) if DELETE_DELAY in node.settings]
+        deadline = time.monotonic() + 5
+        while any(any(node.data.glob(f"{name}-*")) for node in prompt) and time.monotonic() < deadline:
+            time.sleep(0.02)
+
+
+def prompt_deletion(kind):
+    """Settings with which the files of a round go before the kernel writes them back."""
+    return {DELETE_DELAY: "100"} | ({"log.initial.task.delay.ms": "100"} if kind == "apache" else {})
 
 
 def all_in_sync(peer, name, partitions, replicas):

@@ -3,16 +3,13 @@
 import statistics
 import time
 
-import single
+from goals import TARGETS
 from harness.broker import Broker
 from harness.wire import Peer, batch, create_topic, produce
-from host import back_memory, cpu_seconds, memory_mib
-from table import TARGETS
+from host import GIB, back_memory, cpu_seconds, memory_mib
+from rounds import Series
 
 PARTITIONS = 4
-GIB = float(1 << 30)
-# Seconds of one measure: there are a dozen of them, on two sides.
-LONGEST = 5
 # Records of a run of ready-made batches, at most.
 MOST = 1_600_000
 
@@ -58,7 +55,6 @@ def run(bench, folder):
     }
     sides = [Broker(folder / f"transactions-{kind}", settings=settings, kind=kind) for kind in ("apache", "milena")]
     with sides[0], sides[1]:
-        single.warm_up(bench, sides)
         load(bench, sides)
         if bench.wanted("transactions read"):
             read(bench, sides)
@@ -90,7 +86,7 @@ def load(bench, sides, replicas=1, kinds=("transactions", "ready-made")):
             bench.add("  commit p50", "ms", figures["commit_p50_ms"])
             bench.add("  commit p99", "ms", figures["commit_p99_ms"])
         if without.setdefault(client, rate) is not rate and options.get("records") != 1:
-            bench.add("  of the throughput without", "%", {side: share(rate[side], without[client][side]) for side in rate}, True)
+            bench.add("  of the throughput without", "%", Series({side: share(rate[side], without[client][side]) for side in rate if without[client][side]}, rate.objections), True)
         if options.get("records") != 1:
             bench.add("  broker CPU for it", "s/GiB", per_gibibyte(figures))
         bench.add("  cores busy, broker", "cores", per_second(figures, "CPU"))
@@ -101,7 +97,7 @@ def measure_load(bench, sides, replicas, what, command, options):
     # Long enough for many transactions of 100 ms, and less than what the kernel begins to write out.
     bounded = {"count": MOST} if command == "ready-made-transactions" else {}
 
-    seconds = min(bench.seconds, LONGEST)
+    seconds = bench.short_seconds
 
     def measure(side):
         topic = bench.fresh_topic(side, PARTITIONS, replicas)
@@ -111,19 +107,20 @@ def measure_load(bench, sides, replicas, what, command, options):
         before = cpu_seconds(side)
         done = bench.drive(command, side, topic, seconds=seconds, **options, **bounded)
         done["CPU"] = cpu_seconds(side) - before
+        done["CPU for a record"] = done["CPU"] / done["records"] * 1e6
         bench.forget_topic(side, topic)
         return {key: value for key, value in done.items() if value is not None}
 
-    return bench.alternate(what, sides, measure)
+    return bench.alternate(what, sides, measure, costs=["CPU for a record"])
 
 
 def per_second(figures, what, unit=1):
-    return {side: [n / s / unit for n, s in zip(figures[what][side], figures["seconds"][side])] for side in figures[what]}
+    return Series({side: [n / s / unit for n, s in zip(figures[what][side], figures["seconds"][side])] for side in figures[what]}, figures[what].objections)
 
 
 def per_gibibyte(figures):
     """CPU seconds of the broker for a GiB of records of 1 KiB."""
-    return {side: [cpu / (n * 1024 / GIB) for cpu, n in zip(figures["CPU"][side], figures["records"][side])] for side in figures["CPU"]}
+    return Series({side: [cpu / (n * 1024 / GIB) for cpu, n in zip(figures["CPU"][side], figures["records"][side])] for side in figures["CPU"]}, figures["CPU"].objections)
 
 
 def share(rates, of):

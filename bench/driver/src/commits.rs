@@ -14,7 +14,11 @@ use crate::{on_threads, own_cpu_seconds, Options, Outcome};
 
 const VERSION: i16 = 7;
 
-fn coordinator(bootstrap: &str, group: &str) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
+/// A connection to the coordinator of `group`.
+pub fn coordinator(
+    bootstrap: &str,
+    group: &str,
+) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         let ask = FindCoordinatorRequest { key: group.into(), ..Default::default() };

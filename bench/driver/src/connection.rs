@@ -1,43 +1,73 @@
 //! A blocking connection to one broker, and who leads what: for load whose client must cost next to nothing.
 
-use std::io::{Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_wire::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use milena_wire::{frame, Reader, Request};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::ClientConfig;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-pub struct Connection(TcpStream);
+pub struct Connection {
+    stream: BufReader<TcpStream>,
+    /// Holds the last answer. The next one takes its place, so that a large answer needs no fresh memory.
+    buffer: Bytes,
+}
 
 impl Connection {
     pub fn open(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        Ok(Self(stream))
+        Ok(Self { stream: BufReader::new(stream), buffer: Bytes::new() })
     }
 
     /// Sends a frame that [`request`] made.
     pub fn send(&mut self, frame: &[u8]) -> Result<()> {
-        Ok(self.0.write_all(frame)?)
+        Ok(self.stream.get_mut().write_all(frame)?)
     }
 
     /// The next answer, which must be to an `R` of `version`.
     pub fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
         let mut size = [0; frame::SIZE_LENGTH];
-        self.0.read_exact(&mut size)?;
-        let mut body = vec![0; i32::from_be_bytes(size) as usize];
-        self.0.read_exact(&mut body)?;
-        Ok(frame::decode_response::<R>(&mut Reader::new(Bytes::from(body)), version)?.1)
+        self.stream.read_exact(&mut size)?;
+        let size = usize::try_from(i32::from_be_bytes(size))?;
+        let mut body = std::mem::take(&mut self.buffer).try_into_mut().unwrap_or_default();
+        body.resize(size.max(body.len()), 0);
+        self.stream.read_exact(&mut body[..size])?;
+        self.buffer = body.freeze();
+        Ok(frame::decode_response::<R>(&mut Reader::new(self.buffer.slice(..size)), version)?.1)
     }
 
     pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         self.send(&self::request(request, version)?)?;
         self.receive::<R>(version)
+    }
+
+    /// The sum of the end offsets of the first `partitions` of `topic`; an error unless each of them answers.
+    pub fn end_offsets(&mut self, topic: &str, partitions: i32) -> Result<i64> {
+        const LATEST: i64 = -1;
+        let latest = |partition_index| ListOffsetsPartition {
+            partition_index,
+            timestamp: LATEST,
+            ..Default::default()
+        };
+        let asked = ListOffsetsTopic {
+            name: topic.into(),
+            partitions: (0..partitions).map(latest).collect(),
+            ..Default::default()
+        };
+        let answer =
+            self.ask(&ListOffsetsRequest { replica_id: -1, topics: vec![asked], ..Default::default() }, 5)?;
+        let offsets = answer.topics[0].partitions.iter().map(|it| match i16::from(it.error_code) {
+            0 => Ok(it.offset),
+            error => Err(format!("{topic}-{}: error {error}", it.partition_index).into()),
+        });
+        offsets.sum()
     }
 }
 

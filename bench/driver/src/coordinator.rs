@@ -17,9 +17,9 @@ pub const BACKOFF: Duration = Duration::from_millis(20);
 /// Longest for what must succeed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
-const COORDINATOR_NOT_AVAILABLE: i16 = 15;
-const NOT_COORDINATOR: i16 = 16;
+pub const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
+pub const COORDINATOR_NOT_AVAILABLE: i16 = 15;
+pub const NOT_COORDINATOR: i16 = 16;
 pub const CONCURRENT_TRANSACTIONS: i16 = 51;
 
 /// The generation of the protocol of transactions.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext};
@@ -14,15 +14,15 @@ use crate::{on_threads, own_cpu_seconds, Options, Outcome};
 
 /// Counts what the broker said about each record.
 #[derive(Default)]
-struct Tally {
-    acknowledged: AtomicU64,
+pub struct Tally {
+    pub acknowledged: AtomicU64,
     failed: AtomicU64,
     /// Connections that ended or were refused.
     connection_errors: AtomicU64,
 }
 
 #[derive(Clone, Default)]
-struct Counting(Arc<Tally>);
+pub struct Counting(pub Arc<Tally>);
 
 impl ClientContext for Counting {
     fn error(&self, error: KafkaError, reason: &str) {
@@ -60,6 +60,19 @@ pub fn payloads(size: usize) -> Vec<Vec<u8>> {
         .collect()
 }
 
+/// A producer that is set for throughput.
+pub fn producer(bootstrap: &str, options: &Options, tally: &Counting) -> KafkaResult<BaseProducer<Counting>> {
+    ClientConfig::new()
+        .set("bootstrap.servers", bootstrap)
+        .set("acks", options.text("acks", "1"))
+        .set("compression.type", options.text("codec", "none"))
+        .set("linger.ms", "5")
+        .set("batch.size", "1000000")
+        .set("batch.num.messages", "100000")
+        .set("queue.buffering.max.messages", "500000")
+        .create_with_context(tally.clone())
+}
+
 /// Sends `count` records through one producer, until all are acknowledged. Returns how often a connection was lost.
 fn send(
     bootstrap: &str,
@@ -69,15 +82,7 @@ fn send(
     count: usize,
 ) -> Result<u64, Box<dyn std::error::Error + Send + Sync>> {
     let tally = Counting::default();
-    let producer: BaseProducer<Counting> = ClientConfig::new()
-        .set("bootstrap.servers", bootstrap)
-        .set("acks", options.text("acks", "1"))
-        .set("compression.type", options.text("codec", "none"))
-        .set("linger.ms", "5")
-        .set("batch.size", "1000000")
-        .set("batch.num.messages", "100000")
-        .set("queue.buffering.max.messages", "500000")
-        .create_with_context(tally.clone())?;
+    let producer = producer(bootstrap, options, &tally)?;
     producer.client().fetch_metadata(Some(topic), Duration::from_secs(20))?;
     let keys: usize = options.number("keys", 0)?;
     for i in 0..count {

@@ -14,13 +14,20 @@ use serde_json::{json, Value};
 
 use crate::consume::{assigned, From};
 use crate::load::payloads;
-use crate::{own_cpu_seconds, Options, Outcome};
+use crate::{own_cpu_seconds, Fallible, Options, Outcome};
 
-/// Nanoseconds from due to acknowledged, of all records so far.
+/// When a record was due and when it arrived, in nanoseconds after [`Paced::began`].
+#[derive(Clone, Copy)]
+pub struct Arrival {
+    pub due: u64,
+    pub at: u64,
+}
+
+/// The acknowledgements of all records so far.
 #[derive(Clone)]
 struct Timing {
     began: Instant,
-    taken: Arc<Mutex<Vec<u64>>>,
+    taken: Arc<Mutex<Vec<Arrival>>>,
 }
 
 impl ClientContext for Timing {}
@@ -31,23 +38,29 @@ impl ProducerContext for Timing {
 
     fn delivery(&self, result: &DeliveryResult<'_>, due: Box<u64>) {
         if result.is_ok() {
-            let now = self.began.elapsed().as_nanos() as u64;
-            self.taken.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).push(now - *due);
+            let at = self.began.elapsed().as_nanos() as u64;
+            self.taken
+                .lock()
+                .unwrap_or_else(|poisoned| poisoned.into_inner())
+                .push(Arrival { due: *due, at });
         }
     }
 }
 
-struct Paced {
+pub struct Paced {
     producer: Arc<BaseProducer<Timing>>,
-    taken: Arc<Mutex<Vec<u64>>>,
-    began: Instant,
-    count: u64,
-    interval: u64,
+    taken: Arc<Mutex<Vec<Arrival>>>,
+    pub began: Instant,
+    pub count: u64,
+    /// Nanoseconds between two records.
+    pub interval: u64,
     size: usize,
+    /// Ends the load before `count` records are sent.
+    is_cut_short: Arc<AtomicBool>,
 }
 
 impl Paced {
-    fn new(bootstrap: &str, options: &Options) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+    pub fn new(bootstrap: &str, options: &Options) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let (rate, began) = (options.number("rate", 2_000)?, Instant::now());
         let taken = Arc::new(Mutex::new(Vec::new()));
         let producer = ClientConfig::new()
@@ -64,11 +77,13 @@ impl Paced {
             count,
             interval: 1_000_000_000 / rate,
             size: options.number("size", 1024)?,
+            is_cut_short: Arc::default(),
         })
     }
 
     /// Sends every record when it is due. The first eight bytes of its value tell when that was.
-    fn run(&self, topic: &str) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// Returns when the first record was due, and how many were sent.
+    pub fn run(&self, topic: &str) -> Fallible<(u64, u64)> {
         self.producer.client().fetch_metadata(Some(topic), Duration::from_secs(20))?;
         let stopped = Arc::new(AtomicBool::new(false));
         let poller = std::thread::spawn({
@@ -81,44 +96,74 @@ impl Paced {
         });
         let payloads = payloads(self.size);
         let first = self.began.elapsed().as_nanos() as u64 + 1_000_000;
-        for i in 0..self.count {
-            let due = first + i * self.interval;
+        let mut sent = 0;
+        while sent < self.count && !self.is_cut_short.load(Ordering::Relaxed) {
+            let due = first + sent * self.interval;
             // Sleeping keeps the cores free for the broker; the clock's own lateness (some 60 us) counts on both sides.
             while let Some(left) =
                 due.checked_sub(self.began.elapsed().as_nanos() as u64).filter(|left| *left > 0)
             {
                 std::thread::sleep(Duration::from_nanos(left));
             }
-            let mut payload = payloads[i as usize % payloads.len()].clone();
+            let mut payload = payloads[sent as usize % payloads.len()].clone();
             payload[..8].copy_from_slice(&due.to_be_bytes());
             let record =
                 BaseRecord::<(), [u8], Box<u64>>::with_opaque_to(topic, Box::new(due)).payload(&payload);
             self.producer.send(record).map_err(|(error, _)| error)?;
+            sent += 1;
         }
         self.producer.flush(Duration::from_secs(30))?;
         stopped.store(true, Ordering::Relaxed);
         poller.join().map_err(|_| "the polling thread panicked")?;
-        Ok(())
+        Ok((first, sent))
+    }
+
+    fn acknowledgements(&self) -> Fallible<Vec<Arrival>> {
+        Ok(std::mem::take(&mut *self.taken.lock().map_err(|_| "a callback panicked")?))
     }
 }
 
-fn report(mut nanos: Vec<u64>, count: u64, cpu: f64) -> Outcome {
-    if nanos.len() as u64 != count {
-        return Err(format!("{} of {count} records were answered", nanos.len()).into());
+/// Latencies of `count` records, all of which must have arrived; `cpu` is this process's CPU time before them.
+pub fn report(mut arrivals: Vec<Arrival>, count: u64, cpu: f64) -> Outcome {
+    if arrivals.len() as u64 != count || count == 0 {
+        return Err(format!("{} of {count} records were answered", arrivals.len()).into());
     }
+    arrivals.sort_unstable_by_key(|it| it.at);
+    let longest_gap = arrivals.windows(2).map(|pair| pair[1].at - pair[0].at).max().unwrap_or(0);
+    let (first, last) = (arrivals[0], arrivals[arrivals.len() - 1]);
+    let mut nanos: Vec<u64> = arrivals.iter().map(|it| it.at.saturating_sub(it.due)).collect();
     nanos.sort_unstable();
     let at = |share: f64| -> Value { json!(nanos[((nanos.len() - 1) as f64 * share) as usize] as f64 / 1e6) };
-    Ok(
-        json!({ "p50_ms": at(0.5), "p99_ms": at(0.99), "p999_ms": at(0.999), "max_ms": at(1.0), "records": count, "client_cpu_seconds": own_cpu_seconds() - cpu }),
-    )
+    Ok(json!({
+        "p50_ms": at(0.5), "p99_ms": at(0.99), "p999_ms": at(0.999), "max_ms": at(1.0),
+        "longest_gap_ms": longest_gap as f64 / 1e6,
+        "share_of_rate": (last.due.saturating_sub(first.due) as f64) / (last.at - first.due) as f64,
+        "records": count, "client_cpu_seconds": own_cpu_seconds() - cpu,
+    }))
 }
 
 pub fn latency(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
     let cpu = own_cpu_seconds();
     let paced = Paced::new(bootstrap, options)?;
     paced.run(topic)?;
-    let taken = std::mem::take(&mut *paced.taken.lock().map_err(|_| "a callback panicked")?);
-    report(taken, paced.count, cpu)
+    report(paced.acknowledgements()?, paced.count, cpu)
+}
+
+/// For a load that accompanies something of unknown length; `seconds` is its bound.
+pub fn latency_until_closed(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
+    let cpu = own_cpu_seconds();
+    let paced = Paced::new(bootstrap, options)?;
+    let is_cut_short = paced.is_cut_short.clone();
+    std::thread::spawn(move || {
+        std::io::stdin().lines().map_while(Result::ok).for_each(drop);
+        is_cut_short.store(true, Ordering::Relaxed);
+    });
+    let (_, sent) = paced.run(topic)?;
+    let arrivals = paced.acknowledgements()?;
+    let acknowledged = arrivals.len() as u64;
+    let mut report = report(arrivals, acknowledged, cpu)?;
+    report["failed"] = (sent - acknowledged).into();
+    Ok(report)
 }
 
 pub fn end_to_end(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
@@ -138,7 +183,7 @@ pub fn end_to_end(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
             };
             quiet = 0;
             if let Some(due) = message.payload().and_then(|value| value.first_chunk::<8>()) {
-                taken.push(began.elapsed().as_nanos() as u64 - u64::from_be_bytes(*due));
+                taken.push(Arrival { due: u64::from_be_bytes(*due), at: began.elapsed().as_nanos() as u64 });
             }
         }
         taken

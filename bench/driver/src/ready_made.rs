@@ -15,9 +15,9 @@ use crate::frames::fill;
 use crate::{on_threads, own_cpu_seconds, Options, Outcome};
 
 /// With topics by name; Kafka 4 answers it as it does the newest.
-const VERSION: i16 = 7;
+pub const VERSION: i16 = 7;
 /// Requests under way on a connection: what Java's producer has (`max.in.flight.requests.per.connection`).
-const IN_FLIGHT: usize = 5;
+pub const IN_FLIGHT: usize = 5;
 
 /// The time that records are given.
 pub fn unix_ms() -> i64 {
@@ -43,9 +43,10 @@ struct Load<'a> {
 
 impl Load<'_> {
     /// Sends until `requests` were acknowledged. Where leadership moves meanwhile, what was under way is sent again.
-    fn run(&self, requests: usize) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// Returns how often that happened.
+    fn run(&self, requests: usize) -> Result<u64, Box<dyn std::error::Error + Send + Sync>> {
         let deadline = Instant::now() + Duration::from_secs(120);
-        let mut answered = 0;
+        let (mut answered, mut refusals) = (0, 0);
         while answered < requests {
             let leader = &leaders(self.bootstrap, self.topic)?[self.partition];
             let mut connection = Connection::open(leader)?;
@@ -53,8 +54,9 @@ impl Load<'_> {
             if refusal.is_some() && Instant::now() > deadline {
                 return Err(format!("partition {}: {refusal:?}", self.partition).into());
             }
+            refusals += u64::from(refusal.is_some());
         }
-        Ok(())
+        Ok(refusals)
     }
 
     fn until_refused(
@@ -115,8 +117,11 @@ pub fn produce(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
     // A broker may hear later than its controller that it leads a new partition.
     on_threads(partitions, |partition| loads[partition].run(1))?;
     let (began, cpu) = (Instant::now(), own_cpu_seconds());
-    on_threads(partitions, |partition| loads[partition].run(requests))?;
+    let refusals: u64 = on_threads(partitions, |partition| loads[partition].run(requests))?.iter().sum();
     let seconds = began.elapsed().as_secs_f64();
     let count = requests * partitions * in_batch;
-    Ok(json!({ "records": count, "seconds": seconds, "client_cpu_seconds": own_cpu_seconds() - cpu }))
+    Ok(json!({
+        "records": count, "seconds": seconds, "client_cpu_seconds": own_cpu_seconds() - cpu,
+        "refusals": refusals,
+    }))
 }

@@ -1,0 +1,56 @@
+"""One Java consumer of many partitions, of which few get records: what the quiet partitions cost."""
+
+import json
+import subprocess
+from collections.abc import Sequence
+
+from goals import TARGETS
+from harness.broker import REPO
+from harness.jvm import libraries
+from host import cpu_seconds
+from rounds import SHARE_OF_RATE, Figures, Side
+from table import Bench
+
+WIDTHS = (100, 3_000)
+RATE = 200
+# At RATE a JVM would need minutes to call its code often enough to compile it. This warms the client too.
+OPENING_RATE = 3_000
+
+
+def run(bench: Bench, sides: Sequence[Side]) -> None:
+    logging = f"-Dlog4j2.configurationFile={REPO}/tests/java/log4j2.xml"
+    words = ["java", "-Xmx512m", logging, "-cp", libraries("4.3.1"), f"{REPO}/bench/Wide.java"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+        for width in WIDTHS:
+            if bench.wanted(f"wide {width}"):
+                compare(bench, sides, client, width)
+
+
+def compare(bench: Bench, sides: Sequence[Side], client: "subprocess.Popen[str]", width: int) -> None:
+    topics = {side.kind: bench.fresh_topic(side, width) for side in sides}
+
+    def load(side: Side, rate: int, seconds: int) -> Figures:
+        print(side.address, topics[side.kind], rate, seconds, file=client.stdin, flush=True)
+        answer = client.stdout and client.stdout.readline()
+        if not answer:
+            raise RuntimeError(f"{side.kind}: the Java consumer has ended")
+        return json.loads(answer)
+
+    def measure(side: Side) -> Figures:
+        before = cpu_seconds(side)
+        done = load(side, RATE, bench.short_seconds)
+        return done | {
+            "traffic": (done["sent"] + done["received"]) / done["seconds"] / 1000,
+            "CPU": (cpu_seconds(side) - before) / done["seconds"] * 100,
+            SHARE_OF_RATE: bench.short_seconds / done["seconds"],
+        }
+
+    what = f"Java consumer of {width:,} partitions, {RATE}/s"
+    for side in sides:
+        bench.say(f"{what}: {side.kind}, at first {OPENING_RATE:,}/s")
+        load(side, OPENING_RATE, bench.seconds)
+    figures = bench.alternate(what, sides, measure, costs=["CPU"])
+    bench.add(f"{what}: sent and received", "kB/s", figures["traffic"], target=TARGETS["wide consumer, traffic"])
+    bench.add("  end to end p50", "ms", figures["p50_ms"], target=TARGETS.get(f"wide consumer of {width:,}, p50"))
+    bench.add("  end to end p99", "ms", figures["p99_ms"])
+    bench.add("  broker CPU", "% core", figures["CPU"])
