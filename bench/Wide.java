@@ -56,6 +56,7 @@ public class Wide {
     private String round(int rate, int seconds) {
         long[] latencies = new long[rate * seconds];
         double sent = metric("outgoing-byte-total"), received = metric("incoming-byte-total");
+        double requests = metric("request-total");
         long began = System.nanoTime(), deadline = began + seconds * SECOND + PATIENCE.toNanos();
         var writer = CompletableFuture.runAsync(() -> write(began, rate, latencies.length));
         for (int count = 0; count < latencies.length; ) {
@@ -71,8 +72,9 @@ public class Wide {
         Arrays.sort(latencies);
         return String.format(
             Locale.ROOT,
-            "{\"seconds\": %f, \"sent\": %f, \"received\": %f, \"p50_ms\": %f, \"p99_ms\": %f}",
+            "{\"seconds\": %f, \"requests\": %f, \"sent\": %f, \"received\": %f, \"p50_ms\": %f, \"p99_ms\": %f}",
             took,
+            metric("request-total") - requests,
             metric("outgoing-byte-total") - sent,
             metric("incoming-byte-total") - received,
             latencies[latencies.length / 2] / 1e6,

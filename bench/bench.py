@@ -26,6 +26,7 @@ import single  # noqa: E402
 import transactions  # noqa: E402
 from harness.broker import REPO  # noqa: E402
 from table import Bench  # noqa: E402
+from warmth import MOST_ROUNDS  # noqa: E402
 
 # Parts that start what they need themselves, by their word for --only.
 SEPARATE = {"full load": full_load, "delay": delay, "bare": bare, "brokers": idle_clusters, "partitions": partitions}
@@ -54,7 +55,7 @@ def main():
     parser.add_argument("--only", help="only measures whose name begins so, separated by commas; the top of bench/run lists the names")
     parser.add_argument("--against", default="apache", help="the other side: apache, none, or the path of another binary of Milena")
     parser.add_argument("--seconds", type=int, help="length of a round of latency and commits (10)")
-    parser.add_argument("--warm-up-rounds", type=int, help="most rounds in which Kafka may get warm, for each load (15)")
+    parser.add_argument("--warm-up-rounds", type=int, help=f"most rounds in which Kafka may get warm, for each load ({MOST_ROUNDS})")
     parser.add_argument("--brokers", type=numbers(idle_clusters.VOTERS), help="sizes of the idle clusters (3,9,18,30)")
     parser.add_argument("--partitions", type=numbers(partitions.PER_TOPIC, partitions.PER_TOPIC), help="numbers of partitions on one broker (10000,100000)")
     parser.add_argument("--round-trip-ms", type=int, default=20, help="between two brokers, for the measure delay (20)")

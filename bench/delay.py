@@ -46,8 +46,9 @@ def measure(bench: Bench, side: DistantCluster) -> Figures:
     side.enter()
     topic, count = bench.fresh_topic(side, 1, 2), bench.megabytes * 1_000
     back_memory(2 * count * RECORD_BYTES)
-    # This also waits until the follower fetches.
-    paced = bench.drive("latency", side, topic, rate=100, seconds=1, acks="all")
+    # The first run waits until the follower fetches.
+    for _ in range(2):
+        paced = bench.drive("latency", side, topic, rate=100, seconds=1, acks="all")
     with Peer(side.nodes[0].address) as peer:
         leader = side.brokers[partition(peer, topic)["leader_id"]]
     with Peer(leader.address) as peer, ThreadPoolExecutor(1) as pool:

@@ -70,12 +70,11 @@ def back_memory(count):
     What was freed last is used first, in blocks as large as the host's: hence huge pages (in small ones 1.1), and a GiB more than
     is written. What a measure leaves is not free at once, so each measure of each side needs its own.
     """
-    step = 64 << 20
-    room = min(count + (1 << 30), memory_free_bytes() * 3 // 4)
-    with mmap.mmap(-1, max(room // step, 1) * step) as memory:
+    pages = min(count + (1 << 30), memory_free_bytes() * 3 // 4) // mmap.PAGESIZE
+    # Private: most kernels give no huge pages to a shared mapping.
+    with mmap.mmap(-1, pages * mmap.PAGESIZE, flags=mmap.MAP_PRIVATE) as memory:
         memory.madvise(mmap.MADV_HUGEPAGE)
-        for offset in range(0, len(memory), step):
-            memory[offset : offset + step] = b"\1" * step
+        memory[:: mmap.PAGESIZE] = b"\1" * pages
 
 
 def memory_free_bytes():

@@ -15,10 +15,10 @@ from confluent_kafka import Producer
 from harness.broker import CACHE, Broker
 from harness.wire import Peer, create_topic
 from host import cpu_seconds
+from warmth import MOST_ROUNDS, is_warm
 
 PARTITIONS = 4
-# The first round warms Kafka's virtual machine up, and does not count.
-ROUNDS = 4
+ROUNDS = 3
 # Members, records of one fetch, records in all.
 LOADS = [(8, 500, 1_000_000), (32, 1, 20_000)]
 
@@ -55,18 +55,35 @@ def drain(
     return records / seconds, (cpu_seconds(broker) - before) / records * 1e6
 
 
-def measure(folder: pathlib.Path, kind: str) -> list[float]:
-    figures = []
+def warm_up(broker: Broker, prefix: str, load: tuple[int, int, int]) -> bool:
+    """Milena gets one round, Kafka as many as it needs. Returns whether the broker is warm."""
+    costs = []
+    while len(costs) < MOST_ROUNDS:
+        costs.append(drain(broker, f"{prefix}-{len(costs)}", load)[1])
+        if broker.kind != "apache" or is_warm(costs):
+            print(f"... {broker.kind} is warm after round {len(costs)}", file=sys.stderr)
+            return True
+    return False
+
+
+def measure(folder: pathlib.Path, kind: str) -> tuple[list[float], list[bool]]:
+    """The figures, and for each load whether the broker was warm."""
+    figures, warm = [], []
     with Broker(folder, kind=kind) as broker:
         for at, load in enumerate(LOADS):
+            warm.append(warm_up(broker, f"warm-up-{at}", load))
             rounds = [drain(broker, f"jobs-{at}-{n}", load) for n in range(ROUNDS)]
-            figures += map(statistics.median, zip(*rounds[1:], strict=True))
-    return figures
+            figures += map(statistics.median, zip(*rounds, strict=True))
+    return figures, warm
+
+
+def ratio(times: float, is_fair: bool) -> str:
+    return f"{times:.1f}" if is_fair else "none: Kafka is not warm"
 
 
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="bench-shares-") as folder:
-        ours, theirs = (
+        (ours, _), (theirs, warm) = (
             measure(pathlib.Path(folder, kind), kind) for kind in ("milena", "apache")
         )
     print("| measure | Kafka | Milena | ratio |\n|---|---|---|---|")
@@ -74,11 +91,11 @@ def main() -> None:
         rate, cpu = 2 * at, 2 * at + 1
         print(
             f"| {members} members, {per_fetch} records at a time: accepted per second",
-            f"| {theirs[rate]:,.0f} | {ours[rate]:,.0f} | {ours[rate] / theirs[rate]:.1f} |",
+            f"| {theirs[rate]:,.0f} | {ours[rate]:,.0f} | {ratio(ours[rate] / theirs[rate], warm[at])} |",
         )
         print(
             "| broker CPU for it, microseconds per record",
-            f"| {theirs[cpu]:.3g} | {ours[cpu]:.3g} | {theirs[cpu] / ours[cpu]:.1f} |",
+            f"| {theirs[cpu]:.3g} | {ours[cpu]:.3g} | {ratio(theirs[cpu] / ours[cpu], warm[at])} |",
         )
 
 

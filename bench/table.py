@@ -11,10 +11,12 @@ import rounds
 from harness.broker import MILENA
 from harness.wire import Peer, Refused, create_topic
 from rounds import Series
-from warmth import STEADY_ROUNDS, is_warm
+from warmth import MOST_ROUNDS, STEADY_ROUNDS, is_warm
 
 NAMES = {"apache": "Kafka", "baseline": "the baseline", "milena": "Milena"}
 DELETE_DELAY = "log.segment.delete.delay.ms"
+# Seconds. A cold Kafka is slow to make thousands of partitions.
+TOPIC_PATIENCE = 120
 # How a load fails on a side that starves.
 FAILURES = (RuntimeError, AssertionError, OSError, Refused, subprocess.SubprocessError)
 
@@ -27,7 +29,7 @@ class Bench:
         self.seconds = arguments.seconds or (3 if arguments.quick else 10)
         # For the measures that have many rows or several steps.
         self.short_seconds = min(self.seconds, 5)
-        self.warm_up_rounds = arguments.warm_up_rounds or (1 if arguments.quick else 15)
+        self.warm_up_rounds = arguments.warm_up_rounds or (1 if arguments.quick else MOST_ROUNDS)
         self.broker_counts = arguments.brokers or ([3, 5] if arguments.quick else [3, 9, 18, 30])
         self.partition_counts = arguments.partitions or ([10_000] if arguments.quick else [10_000, 100_000])
         self.round_trip_ms = arguments.round_trip_ms
@@ -113,7 +115,7 @@ class Bench:
         verdict = "; ".join(verdicts)
         row = {"what": what, "unit": unit, "kafka": kafka, "milena": milena, "times_better": ratio, "lowest_times_better": lowest, "objections": objections}
         self.rows.append(row | {"target": target and target.times, "aim": aim, "verdict": verdict, "rounds": figures})
-        shown = f"{ratio:.1f}x" if ratio else "-"
+        shown = f"{ratio:{'.2g' if ratio < 1 else '.1f'}}x" if ratio else "-"
         digits = 3 if milena < 0.1 else 2
         other = f"{kafka:,.{digits}f}" if theirs else "-"
         print(f"{what:<72} {unit:>9} {other:>12} {milena:>12,.{digits}f} {shown:>8}  {verdict}", flush=True)
@@ -168,15 +170,19 @@ class Bench:
         def histories():
             return [[it.figures[name] for it in taken] for name in costs] or [[it.cpu_seconds for it in taken]]
 
-        while not all(map(is_warm, histories())) and len(taken) < self.warm_up_rounds:
+        def compiling():
+            last = taken[-STEADY_ROUNDS:]
+            return sum(it.compiling_seconds for it in last) / sum(it.cpu_seconds for it in last)
+
+        def is_done():
+            return all(is_warm(history, compiling()) for history in histories())
+
+        while not is_done() and len(taken) < self.warm_up_rounds:
             taken.append(take(side))
-        state = "warm" if all(map(is_warm, histories())) else "not warm"
-        said = f"Kafka is {state} after {len(taken)} round{'s' * (len(taken) > 1)}"
-        last = taken[-STEADY_ROUNDS:]
-        compiling = sum(it.compiling_seconds for it in last) / sum(it.cpu_seconds for it in last)
+        said = f"Kafka is {'warm' if is_done() else 'not warm'} after {len(taken)} round{'s' * (len(taken) > 1)}"
         shown = " and ".join(" ".join(f"{cost:.3g}" for cost in history) for history in histories())
-        self.note(f"{what}: {said}; CPU {shown}; compiling took {compiling:.0%} of it at the end")
-        return [] if state == "warm" else [said]
+        self.note(f"{what}: {said}; CPU {shown}; compiling took {compiling():.0%} of it at the end")
+        return [] if is_done() else [said]
 
     def once_with_each_milena(self, what, measure):
         """For a measure that needs the machine for itself, and has no Kafka: `measure(kind)` starts its own brokers."""
@@ -188,19 +194,20 @@ class Bench:
                     figures.setdefault(name, Series({}, []))[kind] = [value]
         return figures
 
-    def fresh_topic(self, broker, partitions=1, replicas=1):
+    def fresh_topic(self, broker, partitions=1, replicas=1, configs=None):
         """A topic all of whose partitions have a leader and every replica in sync."""
         self.topics += 1
         name = f"bench-{self.topics}"
         addresses = broker.address.split(",")
-        with Peer(addresses[0], patience=30) as peer:
-            answer = create_topic(peer, name, partitions, replicas)
+        with Peer(addresses[0], patience=TOPIC_PATIENCE) as peer:
+            answer = create_topic(peer, name, partitions, replicas, configs)
             assert answer["error_code"] == 0, answer
-            deadline = time.monotonic() + 30
+            deadline = time.monotonic() + TOPIC_PATIENCE
             # Of several brokers each would have to be asked whether it knows that it leads.
             while not all_in_sync(peer, name, partitions, replicas) or (len(addresses) == 1 and not all_led_here(peer, name, partitions)):
-                assert time.monotonic() < deadline, f"{name} has no leaders, or not every replica in sync, after 30 s"
-                time.sleep(0.01)
+                assert time.monotonic() < deadline, f"{name} has no leaders, or not every replica in sync, after {TOPIC_PATIENCE} s"
+                # Asking about many partitions takes the broker's time.
+                time.sleep(max(0.01, partitions / 5_000))
         return name
 
     def forget_topic(self, broker, name):

@@ -154,12 +154,10 @@ def clean(bench, sides):
     The segment that is written to is never cleaned, so there are several, however little data.
     """
     segment_bytes = (bench.megabytes << 20) // 8
-    figures = {"rate": {}, "CPU": {}, "left": {}}
-    for side in sides:
-        bench.say(f"cleaner: {side.kind}")
-        topic = f"bench-cleaner-{side.kind}"
+
+    def measure(side):
+        topic = bench.fresh_topic(side, configs={"segment.bytes": str(segment_bytes)})
         with Peer(side.address, patience=60) as peer:
-            assert create_topic(peer, topic, configs={"segment.bytes": str(segment_bytes)})["error_code"] == 0
             bench.drive("produce", side, topic, size=200, count=bench.megabytes * 5_000, keys=bench.megabytes * 500)
             folder = side.data / f"{topic}-0"
             bytes_before = log_bytes(folder)
@@ -171,8 +169,11 @@ def clean(bench, sides):
                 assert time.monotonic() - began < 240, f"{side.kind}: {topic} is not cleaned after 240 s"
                 time.sleep(0.05)
             took = time.monotonic() - began
-        figures["rate"][side.kind] = [bytes_before / took / 1e6]
-        figures["CPU"][side.kind] = [(cpu_seconds(side) - before) / (bytes_before / GIB)]
+        figures = {"rate": bytes_before / took / 1e6, "CPU": (cpu_seconds(side) - before) / (bytes_before / GIB)}
+        bench.forget_topic(side, topic)
+        return figures
+
+    figures = bench.alternate("cleaner", sides, measure, costs=["CPU"])
     bench.add("cleaner, 200 B, a tenth of the records stays", "MB/s", figures["rate"], True)
     bench.add("  broker CPU of that", "s/GiB", figures["CPU"])
 

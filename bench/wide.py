@@ -39,9 +39,12 @@ def compare(bench: Bench, sides: Sequence[Side], client: "subprocess.Popen[str]"
     def measure(side: Side) -> Figures:
         before = cpu_seconds(side)
         done = load(side, RATE, bench.short_seconds)
+        spent = cpu_seconds(side) - before
         return done | {
             "traffic": (done["sent"] + done["received"]) / done["seconds"] / 1000,
-            "CPU": (cpu_seconds(side) - before) / done["seconds"] * 100,
+            "CPU": spent / done["seconds"] * 100,
+            # A slow broker gets fewer fetches, so its share of a core stays the same while it warms up.
+            "CPU for a fetch": spent / done["requests"] * 1e6,
             SHARE_OF_RATE: bench.short_seconds / done["seconds"],
         }
 
@@ -49,8 +52,9 @@ def compare(bench: Bench, sides: Sequence[Side], client: "subprocess.Popen[str]"
     for side in sides:
         bench.say(f"{what}: {side.kind}, at first {OPENING_RATE:,}/s")
         load(side, OPENING_RATE, bench.seconds)
-    figures = bench.alternate(what, sides, measure, costs=["CPU"])
+    figures = bench.alternate(what, sides, measure, costs=["CPU for a fetch"])
     bench.add(f"{what}: sent and received", "kB/s", figures["traffic"], target=TARGETS["wide consumer, traffic"])
     bench.add("  end to end p50", "ms", figures["p50_ms"], target=TARGETS.get(f"wide consumer of {width:,}, p50"))
     bench.add("  end to end p99", "ms", figures["p99_ms"])
     bench.add("  broker CPU", "% core", figures["CPU"])
+    bench.add("  broker CPU for each fetch", "us", figures["CPU for a fetch"])

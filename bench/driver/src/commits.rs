@@ -24,7 +24,7 @@ pub fn coordinator(
         let ask = FindCoordinatorRequest { key: group.into(), ..Default::default() };
         let first = bootstrap.split(',').next().unwrap_or(bootstrap);
         let answer = Connection::open(first)?.ask(&ask, 1)?;
-        if i16::from(answer.error_code) == 0 {
+        if answer.error_code == 0 {
             return Connection::open(&format!("{}:{}", &*answer.host, answer.port));
         }
         // Kafka makes the topic of offsets when first asked.
@@ -59,7 +59,7 @@ pub fn commit(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
             let answer = connection.ask(&commit_of(&group, topic, 0), VERSION)?;
-            match i16::from(answer.topics[0].partitions[0].error_code) {
+            match answer.topics[0].partitions[0].error_code {
                 0 => break,
                 error if Instant::now() > deadline => return Err(format!("{group}: error {error}").into()),
                 _ => std::thread::sleep(Duration::from_millis(50)),
@@ -80,7 +80,7 @@ pub fn commit(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
             }
             let Some(sent) = under_way.pop_front() else { return Ok(taken) };
             let answer = connection.receive::<OffsetCommitRequest>(VERSION)?;
-            let error = i16::from(answer.topics[0].partitions[0].error_code);
+            let error = answer.topics[0].partitions[0].error_code;
             if error != 0 {
                 return Err(format!("{group}: error {error}").into());
             }

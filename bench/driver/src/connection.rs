@@ -56,14 +56,11 @@ impl Connection {
             timestamp: LATEST,
             ..Default::default()
         };
-        let asked = ListOffsetsTopic {
-            name: topic.into(),
-            partitions: (0..partitions).map(latest).collect(),
-            ..Default::default()
-        };
+        let asked =
+            ListOffsetsTopic { name: topic.into(), partitions: (0..partitions).map(latest).collect() };
         let answer =
             self.ask(&ListOffsetsRequest { replica_id: -1, topics: vec![asked], ..Default::default() }, 5)?;
-        let offsets = answer.topics[0].partitions.iter().map(|it| match i16::from(it.error_code) {
+        let offsets = answer.topics[0].partitions.iter().map(|it| match it.error_code {
             0 => Ok(it.offset),
             error => Err(format!("{topic}-{}: error {error}", it.partition_index).into()),
         });

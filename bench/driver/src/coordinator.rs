@@ -70,7 +70,7 @@ impl Identity {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let answer = connection.ask(&ask, 4)?;
-            match i16::from(answer.error_code) {
+            match answer.error_code {
                 0 => return Ok(Self { id: answer.producer_id, epoch: answer.producer_epoch }),
                 COORDINATOR_LOAD_IN_PROGRESS
                 | COORDINATOR_NOT_AVAILABLE
@@ -102,7 +102,7 @@ impl Coordinator {
         let first = bootstrap.split(',').next().unwrap_or(bootstrap);
         loop {
             let answer = Connection::open(first)?.ask(&ask, 3)?;
-            match i16::from(answer.error_code) {
+            match answer.error_code {
                 0 => {
                     let connection = Connection::open(&format!("{}:{}", &*answer.host, answer.port))?;
                     let transactional_id = transactional_id.to_owned();
@@ -137,7 +137,7 @@ impl Coordinator {
 
     /// AddPartitionsToTxn.
     pub fn add_partitions(&mut self, producer: Identity, topic: &str, partitions: Vec<i32>) -> Result<()> {
-        let topic = AddPartitionsToTxnTopic { name: topic.into(), partitions, ..Default::default() };
+        let topic = AddPartitionsToTxnTopic { name: topic.into(), partitions };
         let ask = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.transactional_id.as_str().into(),
             v3_and_below_producer_id: producer.id,
@@ -148,7 +148,7 @@ impl Coordinator {
         self.until_agreed(|connection| {
             let answer = connection.ask(&ask, 3)?;
             let topic = &answer.results_by_topic_v3_and_below[0];
-            let codes = topic.results_by_partition.iter().map(|it| i16::from(it.partition_error_code));
+            let codes = topic.results_by_partition.iter().map(|it| it.partition_error_code);
             Ok(codes.max().unwrap_or_default())
         })
     }
@@ -160,13 +160,12 @@ impl Coordinator {
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             committed: true,
-            ..Default::default()
         };
         let (version, is_two) = (self.protocol.end(), self.protocol == Protocol::Two);
         let mut next = producer;
         self.until_agreed(|connection| {
             let answer = connection.ask(&ask, version)?;
-            let error = i16::from(answer.error_code);
+            let error = answer.error_code;
             if error == 0 && is_two {
                 next = Identity { id: answer.producer_id, epoch: answer.producer_epoch };
             }

@@ -23,9 +23,13 @@ pub fn fan_out(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
         (paced.run(topic), readers.join())
     });
     let ((first, _), times) = (sent?, times.map_err(|_| "a consumer panicked")??);
+    // The records of one answer have one time.
+    let fetches: usize = times.iter().map(|it| it.chunk_by(u64::eq).count()).sum();
     let arrival = |(number, at)| Arrival { due: first + number * paced.interval, at };
     let arrivals = times.into_iter().flat_map(|it| (0..).zip(it).map(arrival)).collect();
-    report(arrivals, count * consumers as u64, cpu)
+    let mut report = report(arrivals, count * consumers as u64, cpu)?;
+    report["fetches"] = fetches.into();
+    Ok(report)
 }
 
 /// When each of the next `count` records arrives, in nanoseconds after `began`.

@@ -48,11 +48,7 @@ pub struct Frame {
 impl Frame {
     /// Of one partition, with acks=all.
     pub fn new(to: &Destination<'_>, batch: &Bytes) -> Result<Self> {
-        let data = PartitionProduceData {
-            index: to.partition as i32,
-            records: Some(batch.clone().into()),
-            ..Default::default()
-        };
+        let data = PartitionProduceData { index: to.partition as i32, records: Some(batch.clone().into()) };
         let data =
             TopicProduceData { name: to.topic.into(), partition_data: vec![data], ..Default::default() };
         let produce = ProduceRequest {
@@ -60,7 +56,6 @@ impl Frame {
             acks: -1,
             timeout_ms: 30_000,
             topic_data: vec![data],
-            ..Default::default()
         };
         let bytes = request(&produce, to.version)?;
         let header = &batch[..BatchHeader::SIZE];

@@ -70,8 +70,8 @@ struct Member {
 }
 
 /// Whether a request has succeeded; false if it is to be repeated.
-fn is_accepted(error: impl Into<i16>) -> Fallible<bool> {
-    match error.into() {
+fn is_accepted(error: i16) -> Fallible<bool> {
+    match error {
         0 => Ok(true),
         COORDINATOR_LOAD_IN_PROGRESS | COORDINATOR_NOT_AVAILABLE | NOT_COORDINATOR => Ok(false),
         error => Err(format!("joining: error {error}").into()),
@@ -107,7 +107,7 @@ fn join_classic(mut connection: Connection, group: &str, _topic: &str) -> Fallib
     Ok(Some(Member {
         connection,
         heartbeat: request(&heartbeat, CLASSIC_VERSION)?,
-        receive: |it| Ok(it.receive::<HeartbeatRequest>(CLASSIC_VERSION)?.error_code.into()),
+        receive: |it| Ok(it.receive::<HeartbeatRequest>(CLASSIC_VERSION)?.error_code),
     }))
 }
 
@@ -132,9 +132,7 @@ fn join_consumer(mut connection: Connection, group: &str, topic: &str) -> Fallib
             return Ok(Some(Member {
                 connection,
                 heartbeat: request(&heartbeat, CONSUMER_VERSION)?,
-                receive: |it| {
-                    Ok(it.receive::<ConsumerGroupHeartbeatRequest>(CONSUMER_VERSION)?.error_code.into())
-                },
+                receive: |it| Ok(it.receive::<ConsumerGroupHeartbeatRequest>(CONSUMER_VERSION)?.error_code),
             }));
         }
         std::thread::sleep(BACKOFF);

@@ -30,7 +30,7 @@ pub fn introduce(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
             sent += 1;
         }
         let answer = leader.receive::<milena_wire::produce::ProduceRequest>(version)?;
-        match i16::from(answer.responses[0].partition_responses[0].error_code) {
+        match answer.responses[0].partition_responses[0].error_code {
             0 => answered += 1,
             error => return Err(format!("producer {answered}: error {error}").into()),
         }

@@ -72,7 +72,7 @@ impl Load<'_> {
                 sent += 1;
             }
             let answer = connection.receive::<ProduceRequest>(VERSION)?;
-            match i16::from(answer.responses[0].partition_responses[0].error_code) {
+            match answer.responses[0].partition_responses[0].error_code {
                 0 => *answered += 1,
                 // No leader here (any more): unknown partition, leader not available, not the leader, time-out, too few in sync.
                 refused @ (3 | 5 | 6 | 7 | 19 | 20) => {
@@ -98,11 +98,7 @@ pub fn produce(bootstrap: &str, topic: &str, options: &Options) -> Outcome {
     let partitions = leaders(bootstrap, topic)?.len();
     let requests = options.number("count", 100_000_usize)?.div_ceil(in_batch * partitions);
     let load = |partition| {
-        let data = PartitionProduceData {
-            index: partition as i32,
-            records: Some(records.clone().into()),
-            ..Default::default()
-        };
+        let data = PartitionProduceData { index: partition as i32, records: Some(records.clone().into()) };
         let data = TopicProduceData { name: topic.into(), partition_data: vec![data], ..Default::default() };
         let produce =
             ProduceRequest { acks, timeout_ms: 30_000, topic_data: vec![data], ..Default::default() };

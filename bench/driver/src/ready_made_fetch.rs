@@ -42,7 +42,7 @@ impl Fetcher {
         let mut answer = self.connection.ask(&self.request, VERSION)?;
         let topic = answer.responses.first_mut();
         let data = topic.and_then(|it| it.partitions.pop()).ok_or("the answer names no partition")?;
-        if i16::from(data.error_code) != 0 {
+        if data.error_code != 0 {
             return Err(format!("partition {}: {:?}", data.partition_index, data.error_code).into());
         }
         self.high_watermark = data.high_watermark;

@@ -167,7 +167,7 @@ impl<'a> Producer<'a> {
         let deadline = Instant::now() + PATIENCE;
         let version = self.plan.protocol.produce();
         let answer = self.leaders[self.frames[at].leader].receive::<ProduceRequest>(version)?;
-        match i16::from(answer.responses[0].partition_responses[0].error_code) {
+        match answer.responses[0].partition_responses[0].error_code {
             0 => self.frames[at].is_in = true,
             // Of a partition that was to join the transaction; for others it would be out of order.
             CONCURRENT_TRANSACTIONS | NOT_ENOUGH_REPLICAS

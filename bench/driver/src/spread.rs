@@ -19,11 +19,7 @@ pub fn ready_made(broker: &str, prefix: &str, options: &Options) -> Outcome {
     let plan = Plan::new(prefix, options)?;
     let records = batch(plan.size, plan.size, 1, Guarantee::None);
     let frame = |topic: &String| {
-        let data = |index| PartitionProduceData {
-            index,
-            records: Some(records.clone().into()),
-            ..Default::default()
-        };
+        let data = |index| PartitionProduceData { index, records: Some(records.clone().into()) };
         let partition_data = (0..plan.partitions).map(data).collect();
         let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
         request(&ProduceRequest { acks: 1, timeout_ms: 30_000, topic_data, ..Default::default() }, VERSION)
@@ -35,7 +31,7 @@ pub fn ready_made(broker: &str, prefix: &str, options: &Options) -> Outcome {
     for frame in turns.take_while(|_| began.elapsed() < plan.longest) {
         connection.send(frame)?;
         for answer in &connection.receive::<ProduceRequest>(VERSION)?.responses[0].partition_responses {
-            match i16::from(answer.error_code) {
+            match answer.error_code {
                 0 => acknowledged += 1,
                 error => return Err(format!("partition {}: error {error}", answer.index).into()),
             }
