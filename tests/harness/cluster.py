@@ -15,12 +15,12 @@ NOT_LEADER_OR_FOLLOWER = 6
 
 
 class Cluster:
-    """`count` brokers on loopback that vote with each other; `settings` are the same for all."""
+    """`count` brokers on loopback of which the first `voters` vote, or all; `settings` are the same for all."""
 
-    def __init__(self, directory, settings=None, count=3, kind=None, binary=None):
+    def __init__(self, directory, settings=None, count=3, kind=None, binary=None, voters=None):
         self.directory = directory
         self.brokers = {i: Broker(directory / f"broker-{i}", kind=kind, binary=binary) for i in range(1, count + 1)}
-        voters = ",".join(f"{i}@127.0.0.1:{broker.port + 1}" for i, broker in self.brokers.items())
+        voters = ",".join(f"{i}@127.0.0.1:{broker.port + 1}" for i, broker in self.brokers.items() if i <= (voters or count))
         replicas = str(min(count, 3))
         for i, broker in self.brokers.items():
             broker.settings = {

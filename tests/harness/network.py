@@ -1,4 +1,4 @@
-"""Three brokers in network namespaces of their own, so that a test can cut one off from the others.
+"""Brokers in network namespaces of their own, so that a test can cut one off from the others.
 
 The namespaces have no names and no link to the machine's network. They end with the processes that are in them.
 """
@@ -23,12 +23,20 @@ def is_possible() -> bool:
     script = "ip link add name hub type bridge && ip link add name one type veth peer name two"
     if not all(map(shutil.which, ("unshare", "nsenter", "ip"))):
         return False
-    return (
-        subprocess.run(
-            ["unshare", "--net", "sh", "-c", script], capture_output=True, check=False
-        ).returncode
-        == 0
-    )
+    return subprocess.run(["unshare", "--net", "sh", "-c", script], capture_output=True, check=False).returncode == 0
+
+
+def can_lose_packets() -> bool:
+    """Also takes iptables, and its module `statistic`."""
+    if not (is_possible() and shutil.which("iptables")):
+        return False
+    return subprocess.run(["unshare", "--net", *dropping(0.5)], capture_output=True, check=False).returncode == 0
+
+
+def dropping(share: float) -> list[str]:
+    """The command that drops this share of the packets that arrive from other brokers."""
+    rule = f"-A INPUT ! -s {host(254)} -m statistic --mode random --probability {share} -j DROP"
+    return ["iptables", *rule.split()]
 
 
 def host(node: int) -> str:
@@ -75,9 +83,10 @@ class NamespacedBroker(Broker):
 class NamespacedCluster(Cluster):
     """While it runs, this thread and the clients that it starts are on the brokers' bridge."""
 
-    def __init__(self, directory: pathlib.Path, settings: dict[str, str]) -> None:
-        super().__init__(directory, settings)
-        voters = ",".join(f"{node}@{host(node)}:9093" for node in self.brokers)
+    def __init__(self, directory: pathlib.Path, settings: dict[str, str], count: int = 3) -> None:
+        """The first three brokers vote."""
+        super().__init__(directory, settings, count)
+        voters = ",".join(f"{node}@{host(node)}:9093" for node in self.brokers if node <= 3)
         for node, plain in self.brokers.items():
             broker = self.brokers[node] = NamespacedBroker(plain.directory)
             broker.address = f"{host(node)}:9092"
@@ -125,6 +134,11 @@ class NamespacedCluster(Cluster):
                 self.brokers[source].namespace.ip(
                     f"neighbour replace {host(target)} lladdr {NOWHERE} dev eth0 nud permanent"
                 )
+
+    def lose_packets(self, share: float) -> None:
+        """From now on, between all brokers."""
+        for broker in self.brokers.values():
+            subprocess.run([*broker.namespace.prefix, *dropping(share)], check=True)
 
     def make_whole(self) -> None:
         for broker in self.brokers.values():

@@ -33,11 +33,6 @@ DIFFERENCES = {
     ],
     "Topics and records": [
         Difference(
-            row="a consumer asks for a fetch session",
-            reason="a full fetch costs less; clients go on without a session",
-            patterns=["Fetch/session *"],
-        ),
-        Difference(
             row="Metadata creates a topic",
             reason="clients need no second attempt",
             patterns=["Metadata/auto-created/*", "Metadata/missing/*/made-by-asking/*"],

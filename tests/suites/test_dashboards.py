@@ -70,7 +70,7 @@ def test_queries_of_public_dashboards_find_their_series(brokers):
             missing.update(lacking)
             boards.setdefault(board, []).extend([not lacking] * int(count))
     print(*(f"{board}: {sum(found)} of {len(found)}" for board, found in boards.items()), *sorted(missing), sep="\n")
-    assert (sum(map(sum, boards.values())), sum(map(len, boards.values()))) == (352, 395)
+    assert (sum(map(sum, boards.values())), sum(map(len, boards.values()))) == (356, 395)
 
 
 def test_own_dashboard_and_alerts_name_exported_metrics(brokers, tmp_path):

@@ -20,6 +20,10 @@ use tokio::time::timeout;
 /// How long Metadata responses that name a dead broker are held back until the controller has fenced it.
 const FENCING_DELAY: Duration = Duration::from_secs(1);
 
+/// Most brokers that are contacted for one response. In a larger cluster the connections would cost more than the
+/// millisecond by which they are ahead of the controller's report.
+const MOST_PROBED: usize = 8;
+
 /// Heartbeats and verdicts on peers. Clones share the same state.
 #[derive(Clone)]
 pub struct Liveness {
@@ -93,10 +97,12 @@ impl Liveness {
         others.iter().filter(|broker| !lives(broker)).map(|broker| (broker.id, broker.incarnation)).collect()
     }
 
-    /// Contacts brokers in parallel to check whether they are alive.
+    /// Contacts brokers in parallel to check whether they are alive, unless they are more than [`MOST_PROBED`].
     pub async fn probe(&self, brokers: impl IntoIterator<Item = BrokerId>) {
-        let others = brokers.into_iter().filter(|id| *id != self.me);
-        join_all(others.map(|id| self.peers.probe(node(id)))).await;
+        let others: Vec<_> = brokers.into_iter().filter(|id| *id != self.me).collect();
+        if others.len() <= MOST_PROBED {
+            join_all(others.into_iter().map(|id| self.peers.probe(node(id)))).await;
+        }
     }
 
     /// Whether another node is alive.

@@ -117,15 +117,18 @@ impl Log {
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<(Self, OpenReport), Error> {
         let topic_id = read_topic_id(&*storage.fs, dir)?;
-        cleaner::finish_swaps(storage, dir)?;
-        let files = Files::list(storage, dir)?;
+        let mut files = Files::list(storage, dir)?;
+        if files.has_others {
+            cleaner::finish_swaps(storage, dir)?;
+            files = Files::list(storage, dir)?;
+        }
         let epochs = read_epochs(storage, dir);
         let mut log = Self {
             storage: Arc::clone(storage),
             dir: dir.into(),
             topic_id,
             config,
-            segments: Vec::new(),
+            segments: Vec::with_capacity(files.logs.len()),
             log_start: options.log_start,
             log_end: Offset::ZERO,
             epochs_changed: false,
@@ -170,19 +173,24 @@ pub(crate) struct Files {
     pub aborted: BTreeMap<Offset, u64>,
     snapshots: Vec<Offset>,
     deleted: Vec<Offset>,
+    /// Whether there are files of other kinds, which an interrupted cleaning may have left.
+    has_others: bool,
 }
 
 impl Files {
     fn list(storage: &Storage, dir: &Path) -> Result<Self, Error> {
         let mut files = Self::default();
         for entry in storage.fs.list(dir).map_err(Error::io("list", dir))? {
-            let path = dir.join(&entry.name);
             if entry.name.ends_with(TEMPORARY) {
+                let path = dir.join(&entry.name);
                 // The process that wrote it died before the rename.
                 storage.fs.remove_file(&path).map_err(Error::io("remove", &path))?;
                 continue;
             }
-            let Some((offset, suffix)) = names::parse(&entry.name) else { continue };
+            let Some((offset, suffix)) = names::parse(&entry.name) else {
+                files.has_others |= entry.name != PARTITION_METADATA && entry.name != EPOCHS;
+                continue;
+            };
             match suffix {
                 LOG => drop(files.logs.insert(offset, entry.stat)),
                 INDEX => drop(files.indexes.insert(offset, entry.stat.len)),
@@ -192,7 +200,7 @@ impl Files {
                 _ if suffix.ends_with(DELETED) && !files.deleted.contains(&offset) => {
                     files.deleted.push(offset)
                 }
-                _ => {}
+                _ => files.has_others = true,
             }
         }
         files.snapshots.sort_unstable();

@@ -41,7 +41,8 @@ impl Slice {
 pub(crate) struct Hints {
     generation: u64,
     next: usize,
-    known: Vec<Hint>,
+    /// For each reader where its latest read began and ended. Other readers at the tail begin where it began.
+    known: Vec<[Hint; 2]>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,22 +63,28 @@ impl Hints {
     }
 
     fn find(&self, offset: Offset, segment: Offset) -> Option<u64> {
-        let hint = self.known.iter().find(|hint| hint.offset == offset && hint.segment == segment);
+        let hint = self.known.iter().flatten().find(|hint| hint.offset == offset && hint.segment == segment);
         hint.map(|hint| hint.position)
     }
 
-    fn put(&mut self, from: Offset, hint: Hint) {
+    fn put(&mut self, read @ [from, to]: [Hint; 2]) {
         // A reader's new position takes the place of its old one.
-        if let Some(old) = self.known.iter_mut().find(|old| old.offset == from || old.offset == hint.offset) {
-            *old = hint;
+        if let Some(old) =
+            self.known.iter_mut().find(|[_, old]| [from.offset, to.offset].contains(&old.offset))
+        {
+            *old = read;
         } else if self.known.len() < HINTS {
-            self.known.push(hint);
+            self.known.reserve_exact(1);
+            self.known.push(read);
         } else {
-            self.known[self.next] = hint;
+            self.known[self.next] = read;
             self.next = (self.next + 1) % HINTS;
         }
     }
 }
+
+/// The smallest page of the page cache.
+const PAGE_BYTES: u64 = 4096;
 
 /// A prepared read. It no longer needs the log and may run on any thread.
 #[derive(Debug)]
@@ -186,6 +193,14 @@ impl ReadPlan {
         self.beyond
     }
 
+    /// Whether [`ReadPlan::run`] will probably not wait for the disk: the first and the last byte are in the page cache.
+    pub fn is_cached(&self) -> bool {
+        let (Start::Exact(first) | Start::Floor(first)) = self.start;
+        let end = self.end.min(first.saturating_add(self.max_bytes.max(1) as u64));
+        let is_one_page = first / PAGE_BYTES == end.saturating_sub(1) / PAGE_BYTES;
+        first >= end || (self.file.is_cached(end - 1) && (is_one_page || self.file.is_cached(first)))
+    }
+
     /// Reads. Empty if the segment holds nothing from the offset on; `next_offset` then says up to where the
     /// segment was found empty.
     pub fn run(self) -> Result<Slice, Error> {
@@ -286,8 +301,8 @@ impl ReadPlan {
         }
         let mut hints = self.hints.lock().expect("no panic while the lock is held");
         if hints.generation == self.generation {
-            let position = position + len as u64;
-            hints.put(self.from, Hint { offset: slice.next_offset, segment: self.segment, position });
+            let hint = |offset, position| Hint { offset, segment: self.segment, position };
+            hints.put([hint(self.from, position), hint(slice.next_offset, position + len as u64)]);
         }
         drop(hints);
         bytes.truncate(len);

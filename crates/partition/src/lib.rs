@@ -6,6 +6,7 @@
 //! call. Other crates store the log (`milena-log`), carry out the decisions (`milena-replica`) and elect leaders
 //! (`milena-metadata`).
 
+mod delays;
 #[cfg(test)]
 mod divergence_tests;
 pub mod ended;
@@ -23,6 +24,7 @@ mod testing;
 pub mod transactions;
 pub mod verification;
 
+pub use delays::FollowerDelays;
 pub use ended::MarkerAddress;
 pub use epochs::{EpochCache, EpochEnd, EpochEntry};
 pub use fetch::{FetchRefusal, FetchVerdict, FollowerFetch};

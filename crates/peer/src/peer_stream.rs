@@ -13,6 +13,14 @@ use tonic::transport::server::Connected;
 
 use crate::security::Counted;
 
+/// The kernel probes an idle connection at this interval.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection ends if the other machine acknowledges neither data nor probes for this time.
+const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
+/// Interval between pings of HTTP/2 on connections that may be idle for long, and their time-out. They find a process
+/// that hangs on a machine that answers. A broker may have such connections to all other brokers, so they are rare.
+pub(crate) const IDLE_PING: Duration = Duration::from_secs(30);
+
 /// An open connection to or from another node.
 #[derive(Debug)]
 pub(crate) struct PeerStream {
@@ -39,17 +47,31 @@ impl Drop for EndedWithMode {
 impl PeerStream {
     /// A connection that this node has opened.
     pub(crate) fn opened(stream: Stream, counted: Option<Counted>) -> Self {
+        tune(&stream);
         Self { stream, caller: Caller::default(), _counted: counted, _ending: None }
     }
 
     /// A connection that this node has accepted.
     pub(crate) fn accepted(stream: Stream, node: Option<NodeId>, ending: Option<EndedWithMode>) -> Self {
+        tune(&stream);
         Self { stream, caller: Caller(node), _counted: None, _ending: ending }
     }
 
     /// Ends the connection if sent data is not acknowledged within `max_wait`.
     pub(crate) fn set_user_timeout(&self, max_wait: Duration) -> io::Result<()> {
         self.stream.set_user_timeout(max_wait)
+    }
+}
+
+/// Sets the options of every connection between nodes. Without them it works too, but a failure ends it later.
+fn tune(stream: &Stream) {
+    let results = [
+        stream.retransmit_steadily(),
+        stream.probe_every(PROBE_INTERVAL),
+        stream.set_user_timeout(UNACKNOWLEDGED),
+    ];
+    if let Some(error) = results.into_iter().find_map(Result::err) {
+        tracing::debug!(%error, "option of a connection between nodes not set");
     }
 }
 

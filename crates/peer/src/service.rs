@@ -4,7 +4,7 @@ use crate::MAX_MESSAGE;
 use crate::descriptor::closed_first;
 use crate::generated::raft::raft_server::{Raft, RaftServer};
 use crate::identity::Identity;
-use crate::peer_stream::PeerStream;
+use crate::peer_stream::{IDLE_PING, PeerStream};
 use crate::purpose::is_bulk;
 use crate::routes::Routes;
 use crate::security::PeerSecurity;
@@ -48,8 +48,7 @@ pub async fn serve(
 }
 
 /// Serves other nodes until `closing`, and returns when all connections are closed; services end their streams at the
-/// same signal. Connections without incoming data are probed every second and closed if there is no response.
-/// Connections for bulk data run on the runtime `bulk`, the others on the current one.
+/// same signal. Connections for bulk data run on the runtime `bulk`, the others on the current one.
 pub fn serve_on(
     listener: TcpListener,
     security: PeerSecurity,
@@ -105,10 +104,9 @@ async fn serve_streams(
     routes: Routes,
     closing: CancellationToken,
 ) -> Result<(), ServeError> {
-    let second = Some(Duration::from_secs(1));
     let server = Server::builder()
-        .http2_keepalive_interval(second)
-        .http2_keepalive_timeout(second)
+        .http2_keepalive_interval(Some(IDLE_PING))
+        .http2_keepalive_timeout(Some(IDLE_PING))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
         // Streams per connection: for each group one of entries and one of heartbeats, and votes.

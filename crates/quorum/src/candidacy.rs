@@ -87,7 +87,7 @@ impl Candidacy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::NodeId;
+    use milena_state::NodeId;
 
     #[test]
     fn others_are_needed_only_while_the_membership_in_force_is_known_to_name_some() {

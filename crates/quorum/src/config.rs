@@ -1,9 +1,9 @@
 //! The configuration of a node.
 
 use crate::error::OpenError;
-use crate::id::NodeId;
 use crate::network::Network;
 use milena_disk::Health;
+use milena_state::NodeId;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Conversions between openraft's types, the messages of `proto/raft.proto` and the records of the log.
 
-use crate::id::NodeId;
 use crate::message;
 use crate::types::{
     Command, Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id,
 };
 use crate::wal::{Position, RawEntry, RecordKind, StoredVote};
 use bytes::Bytes;
+use milena_state::NodeId;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
 use prost::Message;

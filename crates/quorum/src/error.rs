@@ -1,8 +1,8 @@
 //! Errors of the operations of this crate.
 
-use crate::id::NodeId;
 use crate::machine::Unreadable;
 use crate::wal::Damage;
+use milena_state::NodeId;
 use std::io;
 use std::path::PathBuf;
 use thiserror::Error;

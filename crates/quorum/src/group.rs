@@ -7,7 +7,6 @@ pub use proposer::{Applied, Proposer, Submitted};
 
 use crate::answered::{ended, unless_ended};
 use crate::error::{ChangeError, ProposeError, ReadError};
-use crate::id::{GroupId, NodeId};
 use crate::inbound::Inbound;
 use crate::machine::Unreadable;
 use crate::reads::Reads;
@@ -17,11 +16,12 @@ use crate::types::{LogId, Raft, Types};
 use crate::wal::Wal;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use milena_state::{GroupId, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -44,6 +44,7 @@ pub(crate) struct Inner {
     pub wal: Arc<Wal>,
     pub state_writer: Arc<StateWriter>,
     pub leader: watch::Receiver<LeaderInfo>,
+    pub voters: watch::Receiver<BTreeSet<NodeId>>,
     pub applied: watch::Receiver<Option<LogId>>,
     pub reads: Reads,
     pub inbound: Inbound,
@@ -95,6 +96,11 @@ impl GroupHandle {
     pub async fn wait_applied(&self, index: u64) -> bool {
         let mut applied = self.inner.applied.clone();
         applied.wait_for(|at| at.is_some_and(|at| at.index() >= index)).await.is_ok()
+    }
+
+    /// The voters as this node knows them, with notifications of changes.
+    pub fn voters(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.inner.voters.clone()
     }
 
     /// This node's view of the group.

@@ -3,8 +3,8 @@
 //! Until the second step is made, the group needs majorities of both the old and the new voters.
 
 use crate::answered::unless_ended;
-use crate::id::GroupId;
 use crate::types::{LogId, Raft, Types};
+use milena_state::GroupId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, Precondition, ServerState};

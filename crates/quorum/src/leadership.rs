@@ -1,12 +1,13 @@
-//! Publishes the leader of a group, and stops the timers of a node without peers.
+//! Publishes the leader and the voters of a group, and stops the timers of a node without peers.
 
 use crate::candidacy::Candidacy;
-use crate::id::{GroupId, NodeId};
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Membership, Raft};
+use milena_state::{GroupId, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -25,31 +26,29 @@ pub(crate) async fn follow(
     raft: Raft,
     candidacy: Candidacy,
     mut applied: watch::Receiver<Option<LogId>>,
-    sender: watch::Sender<LeaderInfo>,
+    (sender, voters): (watch::Sender<LeaderInfo>, watch::Sender<BTreeSet<NodeId>>),
 ) {
     let mut metrics = raft.server_metrics();
     let mut beats = interval(every);
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let (leader, term, leads, idle, alone, is_formed) = {
+        let (leader, term, leads, idle, alone) = {
             let now = metrics.borrow_and_update();
             let term = now.vote.leader_id().term();
             let leads = now.state == ServerState::Leader && now.current_leader == Some(me);
             let idle = now.state == ServerState::Follower;
             let membership = now.membership_config.membership();
+            let current: BTreeSet<NodeId> = membership.voter_ids().collect();
+            if *voters.borrow() != current {
+                voters.send_replace(current);
+            }
             let in_force = now.membership_config.log_id().map_or(0, |at| at.index());
             candidacy.in_force(in_force, membership.voter_ids().any(|voter| voter != me));
-            (
-                now.current_leader,
-                term,
-                leads,
-                idle,
-                is_alone(me, membership),
-                membership.voter_ids().next().is_some(),
-            )
+            (now.current_leader, term, leads, idle, is_alone(me, membership))
         };
         // A node without peers neither sends heartbeats nor waits for them, and neither does a group before its formation.
-        raft.runtime_config().tick(is_formed && !alone);
+        // A learner has no time-out to watch.
+        raft.runtime_config().tick(!alone && (leads || voters.borrow().contains(&me)));
         if alone && idle && raft.trigger().elect(false).await.is_err() {
             break;
         }

@@ -17,7 +17,6 @@ mod error;
 #[cfg(test)]
 mod fault_tests;
 mod group;
-mod id;
 mod inbound;
 mod joint_consensus;
 mod leadership;
@@ -49,10 +48,10 @@ pub mod message {
 pub use config::{NodeConfig, Timers};
 pub use error::{ChangeError, OpenError, ProposeError, ReadError};
 pub use group::{Applied, GroupHandle, Proposer, Submitted};
-pub use id::{GroupId, NodeId};
 pub use inbound::{Inbound, Refused};
 pub use machine::{StateMachine, Unreadable};
 pub use milena_state::Changes;
+pub use milena_state::{GroupId, NodeId};
 pub use network::{Network, Unreachable};
 pub use node::Node;
 /// The name of release 0.5.0.

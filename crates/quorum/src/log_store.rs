@@ -2,12 +2,12 @@
 
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position, stored_vote, vote_of};
-use crate::id::{GroupId, NodeId};
 use crate::types::{Entry, LogId, Types, Vote};
 use crate::wal::{RawEntry, RecordKind, Wal};
 use futures_util::Stream;
 use futures_util::stream;
 use milena_bugs::{Bug, is_on};
+use milena_state::{GroupId, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use std::fmt::Debug;

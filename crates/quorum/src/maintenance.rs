@@ -1,9 +1,9 @@
 //! Decides when to write a snapshot of a group and how much of its log to purge.
 
-use crate::id::GroupId;
 use crate::state::StateWriter;
 use crate::types::Raft;
 use crate::wal::Wal;
+use milena_state::GroupId;
 use std::sync::Arc;
 
 /// Limits of a group's log.

@@ -1,12 +1,12 @@
 //! The network interface that consensus needs. Crate `peer` implements it over gRPC, and tests implement it in memory.
 
-use crate::id::NodeId;
 use crate::message::{
     AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use milena_state::NodeId;
 use thiserror::Error;
 
 /// The other node did not answer in time. Consensus retries with a growing pause.

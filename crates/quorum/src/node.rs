@@ -7,7 +7,6 @@ use crate::convert::{log_id_from, log_id_of, stored_membership_from};
 use crate::disk::{Disk, RealDisk, run_blocking};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Inner, PROPOSED_KIB, Proposer};
-use crate::id::{GroupId, NodeId};
 use crate::inbound::Inbound;
 use crate::joint_consensus;
 use crate::leadership::{follow, is_alone};
@@ -25,6 +24,7 @@ use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
 use crate::wal::{Position, Recovery, Wal};
 use futures_util::future::BoxFuture;
+use milena_state::{GroupId, NodeId};
 use openraft::{Config, SnapshotPolicy};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -237,7 +237,9 @@ impl NodeInner {
             let candidacy = Candidacy::new();
             let queue = self.log_queue.clone();
             let log = LogStore::new(self.wal.clone(), group, queue, self.config.node_id, candidacy.clone());
+            let voters = watch::Sender::default();
             let network = Outbound {
+                voters: voters.subscribe(),
                 group,
                 disk: self.disk.clone(),
                 network: self.config.network.clone(),
@@ -251,7 +253,8 @@ impl NodeInner {
                 None => failed(error.to_string()),
             })?;
             self.inbound.add(group, raft.clone());
-            let handle = self.handle(group, raft.clone(), state_writer, applied, candidacy, unreadable);
+            let handle =
+                self.handle(group, raft.clone(), state_writer, applied, (candidacy, voters), unreadable);
             if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
                 // The caller has no handle to stop the group that has already started.
                 handle.shutdown().await;
@@ -279,7 +282,7 @@ impl NodeInner {
         raft: Raft,
         state_writer: Arc<StateWriter>,
         applied: watch::Receiver<Option<LogId>>,
-        candidacy: Candidacy,
+        (candidacy, voters): (Candidacy, watch::Sender<BTreeSet<NodeId>>),
         unreadable: Arc<OnceLock<Unreadable>>,
     ) -> GroupHandle {
         let (sender, leader) = watch::channel(LeaderInfo::default());
@@ -287,7 +290,8 @@ impl NodeInner {
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
         let me = self.config.node_id;
         let every = Duration::from_millis(self.config.timers.heartbeat_ms);
-        let follower = follow(group, me, every, raft.clone(), candidacy, applied.clone(), sender);
+        let follower =
+            follow(group, me, every, raft.clone(), candidacy, applied.clone(), (sender, voters.clone()));
         let follower = tokio::spawn(follower);
         let maintainer =
             tokio::spawn(maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules));
@@ -306,6 +310,7 @@ impl NodeInner {
             wal: self.wal.clone(),
             state_writer,
             leader,
+            voters: voters.subscribe(),
             applied,
             inbound: self.inbound.clone(),
             tasks: Mutex::new(vec![

@@ -3,7 +3,6 @@
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
-use crate::id::{GroupId, NodeId};
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
 use crate::network::{Network, Unreachable};
 use crate::overdue::Overdue;
@@ -12,6 +11,7 @@ use crate::types::{LogId, Snapshot, Types, Vote};
 use futures_util::future::{self, BoxFuture};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{Stream, pin_mut};
+use milena_state::{GroupId, NodeId};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -19,13 +19,20 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, Mutex};
-use tokio::sync::mpsc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 /// Bytes of a snapshot in one message.
 const SNAPSHOT_CHUNK: usize = 256 << 10;
+
+/// Interval between equal heartbeats to a learner. It starts no election and is in no quorum, so it needs only those
+/// with news; otherwise they would be most of the CPU time of a large idle cluster.
+const LEARNER_HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Creates clients to the other members of one group.
 pub(crate) struct Outbound {
@@ -35,6 +42,7 @@ pub(crate) struct Outbound {
     /// `None` on a node without peers, which calls no other node.
     pub network: Option<Arc<dyn Network>>,
     pub candidacy: Candidacy,
+    pub voters: watch::Receiver<BTreeSet<NodeId>>,
 }
 
 impl RaftNetworkFactory<Types> for Outbound {
@@ -52,7 +60,8 @@ impl RaftNetworkFactory<Types> for Outbound {
 impl Outbound {
     fn client(&self, to: NodeId, heartbeats: Option<Mutex<Option<Lane>>>) -> Client {
         let (network, candidacy) = (self.network.clone(), self.candidacy.clone());
-        Client { group: self.group, disk: self.disk.clone(), network, candidacy, to, heartbeats }
+        let voters = self.voters.clone();
+        Client { group: self.group, disk: self.disk.clone(), network, candidacy, voters, to, heartbeats }
     }
 }
 
@@ -62,6 +71,7 @@ pub(crate) struct Client {
     disk: Arc<dyn Disk>,
     network: Option<Arc<dyn Network>>,
     candidacy: Candidacy,
+    voters: watch::Receiver<BTreeSet<NodeId>>,
     to: NodeId,
     /// Present in a client for heartbeats. It keeps one stream open, because openraft sends each heartbeat as a stream
     /// of its own.
@@ -72,6 +82,8 @@ pub(crate) struct Client {
 struct Lane {
     requests: mpsc::Sender<message::AppendRequest>,
     answers: BoxStream<'static, Result<message::AppendResponse, Unreachable>>,
+    /// The latest request that was answered, and when.
+    answered: Option<(message::AppendRequest, Instant)>,
 }
 
 type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
@@ -100,7 +112,14 @@ impl Client {
         let closed = |node| Unreachable { node, reason: "the heartbeat stream ended".to_owned() };
         // The network may have closed the stream to use another connection.
         let kept = self.lane().and_then(|lane| lane.take()).filter(|lane| !lane.requests.is_closed());
+        let sent = request.clone();
         let mut lane = match kept {
+            Some(lane) if self.is_learner() && lane.has_just_answered(&request) => {
+                self.keep(lane);
+                // A success would count as an answer of the learner.
+                let reason = "not called: a learner gets the same heartbeat once a second".to_owned();
+                return Err(Unreachable { node: self.to, reason });
+            }
             Some(lane) => {
                 lane.requests.send(request).await.map_err(|_| closed(self.to))?;
                 lane
@@ -114,15 +133,31 @@ impl Client {
                     received.recv().await.map(|request| (request, received))
                 });
                 let answers = self.network()?.append(self.to, true, received.boxed()).await?;
-                Lane { requests, answers }
+                Lane { requests, answers, answered: None }
             }
         };
         let answer = lane.answers.next().await.ok_or_else(|| closed(self.to))??;
-        let goes_on = matches!(answer.outcome, Some(append_response::Outcome::Matched(_)));
-        if goes_on && let Some(kept) = self.lane() {
-            *kept = Some(lane);
+        if matches!(answer.outcome, Some(append_response::Outcome::Matched(_))) {
+            self.keep(Lane { answered: Some((sent, Instant::now())), ..lane });
         }
         Ok(answer)
+    }
+
+    fn keep(&mut self, lane: Lane) {
+        if let Some(kept) = self.lane() {
+            *kept = Some(lane);
+        }
+    }
+
+    fn is_learner(&self) -> bool {
+        let voters = self.voters.borrow();
+        !voters.is_empty() && !voters.contains(&self.to)
+    }
+}
+
+impl Lane {
+    fn has_just_answered(&self, request: &message::AppendRequest) -> bool {
+        self.answered.as_ref().is_some_and(|(last, at)| last == request && at.elapsed() < LEARNER_HEARTBEAT)
     }
 }
 

@@ -4,9 +4,9 @@
 //! being sent to a member, so the leader's log would grow for as long as that lasts. When the stream ends, openraft
 //! treats the member as one that is behind, and sends it a snapshot when it is back.
 
-use crate::id::NodeId;
 use crate::network::Unreachable;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use milena_state::NodeId;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};

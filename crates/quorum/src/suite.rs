@@ -2,7 +2,6 @@
 
 use crate::candidacy::Candidacy;
 use crate::disk::RealDisk;
-use crate::id::{GroupId, NodeId};
 use crate::log_store::{LogStore, QUEUED_KIB};
 use crate::machine::{StateMachine, Unreadable};
 use crate::state::{Amount, Applier, RecoverableTree, StateStore, StateWriter, StateWriterSetup};
@@ -10,6 +9,7 @@ use crate::types::Types;
 use crate::wal::Wal;
 use bytes::Bytes;
 use milena_state::Changes;
+use milena_state::{GroupId, NodeId};
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The types that openraft is instantiated with.
 
-use crate::id::NodeId;
 use crate::machine::AnyAnswer;
 use bytes::Bytes;
+use milena_state::NodeId;
 use std::fmt;
 
 /// A command of a state machine. Its contents are never printed.

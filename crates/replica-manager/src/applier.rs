@@ -27,6 +27,7 @@ use tracing::{debug, error, info, warn};
 
 use super::applier_queue::{ApplierQueue, ApplierTask};
 use crate::data_dirs::DataDirs;
+use crate::in_parallel::in_parallel;
 use crate::partitions::{Loss, Partitions};
 use crate::replica::Replica;
 use crate::replication::{Fetchers, IsrQueue, PartitionKey};
@@ -34,8 +35,8 @@ use crate::replication::{Fetchers, IsrQueue, PartitionKey};
 /// Interval between attempts to open partitions whose opening failed with a temporary error.
 const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Threads that open logs at start.
-const OPENING_THREADS: usize = 4;
+/// From this many new partitions on, several threads create them.
+const CREATE_IN_PARALLEL: usize = 256;
 
 /// From this many new partitions on, one sync of the whole data directory makes their directories durable. It also
 /// waits for all other writes to that disk, so for fewer partitions each first append syncs its own directory.
@@ -72,19 +73,8 @@ impl Applier {
         self.settings.apply(&image, self.broker);
         self.data_dirs.write_at(image.level());
         let delta = Delta::between(&self.view.image(), &image);
-        let changes = delta.partitions;
-        let chunk = changes.len().div_ceil(OPENING_THREADS).max(1);
         let lives = lives(&image);
-        std::thread::scope(|threads| {
-            for chunk in changes.chunks(chunk) {
-                let (image, lives) = (&image, &lives);
-                threads.spawn(move || {
-                    for change in chunk {
-                        self.apply_partition(image, lives, change);
-                    }
-                });
-            }
-        });
+        in_parallel(&delta.partitions, |change| self.apply_partition(&image, &lives, change));
         self.view.publish(image);
         let data_dirs = Arc::clone(&self.data_dirs);
         std::thread::spawn(move || data_dirs.clear_leftovers());
@@ -177,9 +167,14 @@ impl Applier {
         if !delta.brokers.is_empty() {
             self.partitions.all().iter().for_each(|replica| replica.see_brokers(&lives));
         }
-        removed_dirs.extend(
-            delta.partitions.iter().filter_map(|change| self.apply_partition(&image, &lives, change)),
-        );
+        let apply = |change: &&PartitionChanged| self.apply_partition(&image, &lives, change);
+        let (new, changed): (Vec<_>, Vec<_>) =
+            delta.partitions.iter().partition(|change| change.before.is_none());
+        removed_dirs.extend(changed.iter().filter_map(apply));
+        match new.len() < CREATE_IN_PARALLEL {
+            true => removed_dirs.extend(new.iter().filter_map(apply)),
+            false => removed_dirs.extend(in_parallel(&new, apply).into_iter().flatten()),
+        }
         delta.configs.iter().for_each(|resource| self.configure(&image, resource));
         self.make_durable(&delta);
         self.view.publish(image);
@@ -280,7 +275,9 @@ impl Applier {
         lives: &Lives,
         change: &PartitionChanged,
     ) -> Option<Arc<Replica>> {
-        let config = Arc::new(self.topic_config(image, &change.name));
+        // The partitions of a topic share their settings. If this image changes them, all get the new ones afterwards.
+        let config = self.partitions.config_of(change.topic);
+        let config = config.unwrap_or_else(|| Arc::new(self.topic_config(image, &change.name)));
         let settings = self.settings.broker();
         let on_damage = match was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
             // An operator elected this replica although it lacks records.

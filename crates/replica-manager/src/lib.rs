@@ -7,6 +7,7 @@ pub mod data_dir;
 pub mod data_dirs;
 pub mod disk_space;
 pub mod housekeeping;
+pub mod in_parallel;
 pub mod lost_dirs;
 pub mod opened_log;
 pub mod partitions;

@@ -58,10 +58,12 @@ impl LostDirs {
     pub async fn run(self, shutdown: CancellationToken) {
         let this = Arc::new(self);
         let (mut checks, mut known) = (0_u32, 0);
+        // The failure of the only directory ends the broker, without this task.
+        let step = if this.data_dirs.all().len() > 1 { 1 } else { FULL_CHECK_EVERY };
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => checks = checks.wrapping_add(1),
+                () = tokio::time::sleep(CHECK_INTERVAL * step) => checks = checks.wrapping_add(step),
             }
             let failed = this.data_dirs.lost().count();
             if failed == known && !checks.is_multiple_of(FULL_CHECK_EVERY) {

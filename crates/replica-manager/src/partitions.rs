@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use milena_cluster::availability::{self, Clients};
+use milena_config::TopicConfig;
 use milena_metadata::BrokerId;
 use milena_peer::liveness::Lease;
 use milena_records::BatchHeader;
@@ -315,6 +316,11 @@ impl Partitions {
     pub fn of_topic(&self, id: Uuid) -> Vec<Arc<Replica>> {
         let map = self.map.read().unwrap();
         map.topics.get(&id).into_iter().flatten().flatten().cloned().collect()
+    }
+
+    /// The settings of a topic's partitions, if one is here.
+    pub(crate) fn config_of(&self, id: Uuid) -> Option<Arc<TopicConfig>> {
+        Some(self.map.read().unwrap().topics.get(&id)?.iter().flatten().next()?.config())
     }
 
     /// One partition by topic id.

@@ -1,6 +1,7 @@
 //! Requests and streams that wait for a partition, and their wake-up.
 //!
-//! A consumer's fetch without enough data parks as a [`Waiter`]; the stream to a follower keeps a [`Subscription`].
+//! A fetch and the stream to a follower keep a [`Subscription`] for each partition, so that they look only at those
+//! that have changed. Other requests park as a [`Waiter`].
 //! There is no polling: a partition wakes them when it is appended to, when its high watermark or the log start of a
 //! replica moves, when its leader changes, and when it is removed.
 
@@ -9,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
-/// One parked request: a fetch, or DeleteRecords that waits for the replicas. It may be registered with many
+/// One parked request: ShareFetch, or DeleteRecords that waits for the replicas. It may be registered with many
 /// partitions.
 #[derive(Default)]
 pub struct Waiter {
@@ -23,37 +24,43 @@ impl Waiter {
     }
 }
 
-/// Slots of a stream's partitions that have changed. Each is listed once, so the list is never longer than the stream
+/// Slots of a reader's partitions that have changed. Each is listed once, so the list is never longer than the reader
 /// has partitions.
 #[derive(Default)]
-pub(crate) struct ReadyList {
+pub struct ReadyList {
     slots: Mutex<Vec<usize>>,
     notify: Notify,
 }
 
 impl ReadyList {
     /// Completes when a partition was added since the last call of [`ReadyList::take_into`].
-    pub(crate) async fn filled(&self) {
+    pub async fn filled(&self) {
         self.notify.notified().await;
     }
 
     /// Appends the ready slots to `slots`.
-    pub(crate) fn take_into(&self, slots: &mut Vec<usize>) {
+    pub fn take_into(&self, slots: &mut Vec<usize>) {
         slots.append(&mut self.slots.lock().unwrap());
     }
 }
 
-/// Registration of a stream with one partition.
-pub(crate) struct Subscription {
+/// Registration of a reader with one partition.
+pub struct Subscription {
     slot: usize,
     queued: AtomicBool,
+    is_follower: bool,
     ready: Arc<ReadyList>,
 }
 
 impl Subscription {
-    /// Adds `slot` to `ready` whenever the partition changes.
-    pub(crate) fn new(slot: usize, ready: &Arc<ReadyList>) -> Arc<Self> {
-        Arc::new(Self { slot, queued: AtomicBool::new(false), ready: Arc::clone(ready) })
+    /// Adds `slot` to `ready` whenever the partition changes for consumers.
+    pub fn of_consumer(slot: usize, ready: &Arc<ReadyList>) -> Arc<Self> {
+        Arc::new(Self { slot, queued: AtomicBool::new(false), is_follower: false, ready: Arc::clone(ready) })
+    }
+
+    /// The same, and also for records that are not committed yet.
+    pub(crate) fn of_follower(slot: usize, ready: &Arc<ReadyList>) -> Arc<Self> {
+        Arc::new(Self { slot, queued: AtomicBool::new(false), is_follower: true, ready: Arc::clone(ready) })
     }
 
     /// Reports a change of the partition.
@@ -64,8 +71,8 @@ impl Subscription {
         }
     }
 
-    /// Called before the stream checks the partition; later changes are reported again.
-    pub(crate) fn rearm(&self) {
+    /// Called before the reader checks the partition; later changes are reported again.
+    pub fn rearm(&self) {
         self.queued.store(false, Ordering::Release);
     }
 }
@@ -74,7 +81,7 @@ impl Subscription {
 #[derive(Default)]
 pub struct Waiters {
     parked: Mutex<Vec<Arc<Waiter>>>,
-    streams: Mutex<Vec<Arc<Subscription>>>,
+    readers: Mutex<Vec<Arc<Subscription>>>,
 }
 
 impl Waiters {
@@ -89,13 +96,14 @@ impl Waiters {
         self.parked.lock().unwrap().retain(|parked| !Arc::ptr_eq(parked, waiter));
     }
 
-    /// Registers a stream. The caller must check the partition once more afterwards.
-    pub(crate) fn subscribe(&self, stream: &Arc<Subscription>) {
-        self.streams.lock().unwrap().push(Arc::clone(stream));
+    /// Registers a reader. The caller must check the partition once more afterwards.
+    pub fn subscribe(&self, reader: &Arc<Subscription>) {
+        self.readers.lock().unwrap().push(Arc::clone(reader));
     }
 
-    pub(crate) fn unsubscribe(&self, stream: &Arc<Subscription>) {
-        self.streams.lock().unwrap().retain(|known| !Arc::ptr_eq(known, stream));
+    /// Removes a reader.
+    pub fn unsubscribe(&self, reader: &Arc<Subscription>) {
+        self.readers.lock().unwrap().retain(|known| !Arc::ptr_eq(known, reader));
     }
 
     /// Reports a change that consumers may see. Requests stay registered: a fetch may need several appends to reach its
@@ -104,13 +112,11 @@ impl Waiters {
         for waiter in self.parked.lock().unwrap().iter() {
             waiter.notify.notify_one();
         }
-        self.wake_followers();
+        self.readers.lock().unwrap().iter().for_each(|reader| reader.wake());
     }
 
     /// Reports an append that only followers may read yet.
     pub(crate) fn wake_followers(&self) {
-        for stream in self.streams.lock().unwrap().iter() {
-            stream.wake();
-        }
+        self.readers.lock().unwrap().iter().filter(|it| it.is_follower).for_each(|reader| reader.wake());
     }
 }

@@ -5,8 +5,10 @@
 //! snapshots hold the latest record of each key, so replaying them restores the state.
 
 mod changes;
+mod ids;
 
 pub use changes::{Change, Changes};
+pub use ids::{GroupId, NodeId};
 
 use bytes::Bytes;
 

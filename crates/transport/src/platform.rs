@@ -31,3 +31,15 @@ pub(crate) fn set_user_timeout(socket: &TcpStream, timeout: Duration) -> io::Res
 pub(crate) fn set_user_timeout(_: &TcpStream, _timeout: Duration) -> io::Result<()> {
     Ok(())
 }
+
+/// Sets `TCP_THIN_LINEAR_TIMEOUTS`.
+#[cfg(target_os = "linux")]
+pub(crate) fn set_linear_timeouts(socket: &TcpStream) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_tcp_thin_linear_timeouts(true)
+}
+
+/// Does nothing: the pauses double, as usual.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn set_linear_timeouts(_: &TcpStream) -> io::Result<()> {
+    Ok(())
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -101,6 +101,18 @@ impl Stream {
     /// Lets the kernel detect that the other machine is gone, even while nothing is sent.
     pub fn set_keepalive(&self) -> io::Result<()> {
         SockRef::from(self.socket()).set_keepalive(true)
+    }
+
+    /// Lets the kernel probe the other machine after each `interval` without data, and end the connection after three
+    /// probes without an answer. Unlike a message, a probe wakes no thread.
+    pub fn probe_every(&self, interval: Duration) -> io::Result<()> {
+        let probes = TcpKeepalive::new().with_time(interval).with_interval(interval).with_retries(3);
+        SockRef::from(self.socket()).set_tcp_keepalive(&probes)
+    }
+
+    /// While little data is under way, a lost packet is sent again every 200 ms, instead of after pauses that double.
+    pub fn retransmit_steadily(&self) -> io::Result<()> {
+        platform::set_linear_timeouts(self.socket())
     }
 
     /// Ends the connection if sent data is not acknowledged within `limit`. Only Linux can; other systems use

@@ -7,7 +7,7 @@ use milena_listeners::sockets::Bound;
 use milena_operations::monitor::BrokerMonitor;
 use milena_operations::traffic;
 use milena_replica_manager::partitions::Partitions;
-use milena_requests::api::services::Services;
+use milena_requests::api::services::{FetchSessions, Services};
 use milena_requests::quotas::ClientQuotas;
 use milena_server_common::access::{Access, AccessError};
 use milena_server_common::task;
@@ -51,6 +51,7 @@ pub(crate) fn start(
         shares: start_shares(member, &cluster, partitions),
         cluster,
         partitions: Arc::clone(partitions),
+        fetch_sessions: Arc::new(FetchSessions::new(&member.config)),
         coordination: coordinators.groups,
         transactions: coordinators.transactions,
         verifier: Arc::new(coordinators.verifier),

@@ -12,6 +12,8 @@ settings! { BrokerConfig part 9 MILENA:
     /// left, but always a MiB, or one batch if that is larger. Unless it is set, no more than an eighth of what machine and
     /// container allow.
     answer_memory_bytes: "milena.answer.memory.bytes", Long = 268_435_456, AtLeast(1_048_576), ReadOnly, Now;
+    /// Partitions of all fetch sessions together; each takes about 250 bytes. Further fetches do without a session.
+    fetch_session_partitions: "milena.fetch.session.partitions", Int = 500_000, AtLeast(0), ReadOnly, Now;
     /// Bytes of the newest batches that were to be kept in memory.
     tail_cache_bytes: "milena.tail.cache.bytes", Long = 33_554_432, AtLeast(0), ReadOnly,
         Accepted("consumers at the tail read the page cache");

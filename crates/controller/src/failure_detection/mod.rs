@@ -33,7 +33,10 @@ pub fn start(
     shutdown: &CancellationToken,
     control: &Handle,
 ) {
-    control.spawn(task::of(members::follow(liveness.clone(), committed.clone(), cluster, shutdown.clone())));
+    let groups: Vec<_> = groups.into_iter().collect();
+    let following =
+        members::follow(liveness.clone(), committed.clone(), cluster, groups.clone(), shutdown.clone());
+    control.spawn(task::of(following));
     control.spawn(task::of(members::announce_applied(liveness.clone(), Arc::clone(view), shutdown.clone())));
     for group in groups {
         control.spawn(task::of(successor::replace_dead_leaders(

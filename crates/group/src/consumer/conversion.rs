@@ -101,10 +101,10 @@ impl Step<'_> {
             assignments.into_iter().chain(reports).filter(|_| !is_on(Bug::DropClassicAssignments))
         {
             let mut ownership = group.state.member(id).map(|it| it.ownership.clone()).unwrap_or_default();
-            for partition in partitions.into_iter().filter(|it| group.state.owner(it).is_none()) {
-                ownership.assigned.insert(partition, classic.generation);
-                ownership.target.insert(partition);
-            }
+            let free: Vec<_> = partitions.into_iter().filter(|it| group.state.owner(it).is_none()).collect();
+            ownership.assigned =
+                free.iter().map(|it| (*it, classic.generation)).chain(ownership.assigned.iter()).collect();
+            ownership.target.extend(free);
             group.set_ownership(id, ownership);
         }
         group.must_check_topics = true;

@@ -131,7 +131,7 @@ impl EpochGroup {
         let mut member = self.remove(&change.member_id).map(Arc::unwrap_or_clone).unwrap_or_default();
         if let Some(profile) = &change.profile {
             changes.put(member_key(MEMBER_PROFILE, id, &change.member_id), profile.encode_to_vec());
-            member.profile = Arc::new(profile.clone());
+            member.profile = self.shared_profile(profile);
         }
         if let Some(partitions) = &change.partitions {
             changes.put(member_key(MEMBER_PARTITIONS, id, &change.member_id), partitions.encode_to_vec());

@@ -107,6 +107,12 @@ impl EpochGroup {
         self.members.insert(id, member);
     }
 
+    /// A copy of `profile`. Members in one process mostly have the same one, and then share it.
+    pub fn shared_profile(&self, profile: &MemberProfile) -> Arc<MemberProfile> {
+        let known = self.members.values().next().map(|it| &it.profile).filter(|it| ***it == *profile);
+        known.cloned().unwrap_or_else(|| Arc::new(profile.clone()))
+    }
+
     /// If the member is the same in both groups, drops this group's copy and uses the other one.
     pub fn reuse_member(&mut self, other: &Self, id: &str) {
         if let Some((id, member)) = other.members.get_key_value(id)

@@ -3,15 +3,11 @@
 //! A member first gives up what it must, in its old epoch. Then it moves to the assignment epoch and takes each
 //! partition of its target as soon as no member owns it.
 
-use std::collections::BTreeMap;
-
 use milena_bugs::{Bug, is_on};
 
+use crate::epochs::owned::Owned;
 use crate::stored;
 use crate::topic::{PartitionSet, TopicId, by_topic};
-
-/// Partitions, each with the member epoch in which it was assigned.
-type Owned = BTreeMap<(TopicId, i32), i32>;
 
 /// See `MemberPartitions` in `proto/group.proto`.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -36,7 +32,7 @@ impl Ownership {
     }
 
     pub fn owned_since(&self, partition: &(TopicId, i32)) -> Option<i32> {
-        self.assigned.get(partition).or_else(|| self.revoking.get(partition)).copied()
+        self.assigned.get(partition).or_else(|| self.revoking.get(partition))
     }
 
     pub fn is_at_target(&self) -> bool {
@@ -63,19 +59,17 @@ impl Ownership {
         if self.is_at_target() || may_hold(&self.revoking) {
             return None;
         }
-        let (mut assigned, revoking): (Owned, Owned) =
-            self.assigned.clone().into_iter().partition(|(it, _)| self.target.contains(it));
+        let assigned = self.assigned.filtered(|it| self.target.contains(it));
+        let revoking = self.assigned.filtered(|it| !self.target.contains(it));
         let target = self.target.clone();
         if may_hold(&revoking) {
             return Some(Self { assigned, revoking, target, ..Self::at(self.epoch) });
         }
         // A partition that it has just given up may be part of a newer target again.
-        for partition in target
-            .iter()
-            .filter(|it| is_free(it) || self.revoking.contains_key(it) || is_on(Bug::AssignOwnedPartition))
-        {
-            assigned.entry(*partition).or_insert(assignment_epoch);
-        }
+        let may_take =
+            |it: &&_| is_free(it) || self.revoking.get(it).is_some() || is_on(Bug::AssignOwnedPartition);
+        let taken = target.iter().filter(may_take).map(|it| (*it, assignment_epoch));
+        let assigned: Owned = assigned.iter().chain(taken).collect();
         let has_changed = assigned != self.assigned || !self.revoking.is_empty();
         has_changed.then(|| Self { assigned, target, ..Self::at(assignment_epoch) })
     }
@@ -89,14 +83,14 @@ impl Ownership {
     /// A static member has left for a while. It reads nothing, so it keeps only what its target has.
     pub fn paused(mut self) -> Self {
         self.is_paused = true;
-        self.revoking.clear();
-        self.assigned.retain(|it, _| self.target.contains(it));
+        self.revoking = Owned::default();
+        self.assigned = self.assigned.filtered(|it| self.target.contains(it));
         self
     }
 
     pub fn to_stored(&self) -> stored::MemberPartitions {
         let owned = |owned: &Owned| {
-            let topics = by_topic(owned.iter().map(|((topic, index), epoch)| (*topic, (*index, *epoch))));
+            let topics = by_topic(owned.iter().map(|((topic, index), epoch)| (topic, (index, epoch))));
             let topics = topics.into_iter().map(|(topic, pairs)| {
                 let (partitions, epochs) = pairs.into_iter().unzip();
                 stored::PartitionsOfTopic { topic_id: topic.to_stored(), partitions, epochs }

@@ -62,6 +62,10 @@ pub trait Volume: Send + Sync {
 pub trait File: Debug + Send + Sync {
     /// Appends to `into` what lies at `position`, at most its spare capacity; 0 at the end of the file.
     fn read_at(&self, into: &mut Vec<u8>, position: u64) -> io::Result<usize>;
+    /// Whether the byte at `position` can be read without waiting for the disk. True where that cannot be known.
+    fn is_cached(&self, _position: u64) -> bool {
+        true
+    }
     /// Writes the pieces consecutively at `position`; may write less than all.
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
     /// Cuts the file to `len` bytes, or extends it with zeros.

@@ -1,9 +1,10 @@
-//! What differs between operating systems: how a whole data directory is synced, and how space is reserved.
+//! What differs between operating systems: how a whole data directory is synced, how space is reserved, and what
+//! is known about the page cache.
 
 #[cfg(target_os = "linux")]
-pub(super) use linux::{reserve, sync_part, sync_volume};
+pub(super) use linux::{is_cached, reserve, sync_part, sync_volume};
 #[cfg(not(target_os = "linux"))]
-pub(super) use other::{reserve, sync_part, sync_volume};
+pub(super) use other::{is_cached, reserve, sync_part, sync_volume};
 
 #[cfg(target_os = "linux")]
 mod linux {
@@ -11,7 +12,7 @@ mod linux {
     use std::io;
 
     use rustix::fs::{FallocateFlags, fallocate, syncfs};
-    use rustix::io::Errno;
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
     use rustix::system::uname;
 
     /// Makes everything in the directory `root` durable. `sync_tree` calls [`sync_part`] for all that is in it.
@@ -33,6 +34,12 @@ mod linux {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             reserved => Ok(reserved?),
         }
+    }
+
+    /// Whether a byte is in the page cache. Other errors are left to the read that follows.
+    pub fn is_cached(file: &File, position: u64) -> bool {
+        let read = preadv2(file, &mut [io::IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
+        read != Err(Errno::AGAIN)
     }
 
     /// Whether `syncfs` reports writes that were lost, as it does from Linux 5.8 on.
@@ -77,6 +84,11 @@ mod other {
 
     pub fn sync_part(file: File) -> io::Result<()> {
         Ok(rustix::fs::fsync(file)?)
+    }
+
+    /// There is no cheap way to know.
+    pub fn is_cached(_: &File, _position: u64) -> bool {
+        true
     }
 
     /// Reserves nothing: the portable call would lengthen the file, and a segment's length is the end of its batches.

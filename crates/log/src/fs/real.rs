@@ -145,6 +145,10 @@ impl File for std::fs::File {
         Ok(rustix::io::pread(self, spare_capacity(into), position)?)
     }
 
+    fn is_cached(&self, position: u64) -> bool {
+        platform::is_cached(self, position)
+    }
+
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         Ok(rustix::io::pwritev(self, pieces, position)?)
     }

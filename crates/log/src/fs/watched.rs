@@ -106,6 +106,10 @@ impl File for WatchedFile {
         self.file.read_at(into, position).inspect_err(|error| self.health.failed(error))
     }
 
+    fn is_cached(&self, position: u64) -> bool {
+        self.file.is_cached(position)
+    }
+
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         self.health.during(Kind::Change, || self.file.write_at(pieces, position))
     }

@@ -49,6 +49,7 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     quotas::render(&mut page, services);
     connections::render(&mut page, &services.meters);
     partitions::render(&mut page, services, &image);
+    fetch_sessions(&mut page, services);
     transactions(&mut page, services);
     groups::render(&mut page, monitor);
     shares::render(&mut page, &services.shares);
@@ -70,6 +71,19 @@ fn broker(page: &mut Page, services: &Services, image: &Image) {
         page.family("kafka_broker_info", Kind::Gauge, "Always 1; id and address are in the labels.")
             .sample(&[("id", &me.id), ("address", &format_args!("{}:{}", endpoint.host, endpoint.port))], 1);
     }
+}
+
+/// Incremental fetch sessions (Kafka's FetchSessionCache).
+fn fetch_sessions(page: &mut Page, services: &Services) {
+    let name = |metric: &str| format!("kafka_server_fetchsessioncache_{metric}");
+    let (usage, evictions) = services.fetch_sessions.counts();
+    page.gauge(&name("numincrementalfetchsessions"), "Fetch sessions of consumers.", usage.sessions);
+    page.gauge(&name("numincrementalfetchpartitionscached"), "Partitions in them.", usage.partitions);
+    page.counter(
+        &name("incrementalfetchsessionevictions_total"),
+        "Sessions that gave way to others.",
+        evictions,
+    );
 }
 
 /// Transactions, reported by their coordinator.

@@ -34,6 +34,111 @@ pub struct Beat {
     /// It refuses producers as its disk is full.
     #[prost(bool, tag = "11")]
     pub disk_full: bool,
+    /// There only if the speaker is the controller of more than three nodes.
+    #[prost(message, optional, tag = "12")]
+    pub relay: ::core::option::Option<Relay>,
+    /// How much of the controller's table the speaker has. Releases up to 0.5.0 leave it out: they relay nothing, and while
+    /// one of them votes, every node keeps a stream to every other one. So these two fields need no level.
+    #[prost(message, optional, tag = "13")]
+    pub relay_position: ::core::option::Option<RelayPosition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayPosition {
+    /// The term of the controller whose table it is.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// Of the latest change.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+/// The entries of the controller's table that have changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Relay {
+    /// The version after which they changed; 0 if this is the whole table.
+    #[prost(uint64, tag = "1")]
+    pub since: u64,
+    #[prost(message, optional, tag = "2")]
+    pub position: ::core::option::Option<RelayPosition>,
+    #[prost(message, repeated, tag = "3")]
+    pub nodes: ::prost::alloc::vec::Vec<Observed>,
+}
+/// What the controller knows of a node. The fields 2 to 7 are those of its newest beat.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Observed {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub incarnation: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "3")]
+    pub broker_epoch: i64,
+    #[prost(uint64, tag = "4")]
+    pub applied: u64,
+    #[prost(enumeration = "Wants", tag = "5")]
+    pub wants: i32,
+    #[prost(uint32, tag = "6")]
+    pub disk_still_ms: u32,
+    #[prost(bool, tag = "7")]
+    pub disk_full: bool,
+    #[prost(enumeration = "observed::Verdict", tag = "8")]
+    pub verdict: i32,
+    /// With the verdict WITNESSES: how many.
+    #[prost(uint32, tag = "9")]
+    pub witnesses: u32,
+    /// There was a sign of its death, and no beat since.
+    #[prost(bool, tag = "10")]
+    pub doubted: bool,
+}
+/// Nested message and enum types in `Observed`.
+pub mod observed {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Verdict {
+        Unknown = 0,
+        Alive = 1,
+        /// The others mean dead, and say why.
+        Refused = 2,
+        Witnesses = 3,
+        Closed = 4,
+        Silence = 5,
+    }
+    impl Verdict {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "UNKNOWN",
+                Self::Alive => "ALIVE",
+                Self::Refused => "REFUSED",
+                Self::Witnesses => "WITNESSES",
+                Self::Closed => "CLOSED",
+                Self::Silence => "SILENCE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNKNOWN" => Some(Self::Unknown),
+                "ALIVE" => Some(Self::Alive),
+                "REFUSED" => Some(Self::Refused),
+                "WITNESSES" => Some(Self::Witnesses),
+                "CLOSED" => Some(Self::Closed),
+                "SILENCE" => Some(Self::Silence),
+                _ => None,
+            }
+        }
+    }
 }
 /// The newest beat that the speaker has from the listener.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

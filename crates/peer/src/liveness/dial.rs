@@ -1,6 +1,6 @@
 //! The heartbeat stream to one peer: opened by this node, read all the time, and opened again as soon as it ends.
 
-use super::detector::{Evidence, Path};
+use super::clock::Beats;
 use super::reach::{Reached, reach};
 use super::shared::SharedState;
 use super::socket::{End, Socket};
@@ -10,6 +10,7 @@ use crate::identity::Identity;
 use crate::peer_stream::PeerStream;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
+use milena_liveness::{Evidence, Pace, Paces, Path};
 use milena_quorum::NodeId;
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 use tonic::Status;
 use tonic::codegen::{Service, http::Uri};
 use tonic::transport::{Channel, Endpoint};
@@ -36,7 +37,13 @@ const PAUSES_MS: [u64; 6] = [0, 1, 5, 20, 50, 100];
 const WAITING: usize = 4;
 
 /// Maintains a stream to `node` until the task is dropped.
-pub(super) async fn attend(shared: Arc<SharedState>, identity: Identity, addresses: Addresses, node: NodeId) {
+pub(super) async fn attend(
+    shared: Arc<SharedState>,
+    identity: Identity,
+    addresses: Addresses,
+    node: NodeId,
+    times: Beats,
+) {
     let mut attempt = 0;
     let mut known: Option<(String, Vec<SocketAddr>)> = None;
     loop {
@@ -64,13 +71,13 @@ pub(super) async fn attend(shared: Arc<SharedState>, identity: Identity, address
                         continue;
                     }
                 };
-                if let Some(has_lived) = converse(&shared, &identity, node, stream).await
+                if let Some(has_lived) = converse(&shared, &identity, node, stream, times).await
                     && has_lived
                 {
                     attempt = 0;
                 }
             }
-            Reached::Refused => shared.saw(node, Evidence::Refused),
+            Reached::Refused => shared.change(|monitor, now| monitor.saw(node, Evidence::Refused, now)),
             Reached::Unclear => {}
         }
     }
@@ -89,11 +96,12 @@ async fn converse(
     identity: &Identity,
     node: NodeId,
     stream: PeerStream,
+    times: Beats,
 ) -> Option<bool> {
     let socket = Socket::new(stream, TIMEOUT).ok()?;
     let mut ended = socket.ended();
     let mut has_lived = false;
-    let talk = talk(shared, identity, node, socket, &mut has_lived);
+    let talk = talk(shared, identity, node, socket, times, &mut has_lived);
     let result = tokio::select! {
         biased;
         _ = ended.wait_for(Option::is_some) => Ok(()),
@@ -103,7 +111,7 @@ async fn converse(
     // The stream may end a moment before the socket is read to its end.
     let _ = timeout(Duration::from_millis(10), ended.wait_for(Option::is_some)).await;
     if *ended.borrow() == Some(End::ByPeer) {
-        shared.saw(node, Evidence::Closed);
+        shared.change(|monitor, now| monitor.saw(node, Evidence::Closed, now));
     }
     Some(has_lived)
 }
@@ -113,37 +121,44 @@ async fn talk(
     identity: &Identity,
     node: NodeId,
     socket: Socket,
+    times: Beats,
     has_lived: &mut bool,
 ) -> Result<(), Status> {
     let channel = channel(socket).await.map_err(|error| Status::from_error(Box::new(error)))?;
     let (beats, mut queue) = mpsc::channel(WAITING);
     let outgoing = stream::poll_fn(move |context| queue.poll_recv(context));
     let mut news = shared.news.subscribe();
-    let mut times = interval(shared.expect.beat);
-    times.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut paces = shared.paces.subscribe();
+    let interval_in = |paces: &Paces| paces.get(&node).unwrap_or(&Pace::Slow).interval(&shared.expect);
+    let mut interval = interval_in(&paces.borrow_and_update());
     // If the queue is full, the heartbeats in it are sent first.
     let _ = beats.try_send(shared.compose(node));
     let mut client = LivenessClient::new(channel);
     let call = timeout(OPEN, client.beat(identity.call(node, outgoing))).await;
     let mut answers = call.map_err(|_| Status::deadline_exceeded("not answered"))??.into_inner();
     let mut outdated = pin!(identity.security().outdated());
+    let mut due = pin!(sleep_until(times.next(interval)));
     loop {
         tokio::select! {
             () = &mut outdated => return Ok(()),
-            answer = answers.message() => match answer? {
-                Some(beat) => {
-                    *has_lived = true;
-                    shared.received(node, Path::Dialled, beat);
+            answer = answers.message() => {
+                let Some(beat) = answer? else { return Ok(()) };
+                *has_lived = true;
+                shared.received(node, Path::Dialled, beat);
+                continue;
+            }
+            () = &mut due => {}
+            // The senders live as long as this task.
+            Ok(()) = news.changed() => {}
+            Ok(()) = paces.changed() => {
+                let before = std::mem::replace(&mut interval, interval_in(&paces.borrow_and_update()));
+                if interval >= before {
+                    continue;
                 }
-                None => return Ok(()),
-            },
-            _ = times.tick() => drop(beats.try_send(shared.compose(node))),
-            // The sender lives as long as this task.
-            Ok(()) = news.changed() => {
-                drop(beats.try_send(shared.compose(node)));
-                times.reset();
             }
         }
+        let _ = beats.try_send(shared.compose(node));
+        due.as_mut().reset(times.next(interval));
     }
 }
 

@@ -1,82 +1,117 @@
-//! Converts between the messages of `proto/liveness.proto` and the types of this module.
+//! Converts heartbeats to and from the messages of `proto/liveness.proto`.
 
-use super::detector::{Evidence, Incarnation};
-use crate::generated::liveness as proto;
-use milena_quorum::{GroupHandle, GroupId, NodeId};
+use crate::generated::liveness::{self as proto, observed};
+use milena_liveness::{
+    Cause, DeathReport, Echo, Evidence, Grant, Heartbeat, HeartbeatBody, Incarnation, LogEnd, Observed,
+    Relay, RelayPosition, Verdict, Wants,
+};
+use milena_quorum::{GroupId, NodeId};
 use std::time::Duration;
-
-/// What a broker requests from the controller.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Wants {
-    /// To be fenced: it is not ready.
-    #[default]
-    Fenced,
-    /// To be unfenced.
-    Unfenced,
-    /// To be relieved of its partitions, because it is shutting down.
-    Shutdown,
-}
-
-/// End of a node's log of a Raft group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogEnd {
-    /// The group.
-    pub group: GroupId,
-    /// Term of the last entry.
-    pub term: u64,
-    /// Its index.
-    pub index: u64,
-}
-
-/// State of this node's Raft groups.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RaftStatus {
-    /// If this node is the controller: its term, and how long ago a quorum is known to have followed it.
-    pub controller: Option<(u64, Duration)>,
-    /// Ends of its logs.
-    pub ends: Vec<LogEnd>,
-}
-
-impl RaftStatus {
-    /// The state of `groups`; the leader of [`GroupId::CLUSTER`] is the controller.
-    pub fn of(groups: &[GroupHandle]) -> RaftStatus {
-        let mut raft_status = RaftStatus::default();
-        for group in groups {
-            let brief = group.brief_status();
-            if let Some((term, index)) = brief.last_log {
-                raft_status.ends.push(LogEnd { group: group.id(), term, index });
-            }
-            if group.id() == GroupId::CLUSTER && brief.leader.is_self {
-                raft_status.controller = brief.quorum_acked_ago.map(|ago| (brief.leader.term, ago));
-            }
-        }
-        raft_status
-    }
-}
-
-/// A peer's death as reported by another broker.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeathReport {
-    /// The process that is probably dead, if it was ever heard from.
-    pub incarnation: Option<Incarnation>,
-    /// The sign that the broker has seen; `None` if the peer was silent, or if others reported it.
-    pub sign: Option<Evidence>,
-    /// Ends of the broker's Raft logs at that time.
-    pub ends: Vec<LogEnd>,
-}
 
 /// Most groups and deaths in a heartbeat.
 const MOST: usize = 64;
 
-pub(super) fn incarnation_from(bytes: &[u8]) -> Option<Incarnation> {
+/// `None` if the message names no process.
+pub(super) fn decode(beat: proto::Beat) -> Option<Heartbeat> {
+    let echo = |echo: proto::Echo| {
+        let incarnation = incarnation_from(&echo.incarnation)?;
+        Some(Echo { incarnation, sent: duration(echo.sent_us), held: duration(echo.held_us) })
+    };
+    let position = |it: proto::RelayPosition| RelayPosition { term: it.term, version: it.version };
+    let relay = |it: proto::Relay| {
+        let nodes = it.nodes.iter().map(observed_from).collect();
+        Some(Relay { since: it.since, position: position(it.position?), nodes })
+    };
+    let proto::Beat { broker_epoch, applied, wants, disk_still_ms, disk_full, .. } = beat;
+    Some(Heartbeat {
+        incarnation: incarnation_from(&beat.incarnation)?,
+        body: HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full },
+        sent: duration(beat.sent_us),
+        echo: beat.echo.and_then(echo),
+        grant: beat.grant.map(|it| Grant { term: it.term, remaining: duration(it.remaining_us) }),
+        ends: ends_from(beat.ends),
+        deaths: death_reports_from(beat.sightings).collect(),
+        relay: beat.relay.and_then(relay),
+        relay_position: beat.relay_position.map(position),
+    })
+}
+
+pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
+    let position = |it: RelayPosition| proto::RelayPosition { term: it.term, version: it.version };
+    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full } = beat.body;
+    let deaths = beat.deaths.iter().take(MOST);
+    proto::Beat {
+        incarnation: incarnation_to(Some(beat.incarnation)),
+        broker_epoch,
+        applied,
+        wants: wants_to(wants),
+        disk_still_ms,
+        disk_full,
+        sent_us: micros(beat.sent),
+        echo: beat.echo.map(|it| proto::Echo {
+            incarnation: incarnation_to(Some(it.incarnation)),
+            sent_us: micros(it.sent),
+            held_us: micros(it.held),
+        }),
+        grant: beat.grant.map(|it| proto::Grant { term: it.term, remaining_us: micros(it.remaining) }),
+        ends: ends_to(&beat.ends),
+        sightings: deaths.map(|(node, age, report)| death_report_to(*node, *age, report)).collect(),
+        relay: beat.relay.as_ref().map(|it| proto::Relay {
+            since: it.since,
+            position: Some(position(it.position)),
+            nodes: it.nodes.iter().map(observed_to).collect(),
+        }),
+        relay_position: beat.relay_position.map(position),
+    }
+}
+
+fn observed_from(it: &proto::Observed) -> (NodeId, Observed) {
+    let verdict = match it.verdict() {
+        observed::Verdict::Unknown => Verdict::Unknown,
+        observed::Verdict::Alive => Verdict::Alive,
+        observed::Verdict::Refused => Verdict::Dead(Cause::Refused),
+        observed::Verdict::Witnesses => Verdict::Dead(Cause::Witnesses(it.witnesses as usize)),
+        observed::Verdict::Closed => Verdict::Dead(Cause::Closed),
+        observed::Verdict::Silence => Verdict::Dead(Cause::Silence),
+    };
+    let proto::Observed { broker_epoch, applied, wants, disk_still_ms, disk_full, doubted, .. } = *it;
+    let body = HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full };
+    (NodeId(it.node), Observed { incarnation: incarnation_from(&it.incarnation), body, verdict, doubted })
+}
+
+fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
+    let (verdict, witnesses) = match it.verdict {
+        Verdict::Unknown => (observed::Verdict::Unknown, 0),
+        Verdict::Alive => (observed::Verdict::Alive, 0),
+        Verdict::Dead(Cause::Refused) => (observed::Verdict::Refused, 0),
+        Verdict::Dead(Cause::Witnesses(count)) => (observed::Verdict::Witnesses, count as u32),
+        Verdict::Dead(Cause::Closed) => (observed::Verdict::Closed, 0),
+        Verdict::Dead(Cause::Silence) => (observed::Verdict::Silence, 0),
+    };
+    let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full } = it.body;
+    proto::Observed {
+        node: node.0,
+        incarnation: incarnation_to(it.incarnation),
+        broker_epoch,
+        applied,
+        wants: wants_to(wants),
+        disk_still_ms,
+        disk_full,
+        verdict: verdict.into(),
+        witnesses,
+        doubted: it.doubted,
+    }
+}
+
+fn incarnation_from(bytes: &[u8]) -> Option<Incarnation> {
     bytes.try_into().ok().map(Incarnation)
 }
 
-pub(super) fn incarnation_to<B: From<Vec<u8>>>(incarnation: Option<Incarnation>) -> B {
+fn incarnation_to<B: From<Vec<u8>>>(incarnation: Option<Incarnation>) -> B {
     incarnation.map(|incarnation| incarnation.0.to_vec()).unwrap_or_default().into()
 }
 
-pub(super) fn wants_from(code: i32) -> Wants {
+fn wants_from(code: i32) -> Wants {
     match proto::Wants::try_from(code) {
         Ok(proto::Wants::Unfenced) => Wants::Unfenced,
         Ok(proto::Wants::Shutdown) => Wants::Shutdown,
@@ -84,7 +119,7 @@ pub(super) fn wants_from(code: i32) -> Wants {
     }
 }
 
-pub(super) fn wants_to(wants: Wants) -> i32 {
+fn wants_to(wants: Wants) -> i32 {
     let wants = match wants {
         Wants::Fenced => proto::Wants::Fenced,
         Wants::Unfenced => proto::Wants::Unfenced,
@@ -93,7 +128,7 @@ pub(super) fn wants_to(wants: Wants) -> i32 {
     wants.into()
 }
 
-pub(super) fn ends_from(ends: Vec<proto::End>) -> Vec<LogEnd> {
+fn ends_from(ends: Vec<proto::End>) -> Vec<LogEnd> {
     let known = |end: proto::End| {
         let group = GroupId(u8::try_from(end.group).ok()?);
         Some(LogEnd { group, term: end.term, index: end.index })
@@ -101,13 +136,13 @@ pub(super) fn ends_from(ends: Vec<proto::End>) -> Vec<LogEnd> {
     ends.into_iter().take(MOST).filter_map(known).collect()
 }
 
-pub(super) fn ends_to(ends: &[LogEnd]) -> Vec<proto::End> {
+fn ends_to(ends: &[LogEnd]) -> Vec<proto::End> {
     let end = |end: &LogEnd| proto::End { group: end.group.0.into(), term: end.term, index: end.index };
     ends.iter().map(end).collect()
 }
 
 /// The deaths reported in a heartbeat: node, how long ago, and details.
-pub(super) fn death_reports_from(
+fn death_reports_from(
     sightings: Vec<proto::Sighting>,
 ) -> impl Iterator<Item = (NodeId, Duration, DeathReport)> {
     sightings.into_iter().take(MOST).map(|it| {
@@ -118,11 +153,11 @@ pub(super) fn death_reports_from(
         };
         let incarnation = incarnation_from(&it.incarnation);
         let report = DeathReport { incarnation, sign, ends: ends_from(it.ends) };
-        (NodeId(it.node), Duration::from_micros(it.age_us), report)
+        (NodeId(it.node), duration(it.age_us), report)
     })
 }
 
-pub(super) fn death_report_to(node: NodeId, age: Duration, report: &DeathReport) -> proto::Sighting {
+fn death_report_to(node: NodeId, age: Duration, report: &DeathReport) -> proto::Sighting {
     let kind = match report.sign {
         None => proto::sighting::Kind::None,
         Some(Evidence::Closed) => proto::sighting::Kind::Closed,
@@ -137,6 +172,49 @@ pub(super) fn death_report_to(node: NodeId, age: Duration, report: &DeathReport)
     }
 }
 
-pub(super) fn micros(time: Duration) -> u64 {
+fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+fn duration(micros: u64) -> Duration {
+    Duration::from_micros(micros)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decoding_returns_what_was_encoded() {
+        let body = HeartbeatBody {
+            broker_epoch: 1,
+            applied: 2,
+            wants: Wants::Shutdown,
+            disk_still_ms: 3,
+            disk_full: true,
+        };
+        let causes = [Cause::Refused, Cause::Witnesses(2), Cause::Closed, Cause::Silence];
+        let verdicts = causes.map(Verdict::Dead).into_iter().chain([Verdict::Alive, Verdict::Unknown]);
+        let (incarnation, ends) =
+            (Incarnation([4; 16]), vec![LogEnd { group: GroupId::SHARE, term: 5, index: 6 }]);
+        let observed =
+            |verdict| (NodeId(7), Observed { incarnation: Some(incarnation), body, verdict, doubted: true });
+        let report = DeathReport { incarnation: None, sign: Some(Evidence::Closed), ends: ends.clone() };
+        let position = RelayPosition { term: 8, version: 9 };
+        let whole = Heartbeat {
+            incarnation,
+            body,
+            sent: duration(10),
+            echo: Some(Echo { incarnation: Incarnation([11; 16]), sent: duration(12), held: duration(13) }),
+            grant: Some(Grant { term: 14, remaining: duration(15) }),
+            ends,
+            deaths: vec![(NodeId(16), duration(17), report)],
+            relay: Some(Relay { since: 18, position, nodes: verdicts.map(observed).collect() }),
+            relay_position: Some(RelayPosition::default()),
+        };
+        let of_earlier_release = Heartbeat { relay: None, relay_position: None, ..whole.clone() };
+        for beat in [whole, of_earlier_release] {
+            assert_eq!(decode(encode(&beat)), Some(beat));
+        }
+    }
 }

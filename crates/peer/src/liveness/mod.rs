@@ -1,18 +1,15 @@
-//! Failure detection: each pair of brokers has a stream with only heartbeats.
+//! Failure detection: streams that carry only heartbeats.
 //!
-//! [`Detector`] decides which peers are alive, [`Lease`] limits how long a broker may act as a leader, and [`Liveness`]
-//! runs both. It uses its own thread, so that neither clients nor Raft can delay a heartbeat, and reads all the time,
-//! so that the end of a process shows at once as the end of its connection.
+//! Crate `liveness` decides which streams there are and which peers are alive, [`Lease`] limits how long a broker may
+//! act as a leader, and [`Liveness`] runs both. It uses its own thread, so that neither clients nor Raft can delay a
+//! heartbeat, and reads all the time, so that the end of a process shows at once as the end of its connection.
 
 mod clock;
-mod detector;
-#[cfg(test)]
-mod detector_tests;
 mod dial;
-mod gaps;
 mod lease;
 mod message;
 mod probe;
+mod raft_status;
 mod reach;
 mod service;
 mod shared;
@@ -23,13 +20,17 @@ mod socket;
 pub use self::{DeathReport as Sighting, Evidence as Sign, HeartbeatBody as Saying, RaftStatus as Standing};
 pub use crate::generated::liveness::liveness_server::{Liveness as Service, LivenessServer};
 pub use clock::boottime;
-pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
 pub use lease::Lease;
-pub use message::{DeathReport, LogEnd, RaftStatus, Wants};
-pub use shared::{Ask, Health, HeartbeatBody, PeerHealth};
+pub use milena_liveness::{
+    Cause, DeathReport, Detector, Evidence, Expectations, Health, HeartbeatBody, Incarnation, LogEnd,
+    Members, Path, PeerHealth, Verdict, Wants,
+};
+pub use raft_status::RaftStatus;
+pub use shared::Ask;
 
 use crate::addresses::Addresses;
 use crate::identity::Identity;
+use clock::Beats;
 use milena_quorum::NodeId;
 use probe::Probes;
 use shared::SharedState;
@@ -39,7 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::sleep_until;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Niceness of urgent threads: half of the possible range.
@@ -85,25 +86,36 @@ impl Liveness {
         service::service(self.shared.clone(), self.identity.clone(), closing)
     }
 
-    /// Sets the peers to connect to and to monitor; this node is ignored.
-    pub fn watch(&self, peers: BTreeSet<NodeId>) {
-        self.shared.watch(peers);
+    /// Sets the members of the cluster, which decide to which peers this node connects.
+    pub fn set_members(&self, members: Members) {
+        self.shared.change(|monitor, now| monitor.set_members(members, now));
+    }
+
+    /// Connects to all of these peers and monitors them closely; this node is ignored.
+    pub fn watch(&self, mut peers: BTreeSet<NodeId>) {
+        peers.insert(self.identity.node());
+        self.set_members(Members::all_voting(peers));
     }
 
     /// Changes the state that this node reports, and sends it at once.
     pub fn update_heartbeat(&self, change: impl FnOnce(&mut HeartbeatBody)) {
-        self.shared.update_heartbeat(change);
+        self.shared.change(|monitor, _| {
+            let mut body = monitor.body();
+            change(&mut body);
+            monitor.set_body(body);
+        });
     }
 
     /// The state that this node reports.
     pub fn heartbeat_body(&self) -> HeartbeatBody {
-        self.shared.heartbeat_body()
+        self.shared.monitor().body()
     }
 
     /// Sets the processes that get a lease while this node is the controller: those of all brokers that are not fenced,
     /// including this one.
     pub fn grant_to(&self, leaseholders: BTreeMap<NodeId, Incarnation>) {
-        self.shared.grant_to(leaseholders);
+        self.shared.change(|monitor, _| monitor.grant_to(leaseholders));
+        self.shared.renew_own_lease();
     }
 
     /// State of the peers, with notifications of changes.
@@ -119,17 +131,22 @@ impl Liveness {
 
     /// How long a peer has not confirmed any heartbeat of this node, and its current session time-out.
     pub fn silence(&self, node: NodeId) -> (Duration, Duration) {
-        self.shared.silence(node)
+        self.shared.monitor().silence(node, boottime())
     }
 
     /// Ends of a peer's logs in its latest heartbeat.
     pub fn ends(&self, node: NodeId) -> Vec<LogEnd> {
-        self.shared.ends(node)
+        self.shared.monitor().ends(node)
     }
 
     /// This node's information about a death, while it is valid.
     pub fn death_report(&self, node: NodeId) -> Option<DeathReport> {
-        self.shared.death_report(node)
+        self.shared.monitor().death_report(node)
+    }
+
+    /// This node's own verdicts on the peers to which it sends frequent heartbeats.
+    pub fn own_verdicts(&self) -> Vec<Verdict> {
+        self.shared.monitor().own_verdicts().collect()
     }
 
     /// The leader lease of this broker.
@@ -165,21 +182,23 @@ pub fn urgent() {
 }
 
 async fn run(shared: Arc<SharedState>, identity: Identity, addresses: Addresses, stop: CancellationToken) {
-    let mut watched = shared.watched.subscribe();
-    watched.mark_changed();
+    let mut paces = shared.paces.subscribe();
+    paces.mark_changed();
     let mut dialling: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
-    // Twice per heartbeat interval, so that a session ends on time.
-    let mut ticks = interval(shared.expect.beat / 2);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let beats = Beats::new();
     loop {
+        let tick = beats.next(shared.monitor().tick_interval());
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => shared.tick(),
-            Ok(()) = watched.changed() => {
-                let peers = watched.borrow_and_update().clone();
-                dialling.retain(|node, task| peers.contains(node) || { task.abort(); false });
-                for node in peers {
-                    let attend = || dial::attend(shared.clone(), identity.clone(), addresses.clone(), node);
+            () = sleep_until(tick) => {
+                shared.change(|monitor, now| monitor.tick(now));
+                shared.renew_own_lease();
+            }
+            Ok(()) = paces.changed() => {
+                let peers = paces.borrow_and_update().clone();
+                dialling.retain(|node, task| peers.contains_key(node) || { task.abort(); false });
+                for node in peers.into_keys() {
+                    let attend = || dial::attend(shared.clone(), identity.clone(), addresses.clone(), node, beats);
                     dialling.entry(node).or_insert_with(|| tokio::spawn(attend()));
                 }
             }

@@ -1,10 +1,10 @@
 //! Checks a peer for a client that may have noticed its end before the heartbeat stream did.
 
-use super::detector::Evidence;
 use super::dial::resolve;
 use super::reach::{Reached, reach};
 use super::shared::SharedState;
 use crate::addresses::Addresses;
+use milena_liveness::Evidence;
 use milena_quorum::NodeId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -34,7 +34,7 @@ impl Probes {
         }
         let looking = async { reach(&resolve(&address).await, TIMEOUT).await };
         if let Ok(Reached::Refused) = timeout(TIMEOUT, looking).await {
-            shared.saw(node, Evidence::Refused);
+            shared.change(|monitor, now| monitor.saw(node, Evidence::Refused, now));
         }
         *last = Some(Instant::now());
     }

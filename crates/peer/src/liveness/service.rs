@@ -1,18 +1,19 @@
 //! The server side of heartbeat streams: every heartbeat is answered with one.
 
-use super::detector::Path;
 use super::shared::SharedState;
 use crate::generated::liveness::Beat;
 use crate::generated::liveness::liveness_server::{Liveness, LivenessServer};
 use crate::identity::Identity;
 use futures_util::future;
 use futures_util::stream::{BoxStream, StreamExt};
+use milena_liveness::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-/// Longest heartbeat in bytes: 64 groups, and 64 deaths with as many groups each.
-const LONGEST: usize = 256 << 10;
+/// Longest heartbeat in bytes: 64 groups, 64 deaths with as many groups each, and the controller's table of
+/// 10,000 nodes.
+const LONGEST: usize = 1 << 20;
 
 pub(super) fn service(
     shared: Arc<SharedState>,

@@ -11,7 +11,7 @@ const PARTITIONS: u8 = 1 << 3 | 2;
 /// Tag of `PartitionBatches.records`: field 15, length-delimited.
 const RECORDS: u8 = 15 << 3 | 2;
 /// gRPC's prefix of a message: compression flag and length.
-const PREFIX: usize = 5;
+pub(super) const PREFIX: usize = 5;
 /// Shorter records are copied, since a separate piece would cost more.
 const SHORT: usize = 8 << 10;
 

@@ -5,6 +5,7 @@
 //! heartbeats. The flow control of HTTP/2 limits the leader: it reads no more from disk than its follower accepts.
 
 mod client;
+mod decode;
 mod encode;
 mod server;
 mod strays;

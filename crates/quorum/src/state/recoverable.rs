@@ -143,10 +143,10 @@ fn index(applied: &Applied) -> Option<u64> {
 mod tests {
     use super::*;
     use crate::convert::log_id_to;
-    use crate::id::GroupId;
     use crate::sim_disk::{Fault, SimDisk};
     use crate::state::StateStore;
     use crate::types::log_id;
+    use milena_state::GroupId;
     use std::collections::BTreeMap;
     use std::path::Path;
 

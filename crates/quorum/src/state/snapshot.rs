@@ -7,11 +7,11 @@
 
 use crate::convert::{malformed, meta_from, meta_to};
 use crate::disk::{Disk, DiskFile};
-use crate::id::GroupId;
 use crate::message;
 use crate::types::SnapshotMeta;
 use crate::wal::crc32c;
 use bytes::{Buf, BufMut, Bytes};
+use milena_state::GroupId;
 use prost::Message;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -7,9 +7,9 @@
 
 use crate::disk::Disk;
 use crate::error::OpenError;
-use crate::id::GroupId;
 use crate::message::Applied;
 use bytes::Bytes;
+use milena_state::GroupId;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::fs::TryLockError;
@@ -28,6 +28,8 @@ const PAIR: u8 = b'p';
 const IDENTITY: &[u8] = b"log identity";
 /// Key of the page cache below which the database was written.
 const PAGE_CACHE: &[u8] = b"page cache";
+/// Fewer than the replaced nodes that one call of sled's garbage collector frees.
+const COPIES_FREED: usize = 8;
 /// How long a database that was just closed may stay locked: sled's threads end with a delay.
 const LONGEST_HELD: Duration = Duration::from_secs(10);
 
@@ -152,15 +154,19 @@ impl GroupTree {
         changes: impl Iterator<Item = (&'a Bytes, &'a Option<Bytes>)>,
         applied: &Applied,
     ) -> io::Result<()> {
-        let mut batch = sled::Batch::default();
+        let (mut batch, mut count) = (sled::Batch::default(), 0);
         for (key, value) in changes {
+            count += 1;
             match value {
                 Some(value) => batch.insert(stored_key(key), value.as_ref()),
                 None => batch.remove(stored_key(key)),
             }
         }
         batch.insert(APPLIED, applied.encode_to_vec());
-        self.write(|_, current| current.tree.apply_batch(batch).map_err(from_sled))
+        self.write(|_, current| current.tree.apply_batch(batch).map_err(from_sled))?;
+        // sled copies a node for each key of a batch, some KiB, and frees a few of the copies with each later operation.
+        (0..count / COPIES_FREED).for_each(|_| sled::crossbeam_pin().flush());
+        Ok(())
     }
 
     /// Replaces everything. After a crash, either the old or the new contents are there: the new tree is complete

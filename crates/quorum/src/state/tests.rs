@@ -2,11 +2,11 @@
 
 use super::snapshot::{IncomingSnapshot, LaterSnapshot, SnapshotFile};
 use crate::disk::Disk;
-use crate::id::GroupId;
 use crate::sim_disk::SimDisk;
 use crate::types::{SnapshotMeta, log_id};
 use crate::wal::crc32c;
 use bytes::Bytes;
+use milena_state::GroupId;
 use proptest::prelude::*;
 use std::io;
 use std::path::Path;

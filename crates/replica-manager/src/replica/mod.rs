@@ -172,6 +172,11 @@ impl Replica {
         self.touched.store(true, Ordering::Relaxed);
     }
 
+    /// The settings in force.
+    pub(crate) fn config(&self) -> Arc<TopicConfig> {
+        self.config.load_full()
+    }
+
     /// Whether the log has failed permanently. If the lock is taken, the answer is false until the next call: its
     /// holder may hang with the disk.
     pub(crate) fn has_failed(&self) -> bool {

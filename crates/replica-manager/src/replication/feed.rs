@@ -19,13 +19,12 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use super::messages::{decode_position, encode_response};
+use super::response_size::ResponseSize;
 use super::{IsrQueue, PartitionKey, ReplicationQuota, Side};
 use crate::partitions::Partitions;
 use crate::replica::Replica;
 use crate::waiters::{ReadyList, Subscription};
 
-/// Most bytes of one partition in one message, unless its first batch alone is larger.
-const PARTITION_BYTES: usize = 1 << 20;
 /// Message size from which on no more partitions are added.
 const MESSAGE_BYTES: usize = 4 << 20;
 /// Messages queued for the connection, in addition to the one being sent.
@@ -74,6 +73,7 @@ impl Leader for Feeder {
             notices_due: None,
             held: Vec::new(),
             held_until: None,
+            size: ResponseSize::default(),
         };
         self.runtime.spawn(stream.run(positions, outgoing));
         timed(batches, Arc::clone(&self.partitions))
@@ -125,6 +125,7 @@ struct FollowerStream {
     /// Slots of throttled replicas that wait for the quota, and until when.
     held: Vec<usize>,
     held_until: Option<Instant>,
+    size: ResponseSize,
 }
 
 /// One partition of a stream.
@@ -134,6 +135,8 @@ struct Slot {
     subscription: Arc<Subscription>,
     /// The follower's position, with the offsets last reported to it; none while a response is outstanding.
     asked: Option<Position>,
+    /// When the outstanding response was made, and the bytes of its batches.
+    answered: Option<(Instant, usize)>,
     /// Whether the slot is in `notices`.
     noticed: bool,
     /// Whether the slot waits for the quota.
@@ -148,6 +151,7 @@ impl FollowerStream {
     ) {
         debug!(follower = %self.follower, "follower connected");
         let (mut idle_since, mut work_since) = (Instant::now(), None);
+        let mut opened = Some(Instant::now());
         loop {
             let ready = Arc::clone(&self.ready);
             let has_work = self.has_work();
@@ -158,7 +162,13 @@ impl FollowerStream {
                 // Positions come first: they say what to send, and a follower must never wait for them to be read.
                 biased;
                 message = positions.next() => match message {
-                    Some(message) => self.take(message),
+                    Some(message) => {
+                        // The follower sends its first positions when it sees that the stream is open.
+                        if let Some(opened) = opened.take() {
+                            self.size.confirmed(0, opened.elapsed());
+                        }
+                        self.take(message);
+                    }
                     None => break,
                 },
                 () = ready.filled() => {}
@@ -168,7 +178,7 @@ impl FollowerStream {
                     let Ok(permit) = permit else { break };
                     let began = Instant::now();
                     let due = work_since.take().unwrap_or(began);
-                    let batches = self.collect();
+                    let batches = self.collect().await;
                     if !batches.partitions.is_empty() {
                         let now = Instant::now();
                         let (remote, request_queue, local) = (due - idle_since, began - due, now - began);
@@ -201,6 +211,11 @@ impl FollowerStream {
             return self.refused.push(encode_response(message, Response::unknown_topic(&position)));
         };
         let slot = self.slots[at].as_mut().expect("slots of known keys are filled");
+        if let Some((at, bytes)) = slot.answered.take() {
+            let delay = at.elapsed();
+            self.size.confirmed(bytes, delay);
+            self.isr.confirmed(&slot.replica, self.follower, delay);
+        }
         let follower = Follower { broker: self.follower.0, broker_epoch: self.broker_epoch };
         match slot.replica.take_position(&follower, &position) {
             Some(PositionResult::Accepted { isr_may_change }) => {
@@ -229,10 +244,17 @@ impl FollowerStream {
         }
         let replica = self.partitions.get(key.topic, key.index)?;
         let at = self.free.pop().unwrap_or(self.slots.len());
-        let subscription = Subscription::new(at, &self.ready);
+        let subscription = Subscription::of_follower(at, &self.ready);
         replica.waiters.subscribe(&subscription);
-        let slot =
-            Some(Slot { key: message, replica, subscription, asked: None, noticed: false, held: false });
+        let slot = Some(Slot {
+            key: message,
+            replica,
+            subscription,
+            asked: None,
+            answered: None,
+            noticed: false,
+            held: false,
+        });
         match self.slots.get_mut(at) {
             Some(free) => *free = slot,
             None => self.slots.push(slot),
@@ -256,14 +278,14 @@ impl FollowerStream {
     }
 
     /// Builds one message: refusals, batches of partitions in the order in which they became ready, and due notices.
-    fn collect(&mut self) -> Batches {
+    async fn collect(&mut self) -> Batches {
         let mut partitions = std::mem::take(&mut self.refused);
         let mut bytes = 0;
         let mut looked_at = 0;
         while looked_at < self.queue.len() && bytes < MESSAGE_BYTES {
             let at = self.queue[looked_at];
             looked_at += 1;
-            if let Some(answer) = self.look_at(at) {
+            if let Some(answer) = self.look_at(at).await {
                 bytes += answer.records.len();
                 partitions.push(answer);
             }
@@ -272,21 +294,21 @@ impl FollowerStream {
         if self.notices_due.is_some_and(|due| due <= Instant::now()) {
             self.notices_due = None;
             for at in std::mem::take(&mut self.notices) {
-                partitions.extend(self.notice(at));
+                partitions.extend(self.notice(at).await);
             }
         }
         Batches { partitions }
     }
 
     /// The response for a partition's follower, if it waits for one and there is something to send.
-    fn look_at(&mut self, at: usize) -> Option<PartitionBatches> {
+    async fn look_at(&mut self, at: usize) -> Option<PartitionBatches> {
         let slot = self.slots[at].as_mut()?;
         slot.subscription.rearm();
         let asked = slot.asked?;
         if slot.held {
             return None;
         }
-        let mut most = PARTITION_BYTES;
+        let mut most = self.size.bytes();
         let quota = match slot.replica.is_throttled(Side::Leader) {
             true => Some(&*self.quota),
             false => slot.replica.is_copied_to(self.follower).then_some(&self.partitions.copies.sent),
@@ -302,12 +324,13 @@ impl FollowerStream {
             }
             most = quota.piece(most);
         }
-        let response = slot.replica.read_local(FollowerRead::new(asked, most));
+        let response = slot.replica.read(FollowerRead::new(asked, most)).await;
         if let Some(quota) = quota {
             quota.spend(response.bytes(), Instant::now());
         }
         if response.ends_position() {
-            slot.asked = None;
+            (slot.asked, slot.answered) =
+                (None, (response.bytes() > 0).then(|| (Instant::now(), response.bytes())));
             return Some(encode_response(slot.key, response));
         }
         if response.has_newer_offsets(&asked) && !slot.noticed {
@@ -330,14 +353,14 @@ impl FollowerStream {
     }
 
     /// A newer high watermark or log start offset, unless the follower got it with batches in the meantime.
-    fn notice(&mut self, at: usize) -> Option<PartitionBatches> {
+    async fn notice(&mut self, at: usize) -> Option<PartitionBatches> {
         let slot = self.slots[at].as_mut()?;
         // A replica that waits for the quota gets the new offsets with its next batches.
         if !std::mem::take(&mut slot.noticed) || slot.held {
             return None;
         }
         let asked = slot.asked.as_mut()?;
-        let response = slot.replica.read_local(FollowerRead::new(*asked, PARTITION_BYTES));
+        let response = slot.replica.read(FollowerRead::new(*asked, self.size.bytes())).await;
         (asked.high_watermark, asked.log_start) = (response.high_watermark, response.log_start);
         if response.ends_position() {
             slot.asked = None;

@@ -13,8 +13,9 @@ use milena_cluster::{ChangeError, Controller};
 use milena_config::BrokerConfig;
 use milena_metadata::decide::isr::{self, NewIsr};
 use milena_metadata::{BrokerEpoch, BrokerId, PartitionEpoch, Refusal};
-use milena_partition::{IsrAnswer, IsrChange, IsrLimits};
+use milena_partition::{FollowerDelays, IsrAnswer, IsrChange, IsrLimits};
 use milena_roles::leadership;
+use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -40,6 +41,7 @@ pub struct IsrQueue {
     /// To check periodically.
     watched: Mutex<Vec<Arc<Replica>>>,
     filled: Notify,
+    delays: Mutex<FollowerDelays>,
 }
 
 impl IsrQueue {
@@ -60,6 +62,25 @@ impl IsrQueue {
                 self.filled.notify_one();
             }
         }
+    }
+
+    /// Reports how long `follower` took to confirm records of `replica`.
+    pub(crate) fn confirmed(&self, replica: &Replica, follower: BrokerId, delay: Duration) {
+        let (delay_ms, least_ms) = (delay.as_millis() as i64, IsrLimits::default().stall_max_ms);
+        // Followers outside the ISR may wait on purpose, for a quota or a flush.
+        if FollowerDelays::matters(delay_ms, least_ms) && !replica.may_hold_back(follower.0) {
+            self.delays.lock().unwrap().confirmed(delay_ms, least_ms, clock::monotonic_ms());
+        }
+    }
+
+    /// How long followers may send nothing. A session time-out configured by the operator applies here too.
+    fn limits(&self, config: &BrokerConfig) -> IsrLimits {
+        let least_ms = IsrLimits::default().stall_max_ms;
+        let stall_max_ms = match configured_session(config) {
+            Some(session) => session.as_millis() as i64,
+            None => self.delays.lock().unwrap().stall_max_ms(least_ms, clock::monotonic_ms()),
+        };
+        IsrLimits { lag_max_ms: config.replica_lag_time_max_ms(), stall_max_ms }
     }
 
     fn is_watching(&self) -> bool {
@@ -85,15 +106,6 @@ impl IsrQueue {
         }
         taken
     }
-}
-
-/// How long followers may send nothing. A session time-out configured by the operator applies here too.
-fn limits(config: &BrokerConfig) -> IsrLimits {
-    let mut limits = IsrLimits { lag_max_ms: config.replica_lag_time_max_ms(), ..IsrLimits::default() };
-    if let Some(session) = configured_session(config) {
-        limits.stall_max_ms = session.as_millis() as i64;
-    }
-    limits
 }
 
 /// Maintains the ISRs of led partitions.
@@ -138,7 +150,7 @@ impl IsrUpdater {
             };
             // This process was paused or waited for its disk, and has not read the followers' latest positions yet.
             was_late = tick && !was_late && next_look.elapsed() > LATE;
-            let limits = limits(&self.settings.broker());
+            let limits = self.queue.limits(&self.settings.broker());
             let mut asked = Vec::new();
             for replica in self.queue.take(tick && !was_late) {
                 if let Some(change) = replica.next_isr_change(&limits) {

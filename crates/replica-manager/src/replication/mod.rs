@@ -12,6 +12,7 @@ mod isr;
 mod keys;
 mod messages;
 mod quota;
+mod response_size;
 
 pub use feed::Feeder;
 pub use fetcher::FetcherContext;

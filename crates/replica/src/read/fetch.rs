@@ -4,7 +4,7 @@ use bytes::Bytes;
 use milena_log::{AbortedIndex, AbortedTransaction, Error, ReadPlan};
 use milena_records::{LeaderEpoch, Offset};
 
-use super::{FetchRefusal, Read, Step};
+use super::{FetchRefusal, Read, Source, Step};
 use crate::Replica;
 
 /// Start and limits of a fetch.
@@ -51,6 +51,7 @@ pub struct FetchRead {
     removals: u64,
     fetched: Fetched,
     stage: Stage,
+    source: Source,
 }
 
 #[derive(Debug)]
@@ -79,7 +80,16 @@ impl FetchRead {
     /// With `at_least_one` the first batch is returned even if it exceeds `max_bytes`.
     pub fn new(from: FetchFrom, read_committed: bool, at_least_one: bool) -> Self {
         let (at, fetched) = (Offset(from.offset), Fetched::default());
-        Self { from, read_committed, at_least_one, at, removals: 0, fetched, stage: Stage::Batches }
+        Self {
+            from,
+            read_committed,
+            at_least_one,
+            at,
+            removals: 0,
+            fetched,
+            stage: Stage::Batches,
+            source: Source::PageCache,
+        }
     }
 
     fn try_plan(&mut self, replica: &mut Replica) -> Result<FetchStep, FetchRefusal> {
@@ -90,7 +100,7 @@ impl FetchRead {
             }
             Stage::Aborted { end, next } if replica.log.removals() == self.removals => {
                 match next.map(|next| replica.log.aborted_index(next)).transpose()?.flatten() {
-                    Some(index) => Ok(Step::Read(FetchPlan::Aborted(index, end))),
+                    Some(index) => Ok(self.source.step(FetchPlan::Aborted(index, end))),
                     None => {
                         self.fetched.aborted.sort_by_key(|transaction| transaction.first_offset);
                         Ok(Step::Done(self.finish()))
@@ -128,12 +138,13 @@ impl FetchRead {
         }
         self.removals = replica.log.removals();
         let plan = replica.log.plan_read(self.at, from.max_bytes, upper, self.at_least_one)?;
-        Ok(Step::Read(FetchPlan::Batches(plan)))
+        Ok(self.source.step(FetchPlan::Batches(plan)))
     }
 
     /// Returns whether the result is complete.
     fn try_run(&mut self, plan: FetchPlan) -> Result<bool, Error> {
         match plan {
+            FetchPlan::Batches(plan) if !self.source.admits(&plan) => Ok(false),
             FetchPlan::Batches(plan) => {
                 let beyond = plan.beyond();
                 let slice = plan.run()?;

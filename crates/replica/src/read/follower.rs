@@ -5,7 +5,7 @@ use milena_log::{Error, ReadPlan};
 use milena_records::Offset;
 use tracing::error;
 
-use super::{Read, Step};
+use super::{Read, Source, Step};
 use crate::{Outcome, Position, Refusal, Replica, Response};
 
 /// A read that answers a position which [`Replica::take_position`] has accepted.
@@ -18,12 +18,20 @@ pub struct FollowerRead {
     /// The count of the log when the batches were planned.
     removals: u64,
     error: Option<Error>,
+    source: Source,
 }
 
 impl FollowerRead {
     /// Reads at most `max_bytes`, unless the first batch alone is larger.
     pub fn new(position: Position, max_bytes: usize) -> Self {
-        Self { position, max_bytes, at: position.fetch_offset, removals: 0, error: None }
+        Self {
+            position,
+            max_bytes,
+            at: position.fetch_offset,
+            removals: 0,
+            error: None,
+            source: Source::PageCache,
+        }
     }
 
     /// `None` if there are no batches.
@@ -56,13 +64,16 @@ impl Read for FollowerRead {
         let planned = self.plan_batches(replica);
         let response = |outcome| replica.response(&self.position, outcome);
         match planned {
-            Ok(Some(plan)) => Step::Read((plan, response(Outcome::Batches(Bytes::new())))),
+            Ok(Some(plan)) => self.source.step((plan, response(Outcome::Batches(Bytes::new())))),
             Ok(None) => Step::Done(response(Outcome::Batches(Bytes::new()))),
             Err(refusal) => Step::Done(response(Outcome::Refused(refusal))),
         }
     }
 
     fn run(&mut self, (plan, response): Self::Plan) -> Option<Response> {
+        if !self.source.admits(&plan) {
+            return None;
+        }
         let beyond = plan.beyond();
         let slice = plan.run().map_err(|error| self.error = Some(error)).ok()?;
         if let Some(next) = beyond.filter(|next| slice.is_gap_up_to(*next)) {

@@ -6,7 +6,7 @@ mod follower;
 mod offsets;
 mod record_time;
 
-use milena_log::{Error, ReadError};
+use milena_log::{Error, ReadError, ReadPlan};
 use milena_partition::EpochRefusal;
 use milena_wire::ErrorCode;
 use tracing::error;
@@ -60,10 +60,37 @@ pub trait Read {
 pub enum Step<T, P> {
     /// The result.
     Done(T),
-    /// A read of bounded size from a local file.
+    /// A read of bounded size from a local file, which is expected in the page cache.
     Read(P),
-    /// A search that decompresses records and may go through a whole segment. It needs a thread that may block.
+    /// A read from the disk, or a search that decompresses records and may go through a whole segment. It needs a thread
+    /// that may block.
     Scan(P),
+}
+
+/// Where the batches of a read are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    PageCache,
+    Disk,
+}
+
+impl Source {
+    fn step<T, P>(self, plan: P) -> Step<T, P> {
+        match self {
+            Self::PageCache => Step::Read(plan),
+            Self::Disk => Step::Scan(plan),
+        }
+    }
+
+    /// Whether the plan may run on this thread. If not, the read must be planned again: a wait for the disk would hold
+    /// up all other clients of the thread.
+    fn admits(&mut self, plan: &ReadPlan) -> bool {
+        let admits = *self == Self::Disk || plan.is_cached();
+        if !admits {
+            *self = Self::Disk;
+        }
+        admits
+    }
 }
 
 /// Why a client's read was refused.

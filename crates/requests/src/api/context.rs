@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
 
 use milena_cluster::{Cluster, Explained};
@@ -41,6 +42,8 @@ pub struct Session {
     pub(crate) counters: OnceLock<Arc<ClientCounters>>,
     /// Ends the share sessions that it has opened.
     pub(crate) shares: OnceLock<ShareConnection>,
+    /// From when on fetch sessions of other clients may be evicted for it, by the monotonic clock.
+    pub(crate) may_evict_at_ms: AtomicI64,
 }
 
 impl Session {
@@ -60,6 +63,7 @@ impl Session {
             quotas: Arc::clone(&services.quotas),
             counters: OnceLock::new(),
             shares: OnceLock::new(),
+            may_evict_at_ms: AtomicI64::new(i64::MIN),
         }
     }
 

@@ -1,4 +1,4 @@
-//! A request that waits for partitions: Fetch and ShareFetch for records, DeleteRecords for replicas.
+//! A request that waits for partitions: ShareFetch for records, DeleteRecords for replicas.
 
 use std::sync::Arc;
 

@@ -11,6 +11,7 @@ use milena_listeners::tokens::Tokens;
 use milena_metadata::BrokerEpoch;
 use milena_replica_manager::cleaner::CleanerMeters;
 use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::in_parallel::in_parallel;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::access::Access;
 use milena_server_common::client_traffic::ClientTraffic;
@@ -21,6 +22,7 @@ use milena_server_common::view::View;
 use milena_share_manager::Shares;
 use tracing::warn;
 
+pub use crate::api::records::fetch::sessions::{FetchSessions, Usage};
 use crate::quotas::ClientQuotas;
 
 /// The parts of a running broker.
@@ -33,6 +35,8 @@ pub struct Services {
     pub cluster: Arc<Cluster>,
     /// This broker's replicas.
     pub partitions: Arc<Partitions>,
+    /// What consumers fetch from them.
+    pub fetch_sessions: Arc<FetchSessions>,
     /// The group coordinator.
     pub coordination: Coordination,
     /// Delivers records to share groups.
@@ -64,18 +68,15 @@ impl Services {
     pub fn close(&self, epoch: BrokerEpoch) -> bool {
         // This comes first because the operations below may fail.
         self.data_dirs.suspect_if_failed();
-        let all = self.partitions.all();
-        let mut offsets = Vec::with_capacity(all.len());
-        let mut is_clean = true;
-        for replica in &all {
+        let closed = in_parallel(&self.partitions.all(), |replica| {
             let before = replica.checkpointed();
-            let closed = replica.close().unwrap_or_else(|error| {
+            let closed = replica.close().inspect_err(|error| {
                 warn!(topic = %replica.topic, partition = replica.index, %error, "log not closed");
-                is_clean = false;
-                before
             });
-            offsets.extend(closed.map(|offsets| (Arc::clone(replica), offsets)));
-        }
+            (closed.is_ok(), closed.unwrap_or(before).map(|offsets| (Arc::clone(replica), offsets)))
+        });
+        let is_clean = closed.iter().all(|(is_closed, _)| *is_closed);
+        let offsets: Vec<_> = closed.into_iter().filter_map(|(_, offsets)| offsets).collect();
         self.data_dirs.close(&offsets, is_clean, epoch.0)
     }
 }
@@ -102,6 +103,7 @@ parts! {
     Arc<View>: cluster.view;
     Arc<Settings>: cluster.settings;
     Arc<Partitions>: partitions;
+    Arc<FetchSessions>: fetch_sessions;
     Arc<DataDirs>: data_dirs;
     Coordination: coordination;
     Arc<Shares>: shares;

@@ -3,6 +3,7 @@
 mod bugs;
 mod groups;
 mod levels;
+mod liveness;
 mod openraft;
 mod seeds;
 mod transactions;

@@ -260,6 +260,8 @@ impl Appender<'_> {
     fn append_topic(&mut self, at: usize, topic: TopicProduceData) -> TopicProduceResponse {
         let may_write = may_write(self.caller, &topic);
         let TopicProduceData { name, topic_id, partition_data } = topic;
+        // The response may wait for replicas. A slice would keep the whole request in memory meanwhile.
+        let name = name.detached();
         let reference =
             if self.caller.version >= 13 { TopicRef::Id(topic_id) } else { TopicRef::Name(name.clone()) };
         let responses = partition_data.into_iter().enumerate().map(|(place, data)| match self.acks {

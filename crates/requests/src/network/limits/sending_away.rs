@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use milena_cluster::availability::{BrokerHealth, ConnectionAvailability};
 use milena_cluster::liveness::Liveness;
-use milena_peer::liveness::{Cause, Health, Verdict};
+use milena_peer::liveness::{Cause, Verdict};
 use milena_quorum::GroupHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,8 +35,9 @@ pub async fn send_away(
     let mut availability = ConnectionAvailability::default();
     loop {
         let disk_stalled = !stalled.borrow_and_update().is_zero();
-        let cut_off =
-            is_cut_off(&peers.borrow_and_update()) && cluster.status().voters.iter().ne([&cluster.node_id()]);
+        peers.mark_unchanged();
+        let cut_off = is_cut_off(&liveness.beats().own_verdicts())
+            && cluster.status().voters.iter().ne([&cluster.node_id()]);
         let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
         let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
         if connections > 0 {
@@ -62,16 +63,14 @@ pub async fn send_away(
 }
 
 /// Whether some peers are silent and none is alive. Peers that are known to be dead say nothing about the network.
-fn is_cut_off(peers: &Health) -> bool {
-    let is = |verdict| peers.values().any(|peer| peer.verdict == verdict);
+fn is_cut_off(verdicts: &[Verdict]) -> bool {
+    let is = |verdict| verdicts.contains(&verdict);
     is(Verdict::Dead(Cause::Silence)) && !is(Verdict::Alive)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_peer::liveness::PeerHealth;
-    use milena_quorum::NodeId;
 
     #[test]
     fn broker_is_cut_off_when_others_are_silent_and_none_is_heard() {
@@ -84,9 +83,7 @@ mod tests {
             (&[Verdict::Unknown, Verdict::Unknown], false),
             (&[], false),
         ] {
-            let peer = |verdict: &Verdict| PeerHealth { verdict: *verdict, ..PeerHealth::default() };
-            let peers = verdicts.iter().enumerate().map(|(id, it)| (NodeId(id as u64), peer(it)));
-            assert_eq!(is_cut_off(&Arc::new(peers.collect())), want, "{verdicts:?}");
+            assert_eq!(is_cut_off(verdicts), want, "{verdicts:?}");
         }
     }
 }

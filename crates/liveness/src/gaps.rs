@@ -14,18 +14,18 @@ const ENOUGH: u32 = 1000;
 
 /// Counts of silences by length.
 #[derive(Debug, Clone)]
-pub(super) struct Gaps {
+pub(crate) struct Gaps {
     counts: [u32; BUCKETS],
     total: u32,
 }
 
 impl Gaps {
-    pub(super) fn new() -> Gaps {
+    pub(crate) fn new() -> Gaps {
         Gaps { counts: [0; BUCKETS], total: 0 }
     }
 
     /// Counts one silence.
-    pub(super) fn add(&mut self, silence: Duration) {
+    pub(crate) fn add(&mut self, silence: Duration) {
         let steps = (silence.as_secs_f64() * 1000.0 / FIRST_MS).ln() / STEP.ln();
         let bucket = (steps.ceil().max(0.0) as usize).min(BUCKETS - 1);
         self.counts[bucket] += 1;
@@ -37,13 +37,13 @@ impl Gaps {
     }
 
     /// Whether there are enough silences for a statement.
-    pub(super) fn are_enough(&self) -> bool {
+    pub(crate) fn are_enough(&self) -> bool {
         self.total >= ENOUGH
     }
 
     /// The silence that one in a thousand exceeds. With fewer silences the second longest, since a single long one may
     /// be an exception; zero before that.
-    pub(super) fn p999(&self) -> Duration {
+    pub(crate) fn p999(&self) -> Duration {
         let mut above = (self.total / ENOUGH).max(1);
         for (bucket, count) in self.counts.iter().enumerate().rev() {
             if *count > above {

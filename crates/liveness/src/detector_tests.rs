@@ -1,7 +1,7 @@
 //! Tests of the failure detector with given events and times.
 
-use super::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
-use milena_quorum::NodeId;
+use crate::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
+use milena_state::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

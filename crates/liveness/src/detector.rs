@@ -9,8 +9,9 @@
 //! receive them is as useless as a silent one (one-way partition). Only time in which this process was running counts:
 //! after a pause or CPU starvation, it first reads the heartbeats that have queued up.
 
-use super::gaps::Gaps;
-use milena_quorum::NodeId;
+use crate::gaps::Gaps;
+use crate::pace::{Pace, Paces};
+use milena_state::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -128,6 +129,7 @@ impl Verdict {
 
 #[derive(Debug)]
 struct Peer {
+    pace: Pace,
     incarnation: Option<Incarnation>,
     verdict: Verdict,
     /// Running time at which the peer last received our heartbeats, as far as known.
@@ -152,6 +154,8 @@ struct Peer {
 pub struct Detector {
     expect: Expectations,
     peers: BTreeMap<NodeId, Peer>,
+    /// Whether a failover may depend on the silence of a peer.
+    is_urgent: bool,
     now: Duration,
     /// Time in which this process was running.
     awake: Duration,
@@ -161,16 +165,38 @@ impl Detector {
     /// A detector that monitors no peers yet.
     pub fn new(expect: Expectations, now: Duration) -> Detector {
         // Starts high enough that subtractions never reach zero.
-        Detector { expect, peers: BTreeMap::new(), now, awake: Duration::from_secs(1 << 32) }
+        Detector { expect, peers: BTreeMap::new(), is_urgent: true, now, awake: Duration::from_secs(1 << 32) }
     }
 
-    /// Sets the peers to monitor. A new one has a session's time for its first heartbeat.
+    /// Sets the peers to monitor, all at [`Pace::Close`].
     pub fn watch(&mut self, peers: &BTreeSet<NodeId>, now: Duration) {
+        self.watch_at(&peers.iter().map(|node| (*node, Pace::Close)).collect(), now);
+    }
+
+    /// Sets the peers to monitor. A new one has a session's time for its first heartbeat, and so has one that is asked
+    /// more often from now on.
+    pub fn watch_at(&mut self, paces: &Paces, now: Duration) {
         self.advance(now);
-        self.peers.retain(|node, _| peers.contains(node));
-        for node in peers {
-            self.peers.entry(*node).or_insert_with(|| Peer::new(self.awake));
+        self.peers.retain(|node, _| paces.contains_key(node));
+        self.is_urgent = paces.is_empty() || paces.values().any(|pace| pace.is_urgent());
+        // A new controller on a busy machine must not begin with the shortest sessions.
+        let measured = self.peers.values().filter(|peer| peer.pace.is_urgent()).map(|peer| &peer.gaps);
+        let usual = measured.max_by_key(|gaps| gaps.p999()).cloned().unwrap_or_else(Gaps::new);
+        for (node, pace) in paces {
+            let peer = self.peers.entry(*node).or_insert_with(|| Peer::new(*pace, usual.clone(), self.awake));
+            if pace.interval(&self.expect) < peer.pace.interval(&self.expect) && !peer.verdict.is_dead() {
+                peer.fresh = self.awake;
+            }
+            if pace.is_urgent() && !peer.pace.is_urgent() {
+                peer.gaps = usual.clone();
+            }
+            peer.pace = *pace;
         }
+    }
+
+    /// Time between two calls of [`Detector::tick`]: half a heartbeat interval if a session must end on time.
+    pub fn tick_interval(&self) -> Duration {
+        if self.is_urgent { self.expect.beat / 2 } else { self.expect.beat * 2 }
     }
 
     /// The monitored peers.
@@ -178,7 +204,7 @@ impl Detector {
         self.peers.keys().copied()
     }
 
-    /// Updates the verdicts; to be called at least once per heartbeat interval.
+    /// Updates the verdicts; to be called every [`Detector::tick_interval`].
     pub fn tick(&mut self, now: Duration) {
         self.advance(now);
         for peer in self.peers.values_mut() {
@@ -213,7 +239,7 @@ impl Detector {
             return false;
         }
         if is_other {
-            *peer = Peer { gaps: peer.gaps.clone(), ..Peer::new(awake) };
+            *peer = Peer::new(peer.pace, peer.gaps.clone(), awake);
         }
         peer.incarnation = Some(incarnation);
         peer.heard_at = Some(now);
@@ -230,7 +256,7 @@ impl Detector {
             // do not count either. On a machine that is only slow there are enough shorter silences.
             let is_queued = awake.saturating_sub(peer.refreshed) < self.expect.beat / 4;
             let session = peer.session(&self.expect);
-            if peer.verdict == Verdict::Alive && !is_queued && silence <= session {
+            if peer.pace.is_urgent() && peer.verdict == Verdict::Alive && !is_queued && silence <= session {
                 peer.gaps.add(silence);
             }
             (peer.fresh, peer.refreshed) = (fresh, awake);
@@ -280,7 +306,12 @@ impl Detector {
 
     /// Whether this node saw a sign of a peer's death and has not heard from it since.
     pub fn is_doubted(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.sign.is_some())
+        self.sign(node).is_some()
+    }
+
+    /// That sign, and when this node saw it.
+    pub(crate) fn sign(&self, node: NodeId) -> Option<(Evidence, Duration)> {
+        self.peers.get(&node)?.sign
     }
 
     /// The process of a peer that sent the latest heartbeat.
@@ -311,7 +342,10 @@ impl Detector {
     pub fn promise(&mut self, node: NodeId, used: Duration, now: Duration) -> Option<Duration> {
         self.advance(now);
         let awake = self.awake;
-        let peer = self.peers.get_mut(&node).filter(|peer| peer.verdict == Verdict::Alive)?;
+        let peer = self
+            .peers
+            .get_mut(&node)
+            .filter(|peer| peer.verdict == Verdict::Alive && peer.pace.is_urgent())?;
         let used = awake.saturating_sub(peer.fresh).max(used);
         let left = peer.session(&self.expect).checked_sub(used).filter(|left| !left.is_zero())?;
         peer.promised = peer.promised.max(awake + left);
@@ -320,21 +354,20 @@ impl Detector {
 
     fn advance(&mut self, now: Duration) {
         let passed = now.saturating_sub(self.now);
-        // After a sleep of more than two intervals, the process was not running.
-        self.awake += passed.min(self.expect.beat * 2);
+        // After a much longer sleep than that between two ticks, the process was not running.
+        self.awake += passed.min(self.tick_interval() + self.expect.beat * 3 / 2);
         self.now = self.now.max(now);
     }
 
     fn conclude(&mut self, node: NodeId, now: Duration) {
-        let others =
-            self.peers.iter().filter(|(other, peer)| **other != node && !peer.verdict.is_dead()).count();
+        let has_others = self.peers.iter().any(|(other, peer)| *other != node && !peer.verdict.is_dead());
         let expect = self.expect;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.wrongs.retain(|at| now.saturating_sub(*at) < expect.probation);
         let on_probation = peer.wrongs.len() >= expect.wrongs;
         if !on_probation
             && !peer.verdict.is_evident()
-            && let Some(cause) = peer.evidence(others, &expect)
+            && let Some(cause) = peer.evidence(has_others, &expect)
         {
             peer.verdict = Verdict::Dead(cause);
         }
@@ -342,14 +375,15 @@ impl Detector {
 }
 
 impl Peer {
-    fn new(awake: Duration) -> Peer {
+    fn new(pace: Pace, gaps: Gaps, awake: Duration) -> Peer {
         Peer {
+            pace,
             incarnation: None,
             verdict: Verdict::Unknown,
             fresh: awake,
             refreshed: awake,
             heard_at: None,
-            gaps: Gaps::new(),
+            gaps,
             promised: Duration::ZERO,
             sign: None,
             witnesses: BTreeMap::new(),
@@ -359,11 +393,11 @@ impl Peer {
 
     fn session(&self, expect: &Expectations) -> Duration {
         let shortest = if self.gaps.are_enough() { expect.shortest_session } else { expect.first_session };
-        (self.gaps.p999() * 4).clamp(shortest, expect.longest_session)
+        (self.gaps.p999() * 4).clamp(shortest, expect.longest_session).max(self.pace.shortest_session(expect))
     }
 
-    /// The verdict that the signs justify, with `others` as the number of other live brokers.
-    fn evidence(&self, others: usize, expect: &Expectations) -> Option<Cause> {
+    /// The verdict that the signs justify. `has_others` if another live broker could confirm them.
+    fn evidence(&self, has_others: bool, expect: &Expectations) -> Option<Cause> {
         if let Some((Evidence::Refused, _)) = self.sign {
             return Some(Cause::Refused);
         }
@@ -375,7 +409,7 @@ impl Peer {
         };
         match seen.iter().map(together).max() {
             Some(count) if count >= 2 => Some(Cause::Witnesses(count)),
-            Some(1) if others == 0 && self.sign.is_some() => Some(Cause::Closed),
+            Some(1) if !has_others && self.sign.is_some() => Some(Cause::Closed),
             _ => None,
         }
     }

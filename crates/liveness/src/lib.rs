@@ -1,0 +1,22 @@
+//! Failure detection, without sockets and clocks: which nodes exchange heartbeats and how often, what a heartbeat
+//! says, and which peers are alive.
+//!
+//! [`Monitor`] is the whole state of one node. Crate `peer` runs it over gRPC, and the simulator over its own network.
+//!
+//! The number of heartbeats grows with the cluster, not with its square: see [`Pace`]. A broker that does not vote has
+//! streams only to the witnesses, and learns the state of the other brokers from the controller.
+
+mod detector;
+#[cfg(test)]
+mod detector_tests;
+mod gaps;
+mod heartbeat;
+mod monitor;
+mod pace;
+mod relay;
+
+pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
+pub use heartbeat::{DeathReport, Echo, Grant, Heartbeat, HeartbeatBody, LogEnd, Wants};
+pub use monitor::{Changes, Health, Leading, Monitor, PeerHealth, VerdictChange};
+pub use pace::{Members, Pace, Paces};
+pub use relay::{Observed, Relay, RelayPosition};

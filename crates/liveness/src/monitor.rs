@@ -1,0 +1,416 @@
+//! The state of failure detection on one node: it reads and writes heartbeats, and keeps the state of all peers.
+//!
+//! After each call that changes it, the owner calls [`Monitor::settle`] and acts on the result. A heartbeat costs the
+//! same in a cluster of any size, unless it brings news.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_state::NodeId;
+
+use crate::pace::{Contact, WITNESSES};
+use crate::relay::{Relayed, Table};
+use crate::{
+    DeathReport, Detector, Echo, Evidence, Expectations, Grant, Heartbeat, HeartbeatBody, Incarnation,
+    LogEnd, Members, Observed, Pace, Paces, Path, RelayPosition, Verdict,
+};
+
+/// A lease ends this much earlier than the controller's promise, because a decision takes effect a moment later.
+const MARGIN: Duration = Duration::from_millis(20);
+
+/// Information about a peer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerHealth {
+    /// The process that sent the latest heartbeat.
+    pub incarnation: Option<Incarnation>,
+    /// The body of its latest heartbeat.
+    pub saying: HeartbeatBody,
+    /// Whether it is alive.
+    pub verdict: Verdict,
+    /// Whether there was a sign of its death and no heartbeat since; that may not be enough for a verdict.
+    pub doubted: bool,
+    /// The deaths that it has reported to this node.
+    pub sightings: BTreeMap<NodeId, DeathReport>,
+}
+
+/// All peers, by node id.
+pub type Health = Arc<BTreeMap<NodeId, PeerHealth>>;
+
+/// If this node is the controller: its term, and how long ago a quorum is known to have followed it.
+pub type Leading = Option<(u64, Duration)>;
+
+/// What the owner has to do.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The new state of all peers.
+    pub health: Option<Health>,
+    /// The streams to keep from now on.
+    pub paces: Option<Paces>,
+    /// Whether every stream should send a heartbeat at once.
+    pub hurry: bool,
+    /// This node's own verdicts that have changed.
+    pub verdicts: Vec<VerdictChange>,
+}
+
+/// A new verdict on a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VerdictChange {
+    /// The peer.
+    pub node: NodeId,
+    /// The verdict before.
+    pub was: Verdict,
+    /// The peer's state now.
+    pub now: Observed,
+}
+
+/// See the module. Every `now` is from the same monotonic clock.
+#[derive(Debug)]
+pub struct Monitor {
+    me: NodeId,
+    incarnation: Incarnation,
+    expect: Expectations,
+    body: HeartbeatBody,
+    members: Members,
+    /// When the controller's own stream last brought a heartbeat.
+    controller_heard: Duration,
+    /// The inputs of `paces` besides the members.
+    planned_for: (Contact, bool),
+    paces: Paces,
+    detector: Detector,
+    /// Also of members without a stream from this node: they may have one to it, and need an echo.
+    heard: BTreeMap<NodeId, Heard>,
+    /// Deaths known to this node, with the ends of its logs when it learnt of them.
+    deaths: BTreeMap<NodeId, (Duration, DeathReport)>,
+    /// When the addresses of members without a stream refused a connection.
+    refused: BTreeMap<NodeId, Duration>,
+    /// Processes that may get a lease if this node is the controller.
+    leaseholders: BTreeMap<NodeId, Incarnation>,
+    /// The metadata index that all other leaseholders have applied.
+    applied_by_all: Option<u64>,
+    table: Table,
+    relayed: Relayed,
+    health: Health,
+    /// Nodes whose entries in `table`, `deaths` and `health` may be outdated.
+    touched: BTreeSet<NodeId>,
+    changes: Changes,
+}
+
+/// The latest heartbeat of a peer.
+#[derive(Debug)]
+struct Heard {
+    incarnation: Incarnation,
+    body: HeartbeatBody,
+    sent: Duration,
+    arrived: Duration,
+    ends: Vec<LogEnd>,
+    deaths: BTreeMap<NodeId, DeathReport>,
+    relay_position: Option<RelayPosition>,
+}
+
+impl Monitor {
+    /// A node that knows no members yet.
+    pub fn new(me: NodeId, incarnation: Incarnation, expect: Expectations, now: Duration) -> Self {
+        Self {
+            me,
+            incarnation,
+            expect,
+            body: HeartbeatBody::default(),
+            members: Members::default(),
+            controller_heard: now,
+            planned_for: (Contact::Regular, true),
+            paces: Paces::new(),
+            detector: Detector::new(expect, now),
+            heard: BTreeMap::new(),
+            deaths: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            leaseholders: BTreeMap::new(),
+            applied_by_all: None,
+            table: Table::default(),
+            relayed: Relayed::default(),
+            health: Health::default(),
+            touched: BTreeSet::new(),
+            changes: Changes::default(),
+        }
+    }
+
+    /// Sets the members of the cluster.
+    pub fn set_members(&mut self, members: Members, now: Duration) {
+        if members != self.members {
+            self.touched.extend(members.nodes.symmetric_difference(&self.members.nodes));
+            self.heard.retain(|node, _| members.nodes.contains(node));
+            self.members = members;
+            self.plan(now);
+        }
+    }
+
+    /// The state that this node reports.
+    pub fn body(&self) -> HeartbeatBody {
+        self.body
+    }
+
+    /// Changes the state that this node reports.
+    pub fn set_body(&mut self, body: HeartbeatBody) {
+        self.changes.hurry |= std::mem::replace(&mut self.body, body) != body;
+    }
+
+    /// Sets the processes that may get a lease while this node is the controller.
+    pub fn grant_to(&mut self, leaseholders: BTreeMap<NodeId, Incarnation>) {
+        self.changes.hurry |= self.leaseholders != leaseholders;
+        self.leaseholders = leaseholders;
+    }
+
+    /// Processes a heartbeat. Returns until when it extends this node's lease.
+    pub fn received(&mut self, from: NodeId, path: Path, beat: Heartbeat, now: Duration) -> Option<Duration> {
+        if from == self.me || !self.members.nodes.contains(&from) {
+            return None;
+        }
+        // An echo for an earlier process of this node says nothing about this one.
+        let echo = beat.echo.filter(|echo| echo.incarnation == self.incarnation && echo.sent <= now);
+        let is_watched = self.paces.contains_key(&from);
+        if is_watched && !self.detector.heard(from, beat.incarnation, path, echo.map(|it| it.sent), now) {
+            // A new process gets the whole table before this node has reached it.
+            self.heard.entry(from).and_modify(|heard| heard.relay_position = beat.relay_position);
+            return None;
+        }
+        if path == Path::Accepted && self.members.controller == Some(from) {
+            self.controller_heard = now;
+        }
+        self.touched.insert(from);
+        if let Some(relay) = beat.relay {
+            self.touched.extend(self.relayed.apply(relay, now));
+        }
+        for (node, age, report) in beat.deaths.iter().filter(|(_, _, report)| report.sign.is_some()) {
+            self.detector.reported(from, *node, report.incarnation, now.saturating_sub(*age), now);
+            self.touched.insert(*node);
+        }
+        // With two connections, an older heartbeat may be read last.
+        let is_newest = |last: &Heard| last.incarnation != beat.incarnation || last.sent <= beat.sent;
+        if self.heard.get(&from).is_none_or(is_newest) {
+            let Heartbeat { incarnation, body, sent, ends, relay_position, .. } = beat;
+            let deaths = beat.deaths.into_iter().map(|(node, _, report)| (node, report)).collect();
+            self.heard
+                .insert(from, Heard { incarnation, body, sent, arrived: now, ends, deaths, relay_position });
+        }
+        let (echo, grant) = (echo?, beat.grant?);
+        // The controller made the promise after our heartbeat had arrived, so it is valid at least from the time when
+        // that was sent.
+        let promised = (echo.sent + echo.held).min(now);
+        Some(promised + grant.remaining.min(self.expect.longest_session).saturating_sub(MARGIN))
+    }
+
+    /// The next heartbeat for `to`. `now` must be read before `leading`, so that a pause in between only makes a
+    /// promise shorter.
+    pub fn compose(&mut self, to: NodeId, leading: Leading, ends: Vec<LogEnd>, now: Duration) -> Heartbeat {
+        let heard = self.heard.get(&to);
+        let grant = leading.and_then(|(term, quorum_acked_ago)| {
+            heard.filter(|heard| self.leaseholders.get(&to) == Some(&heard.incarnation))?;
+            Some(Grant { term, remaining: self.detector.promise(to, quorum_acked_ago, now)? })
+        });
+        // A controller without a quorum may be cut off, and then its verdicts are wrong.
+        let relays = |ago| self.members.nodes.len() > WITNESSES && ago < self.expect.longest_session;
+        let relay = leading.filter(|(_, ago)| relays(*ago)).and_then(|(term, _)| {
+            let position = heard.map_or(Some(RelayPosition::default()), |heard| heard.relay_position)?;
+            Some(self.table.after(term, position))
+        });
+        let deaths = self.deaths.iter();
+        let mut deaths: Vec<_> =
+            deaths.map(|(node, (at, it))| (*node, now.saturating_sub(*at), it.clone())).collect();
+        // A receiver reads a limited number, and elections depend on those of voters.
+        let votes = |node| self.members.voters.contains(&node) || self.members.coordinators.contains(&node);
+        deaths.sort_by_key(|(node, ..)| !votes(*node));
+        Heartbeat {
+            incarnation: self.incarnation,
+            body: self.body,
+            sent: now,
+            echo: heard.map(|it| Echo {
+                incarnation: it.incarnation,
+                sent: it.sent,
+                held: now.saturating_sub(it.arrived),
+            }),
+            grant,
+            ends,
+            deaths,
+            relay,
+            relay_position: Some(self.relayed.position()),
+        }
+    }
+
+    /// Records that a connection to a peer has ended or was refused.
+    pub fn saw(&mut self, node: NodeId, sign: Evidence, now: Duration) {
+        self.detector.saw(node, sign, now);
+        if sign == Evidence::Refused && !self.paces.contains_key(&node) {
+            self.refused.entry(node).or_insert(now);
+        }
+        self.touched.insert(node);
+    }
+
+    /// Checks for silent peers; to be called every [`Monitor::tick_interval`].
+    pub fn tick(&mut self, now: Duration) {
+        self.detector.tick(now);
+        let is_outdated =
+            |node: &NodeId| self.table.get(*node).map(|it| it.verdict) != Some(self.detector.verdict(*node));
+        self.touched.extend(self.paces.keys().copied().filter(is_outdated));
+        self.touched.extend(self.relayed.expire(now, self.expect.longest_session));
+        // By now the controller has said whether the process has ended.
+        let is_old = |_: &NodeId, at: &mut Duration| now.saturating_sub(*at) > self.expect.first_session;
+        self.touched.extend(self.refused.extract_if(.., is_old).map(|(node, _)| node));
+    }
+
+    /// See [`Detector::tick_interval`].
+    pub fn tick_interval(&self) -> Duration {
+        self.detector.tick_interval()
+    }
+
+    /// Until when the controller's own lease lasts. While a quorum follows it, it cannot be fenced: another controller
+    /// would need some of these votes.
+    pub fn own_lease(&self, leading: Leading, now: Duration) -> Option<Duration> {
+        let (_, quorum_acked_ago) = leading?;
+        // Some followers may have heard from the controller one or two heartbeats before they followed it.
+        let elapsed = quorum_acked_ago + self.expect.beat * 2 + MARGIN;
+        let holds_one = self.leaseholders.get(&self.me) == Some(&self.incarnation);
+        holds_one.then(|| now + self.expect.shortest_session.saturating_sub(elapsed))
+    }
+
+    /// Draws the conclusions from the calls since the last one. `ends` returns the ends of this node's Raft logs.
+    pub fn settle(&mut self, now: Duration, ends: impl Fn() -> Vec<LogEnd>) -> Changes {
+        if self.planned_for != self.plan_inputs(now) {
+            self.plan(now);
+        }
+        let mut is_changed = false;
+        for node in std::mem::take(&mut self.touched) {
+            self.remember_death(node, now, &ends);
+            self.observe(node);
+            is_changed |= self.update_health(node);
+        }
+        if is_changed {
+            self.changes.health = Some(Arc::clone(&self.health));
+            // Requests on any broker wait until all have applied a change of the metadata.
+            let others = self.leaseholders.keys().filter_map(|node| self.table.get(*node));
+            let applied = others.map(|it| it.body.applied).min();
+            self.changes.hurry |=
+                std::mem::replace(&mut self.applied_by_all, applied) != applied && self.relays();
+        }
+        std::mem::take(&mut self.changes)
+    }
+
+    /// How long a peer has been silent, and its session time-out. For a member without a stream it is the time since it
+    /// came under suspicion.
+    pub fn silence(&self, node: NodeId, now: Duration) -> (Duration, Duration) {
+        let suspected = self.relayed.suspected_since(node).or(self.refused.get(&node).copied());
+        let silence = match self.paces.contains_key(&node) {
+            true => self.detector.silence(node),
+            false => suspected.map_or(Duration::ZERO, |since| now.saturating_sub(since)),
+        };
+        (silence, self.detector.session(node))
+    }
+
+    /// Ends of a peer's logs in its latest heartbeat to this node.
+    pub fn ends(&self, node: NodeId) -> Vec<LogEnd> {
+        self.heard.get(&node).map(|heard| heard.ends.clone()).unwrap_or_default()
+    }
+
+    /// This node's own information about a death.
+    pub fn death_report(&self, node: NodeId) -> Option<DeathReport> {
+        self.deaths.get(&node).map(|(_, report)| report.clone())
+    }
+
+    /// This node's own verdicts, on the peers to which it sends frequent heartbeats: the others may be seconds old.
+    pub fn own_verdicts(&self) -> impl Iterator<Item = Verdict> {
+        self.paces
+            .iter()
+            .filter(|(_, pace)| **pace != Pace::Slow)
+            .map(|(node, _)| self.detector.verdict(*node))
+    }
+
+    fn relays(&self) -> bool {
+        self.members.controller == Some(self.me) && self.members.nodes.len() > WITNESSES
+    }
+
+    fn plan_inputs(&self, now: Duration) -> (Contact, bool) {
+        let mut voters = self.members.voters.iter().filter_map(|node| self.heard.get(node));
+        let all_relay = voters.all(|heard| heard.relay_position.is_some());
+        match self.members.voters.contains(&self.me) {
+            true => (Contact::Regular, all_relay),
+            false => (Contact::after(now.saturating_sub(self.controller_heard), &self.expect), all_relay),
+        }
+    }
+
+    fn plan(&mut self, now: Duration) {
+        self.planned_for = self.plan_inputs(now);
+        let paces = self.members.paces(self.me, self.planned_for.0, self.planned_for.1);
+        if paces != self.paces {
+            self.touched.extend(paces.keys().chain(self.paces.keys()));
+            self.detector.watch_at(&paces, now);
+            self.changes.paces = Some(paces.clone());
+            self.paces = paces;
+        }
+    }
+
+    /// Records the ends of this node's logs when a death is first noticed, because all survivors must choose by the
+    /// same values.
+    fn remember_death(&mut self, node: NodeId, now: Duration, ends: impl Fn() -> Vec<LogEnd>) {
+        let (sign, at) = match self.detector.sign(node) {
+            Some((sign, at)) => (Some(sign), at),
+            None if self.detector.verdict(node).is_dead() => (None, now),
+            None => return drop(self.deaths.remove(&node)),
+        };
+        let incarnation = self.detector.incarnation(node);
+        match self.deaths.get_mut(&node) {
+            Some((when, known)) if known.incarnation == incarnation => {
+                self.changes.hurry |= known.sign != sign && sign.is_some();
+                (known.sign, *when) = (sign.or(known.sign), at.min(now));
+            }
+            _ => {
+                self.deaths.insert(node, (at, DeathReport { incarnation, sign, ends: ends() }));
+                self.changes.hurry = true;
+            }
+        }
+    }
+
+    /// Updates the table of this node's own observations.
+    fn observe(&mut self, node: NodeId) {
+        let observed = self.paces.contains_key(&node).then(|| Observed {
+            incarnation: self.detector.incarnation(node),
+            body: self.heard.get(&node).map(|heard| heard.body).unwrap_or_default(),
+            verdict: self.detector.verdict(node),
+            doubted: self.detector.is_doubted(node),
+        });
+        let was = self.table.get(node).unwrap_or_default().verdict;
+        if let Some(now) = observed.filter(|now| now.verdict != was) {
+            self.changes.verdicts.push(VerdictChange { node, was, now });
+            self.changes.hurry |= self.relays();
+        }
+        self.table.put(node, observed);
+    }
+
+    /// Returns whether the entry has changed.
+    fn update_health(&mut self, node: NodeId) -> bool {
+        if node == self.me || !self.members.nodes.contains(&node) {
+            return self.health.contains_key(&node)
+                && Arc::make_mut(&mut self.health).remove(&node).is_some();
+        }
+        let (own, relayed) = (self.table.get(node), self.relayed.get(node));
+        let Observed { incarnation, body, verdict, doubted } = match own {
+            None => Observed { doubted: relayed.doubted || self.refused.contains_key(&node), ..relayed },
+            // The controller notices silence seconds earlier.
+            Some(own)
+                if self.paces[&node] == Pace::Slow
+                    && own.verdict == Verdict::Alive
+                    && relayed.verdict.is_dead()
+                    && relayed.incarnation == own.incarnation
+                    && self.members.controller != Some(node) =>
+            {
+                Observed { verdict: relayed.verdict, ..own }
+            }
+            Some(own) => own,
+        };
+        let sightings = own.and(self.heard.get(&node)).map(|heard| heard.deaths.clone()).unwrap_or_default();
+        let peer = PeerHealth { incarnation, saying: body, verdict, doubted, sightings };
+        let is_changed = self.health.get(&node) != Some(&peer);
+        if is_changed {
+            Arc::make_mut(&mut self.health).insert(node, peer);
+        }
+        is_changed
+    }
+}

@@ -1,0 +1,22 @@
+//! File work for many partitions at once: at a start, at a stop, and for a large new topic.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// More than most brokers have cores, because the threads also wait for the disk.
+const THREADS: usize = 8;
+
+/// Calls `work` for each item on several threads, and returns the results in no order.
+pub fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let run = || {
+        std::iter::from_fn(|| items.get(next.fetch_add(1, Ordering::Relaxed))).map(&work).collect::<Vec<_>>()
+    };
+    std::thread::scope(|scope| {
+        let others: Vec<_> = (1..THREADS.min(items.len())).map(|_| scope.spawn(run)).collect();
+        let own = run();
+        let others = others
+            .into_iter()
+            .flat_map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        others.chain(own).collect()
+    })
+}
