@@ -20,7 +20,8 @@ class Cluster:
     def __init__(self, directory, settings=None, count=3, kind=None, binary=None, voters=None):
         self.directory = directory
         self.brokers = {i: Broker(directory / f"broker-{i}", kind=kind, binary=binary) for i in range(1, count + 1)}
-        voters = ",".join(f"{i}@127.0.0.1:{broker.port + 1}" for i, broker in self.brokers.items() if i <= (voters or count))
+        voting = range(1, (voters or count) + 1)
+        voters = ",".join(f"{i}@127.0.0.1:{self.brokers[i].port + 1}" for i in voting)
         replicas = str(min(count, 3))
         for i, broker in self.brokers.items():
             broker.settings = {
@@ -35,6 +36,8 @@ class Cluster:
                 "group.initial.rebalance.delay.ms": "0",
                 **(settings or {}),
             }
+            if i not in voting:
+                del broker.settings["process.roles"]
 
     @property
     def bootstrap(self):

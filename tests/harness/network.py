@@ -85,7 +85,7 @@ class NamespacedCluster(Cluster):
 
     def __init__(self, directory: pathlib.Path, settings: dict[str, str], count: int = 3) -> None:
         """The first three brokers vote."""
-        super().__init__(directory, settings, count)
+        super().__init__(directory, settings, count, voters=3)
         voters = ",".join(f"{node}@{host(node)}:9093" for node in self.brokers if node <= 3)
         for node, plain in self.brokers.items():
             broker = self.brokers[node] = NamespacedBroker(plain.directory)
