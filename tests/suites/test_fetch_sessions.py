@@ -174,8 +174,13 @@ def test_sessions_are_limited_and_shared_fairly(tmp_path):
         assert opened(broker, "t", 13).id == 0
         greedy = [opened(broker, "t", partitions) for partitions in (3, 2, 4, 1)]
         assert [it.id != 0 for it in greedy] == [True, True, True, False]
+        greedy[1].peer.send("Fetch", 11, **greedy[1].request(max_wait_ms=300))
+        time.sleep(0.1)
         other = opened(broker, "t", 1, source="127.0.0.2")
         assert other.id != 0
+        # After the id 0, franz-go would never ask for a session again.
+        assert greedy[1].take(greedy[1].peer.receive("Fetch", 11)) == {}
+        assert greedy[1].id != 0
         assert [it.fetch() for it in greedy[:3]] == [{}, NOT_FOUND, {}]
         assert other.fetch(dict.fromkeys(range(6), 0)) == NOT_FOUND
         names = (
@@ -189,6 +194,8 @@ def test_sessions_are_limited_and_shared_fairly(tmp_path):
         greedy[0].peer.__exit__()
         greedy[2].peer.__exit__()
         until(lambda: opened(broker, "t", 10).id != 0, 10, lambda: "no room")
+        sessions = "kafka_server_fetchsessioncache_numincrementalfetchsessions"
+        until(lambda: metric(broker, sessions) == 0, 40, lambda: "a session without a connection stays")
 
 
 @only_milena

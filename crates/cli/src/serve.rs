@@ -44,6 +44,10 @@ pub enum LogFormat {
 /// every message that does not get through, several times a second while a node is down.
 const DEFAULT_LOG: &str = "info,openraft=error,sled=warn,h2=warn,tonic=warn";
 
+/// Part of every filter, unless that names this module. openraft warns of each heartbeat that a learner does not need and
+/// does not get.
+const QUIET_HEARTBEATS: &str = "openraft::core::heartbeat=error";
+
 /// Runs the broker until SIGTERM, SIGINT, or a fault that it cannot survive.
 pub fn run(args: ServeArgs) -> ExitCode {
     start_logging(args.log_format);
@@ -86,7 +90,8 @@ fn raise_open_files_limit() {
 /// Writes log lines to standard output from now on. Those that are events reach the timeline whatever the filter is.
 pub fn start_logging(format: LogFormat) {
     let filter = ["MILENA_LOG", "RUST_LOG"].iter().find_map(|name| std::env::var(name).ok());
-    let filter = EnvFilter::new(milena_broker::with_moved_targets(&filter.unwrap_or_else(default_log)));
+    let filter = milena_broker::with_moved_targets(&filter.unwrap_or_else(default_log));
+    let filter = EnvFilter::new(format!("{QUIET_HEARTBEATS},{filter}"));
     let lines = tracing_subscriber::fmt::layer();
     let lines = match format {
         LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).boxed(),

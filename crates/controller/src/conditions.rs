@@ -28,8 +28,10 @@ fn condition(is_fenced: bool, in_controlled_shutdown: bool, peer: Option<&PeerHe
         Verdict::Dead(_) if is_leaving || in_controlled_shutdown => BrokerCondition::Stopped,
         Verdict::Dead(_) => BrokerCondition::Down,
         _ if is_leaving || (in_controlled_shutdown && !is_fenced) => BrokerCondition::ShuttingDown,
-        _ if !is_fenced => BrokerCondition::Up,
-        Verdict::Unknown => BrokerCondition::Unknown,
+        // A single node has no heartbeats.
+        Verdict::Unknown if is_fenced || peer.is_some() => BrokerCondition::Unknown,
+        Verdict::Unknown => BrokerCondition::Up,
+        Verdict::Alive if !is_fenced => BrokerCondition::Up,
         Verdict::Alive if saying.disk_full => BrokerCondition::DiskFull,
         Verdict::Alive if saying.disk_still_ms > 0 => BrokerCondition::DiskStandsStill,
         Verdict::Alive => BrokerCondition::Starting,
@@ -61,6 +63,7 @@ mod tests {
             (true, dead, leaving, Stopped),
             // Without a majority of voters no broker is fenced.
             (false, dead, usual, Down),
+            (false, Verdict::Unknown, usual, Unknown),
             (true, Verdict::Unknown, HeartbeatBody::default(), Unknown),
         ] {
             let peer = PeerHealth { verdict, saying, ..PeerHealth::default() };

@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+/// How long a new controller keeps the sessions of the previous one: until it has measured enough silences itself.
+const INHERITED: Duration = Duration::from_secs(60);
+
 /// Identifies one process of a peer, by a random value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub [u8; 16]);
@@ -141,6 +144,8 @@ struct Peer {
     gaps: Gaps,
     /// Running time until which we promised not to declare it dead for silence.
     promised: Duration,
+    /// Its session under the previous controller, and the running time until which that is the lower limit.
+    inherited: Option<(Duration, Duration)>,
     /// The sign that this node has seen, and when.
     sign: Option<(Evidence, Duration)>,
     /// When other brokers saw a sign.
@@ -194,6 +199,16 @@ impl Detector {
         }
     }
 
+    /// Takes a peer over from the previous controller, under which it had `session`. Its lease from that controller may
+    /// last as long, and so may its usual silence. If the session is not known, the lease may be of the longest kind.
+    pub(crate) fn inherit(&mut self, node: NodeId, session: Option<Duration>) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let longest = self.expect.longest_session;
+        let session = session.map(|session| session.min(longest));
+        peer.promised = peer.promised.max(self.awake + session.unwrap_or(longest));
+        peer.inherited = session.map(|session| (session, self.awake + INHERITED));
+    }
+
     /// Time between two calls of [`Detector::tick`]: half a heartbeat interval if a session must end on time.
     pub fn tick_interval(&self) -> Duration {
         if self.is_urgent { self.expect.beat / 2 } else { self.expect.beat * 2 }
@@ -212,6 +227,7 @@ impl Detector {
             if !peer.verdict.is_dead() && silence > peer.session(&self.expect) && self.awake > peer.promised {
                 peer.verdict = Verdict::Dead(Cause::Silence);
             }
+            peer.inherited.take_if(|(_, until)| *until < self.awake);
             // Old reports of other brokers no longer count.
             let expect = &self.expect;
             peer.witnesses.retain(|_, at| now.saturating_sub(*at) < expect.first_session);
@@ -385,6 +401,7 @@ impl Peer {
             heard_at: None,
             gaps,
             promised: Duration::ZERO,
+            inherited: None,
             sign: None,
             witnesses: BTreeMap::new(),
             wrongs: Vec::new(),
@@ -393,7 +410,11 @@ impl Peer {
 
     fn session(&self, expect: &Expectations) -> Duration {
         let shortest = if self.gaps.are_enough() { expect.shortest_session } else { expect.first_session };
-        (self.gaps.p999() * 4).clamp(shortest, expect.longest_session).max(self.pace.shortest_session(expect))
+        let inherited = self.inherited.map_or(Duration::ZERO, |(session, _)| session);
+        (self.gaps.p999() * 4)
+            .max(inherited)
+            .clamp(shortest, expect.longest_session)
+            .max(self.pace.shortest_session(expect))
     }
 
     /// The verdict that the signs justify. `has_others` if another live broker could confirm them.

@@ -139,6 +139,7 @@ impl Monitor {
         if members != self.members {
             self.touched.extend(members.nodes.symmetric_difference(&self.members.nodes));
             self.heard.retain(|node, _| members.nodes.contains(node));
+            self.members.nodes.difference(&members.nodes).for_each(|node| self.relayed.forget(*node));
             self.members = members;
             self.plan(now);
         }
@@ -342,6 +343,11 @@ impl Monitor {
         if paces != self.paces {
             self.touched.extend(paces.keys().chain(self.paces.keys()));
             self.detector.watch_at(&paces, now);
+            for (node, _) in self.paces.iter().filter(|(_, was)| !was.is_urgent()) {
+                if paces.get(node) == Some(&Pace::Steady) {
+                    self.detector.inherit(*node, self.relayed.get(*node).session);
+                }
+            }
             self.changes.paces = Some(paces.clone());
             self.paces = paces;
         }
@@ -370,13 +376,16 @@ impl Monitor {
 
     /// Updates the table of this node's own observations.
     fn observe(&mut self, node: NodeId) {
-        let observed = self.paces.contains_key(&node).then(|| Observed {
+        let observed = self.paces.get(&node).map(|pace| Observed {
             incarnation: self.detector.incarnation(node),
             body: self.heard.get(&node).map(|heard| heard.body).unwrap_or_default(),
             verdict: self.detector.verdict(node),
             doubted: self.detector.is_doubted(node),
+            session: pace.is_urgent().then(|| self.detector.session(node)),
         });
-        let was = self.table.get(node).unwrap_or_default().verdict;
+        let Observed { verdict: was, session, .. } = self.table.get(node).unwrap_or_default();
+        // The next controller must know of a longer lease as soon as its holder does.
+        self.changes.hurry |= observed.is_some_and(|now| now.session > session) && self.relays();
         if let Some(now) = observed.filter(|now| now.verdict != was) {
             self.changes.verdicts.push(VerdictChange { node, was, now });
             self.changes.hurry |= self.relays();
@@ -391,7 +400,7 @@ impl Monitor {
                 && Arc::make_mut(&mut self.health).remove(&node).is_some();
         }
         let (own, relayed) = (self.table.get(node), self.relayed.get(node));
-        let Observed { incarnation, body, verdict, doubted } = match own {
+        let Observed { incarnation, body, verdict, doubted, .. } = match own {
             None => Observed { doubted: relayed.doubted || self.refused.contains_key(&node), ..relayed },
             // The controller notices silence seconds earlier.
             Some(own)

@@ -21,6 +21,8 @@ pub struct Observed {
     pub verdict: Verdict,
     /// Whether the controller saw a sign of its death and has not heard from it since.
     pub doubted: bool,
+    /// Its session time-out, which is the longest lease that it gets; `None` if it gets none.
+    pub session: Option<Duration>,
 }
 
 /// A state of the table of one controller.
@@ -101,6 +103,11 @@ impl Relayed {
             Some(_) => observed,
             None => Observed { verdict: Verdict::Unknown, doubted: false, ..observed },
         }
+    }
+
+    /// Drops the entry of a node that has left the cluster.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.entries.remove(&node);
     }
 
     /// Since when the controller reports a node as dead or doubted.

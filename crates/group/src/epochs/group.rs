@@ -74,6 +74,16 @@ impl EpochGroup {
         self.members.get(id).map(|it| &**it)
     }
 
+    /// A member with its id, which other lists can share.
+    pub fn entry(&self, id: &str) -> Option<(&Arc<str>, &EpochMember)> {
+        self.members.get_key_value(id).map(|(id, it)| (id, &**it))
+    }
+
+    /// The id of a member that is here, or a new one.
+    pub fn shared_id(&self, id: &str) -> Arc<str> {
+        self.entry(id).map_or_else(|| id.into(), |(id, _)| Arc::clone(id))
+    }
+
     /// In the order of member ids.
     pub fn members(&self) -> impl Iterator<Item = (&Arc<str>, &EpochMember)> {
         self.members.iter().map(|(id, it)| (id, &**it))

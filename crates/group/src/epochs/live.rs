@@ -24,8 +24,8 @@ pub(crate) struct LiveEpochGroup {
     /// Ahead of the applied group by `in_flight` and `next`. Its revision is that of the applied group.
     pub state: EpochGroup,
     /// A hash map, because a search among thousands of ids costs more than the rest of a heartbeat. No decision may
-    /// depend on their order.
-    pub sessions: HashMap<Arc<str>, MemberSession>,
+    /// depend on their order. Boxed, because up to half of the map is empty.
+    pub sessions: HashMap<Arc<str>, Box<MemberSession>>,
     pub patterns: Patterns,
     pub timings: GroupTimings,
     /// Index of the catalog that `timings` are from.
@@ -100,7 +100,7 @@ impl LiveEpochGroup {
         if before.is_none_or(|it| it.profile != member.profile) {
             self.decisions().profile_bytes += id.len() + member.profile.encoded_len();
         }
-        let id = Arc::from(id);
+        let id = self.state.shared_id(id);
         self.decisions().members.insert(Arc::clone(&id));
         self.state.put(id, member);
     }

@@ -151,17 +151,18 @@ impl Step<'_> {
     }
 
     pub(crate) fn renew_session(&mut self, group: &mut LiveEpochGroup, id: &str) {
-        let Some(member) = group.state.member(id) else { return };
+        let Some((id, member)) = group.state.entry(id) else { return };
         let classic = member.profile.classic.as_ref();
         let at = self.after(classic.map_or(group.timings.session_timeout_ms, |it| it.session_timeout_ms));
         let session = match group.sessions.get_mut(id) {
             Some(session) => session,
             None => {
                 self.term.epoch_members += 1;
-                group.sessions.entry(id.into()).or_default()
+                group.sessions.entry(Arc::clone(id)).or_default()
             }
         };
-        self.term.timers.set(&mut session.deadline, at, || timer(&group.id, id, MemberTimeout::Session));
+        let timer = || timer(&group.id, Arc::clone(id), MemberTimeout::Session);
+        self.term.timers.set(&mut session.deadline, at, timer);
     }
 
     /// Starts the member's rebalance timeout, unless it runs.
@@ -232,6 +233,6 @@ impl LiveEpochGroup {
     }
 }
 
-pub(crate) fn timer(group: &Arc<str>, member_id: &str, timeout: MemberTimeout) -> Timer {
+pub(crate) fn timer(group: &Arc<str>, member_id: impl Into<Arc<str>>, timeout: MemberTimeout) -> Timer {
     Timer::Epochs(Arc::clone(group), EpochTimer::Member(member_id.into(), timeout))
 }

@@ -144,7 +144,7 @@ pub(super) fn of_quorum(groups: &[&GroupHandle]) -> Vec<String> {
 }
 
 /// Whether a node lags behind in a Raft group. Until it has caught up its vote may not help to commit new entries, so
-/// another voter should not be stopped.
+/// another voter should not be stopped. A learner may have no heartbeats from the leader, and no vote to wait for.
 fn lag(services: &Services, raft: &GroupHandle) -> Option<String> {
     let (liveness, leader) = (services.cluster.liveness.as_ref()?, raft.leader().borrow().leader?);
     let ends = liveness.beats().ends(leader);

@@ -87,6 +87,9 @@ pub struct Observed {
     /// There was a sign of its death, and no beat since.
     #[prost(bool, tag = "10")]
     pub doubted: bool,
+    /// Its session time-out, which is the longest lease that it gets; 0 if it gets none.
+    #[prost(uint64, tag = "11")]
+    pub session_us: u64,
 }
 /// Nested message and enum types in `Observed`.
 pub mod observed {

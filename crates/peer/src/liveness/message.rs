@@ -76,7 +76,11 @@ fn observed_from(it: &proto::Observed) -> (NodeId, Observed) {
     };
     let proto::Observed { broker_epoch, applied, wants, disk_still_ms, disk_full, doubted, .. } = *it;
     let body = HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full };
-    (NodeId(it.node), Observed { incarnation: incarnation_from(&it.incarnation), body, verdict, doubted })
+    let session = (it.session_us > 0).then(|| duration(it.session_us));
+    (
+        NodeId(it.node),
+        Observed { incarnation: incarnation_from(&it.incarnation), body, verdict, doubted, session },
+    )
 }
 
 fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
@@ -100,6 +104,7 @@ fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
         verdict: verdict.into(),
         witnesses,
         doubted: it.doubted,
+        session_us: it.session.map_or(0, micros),
     }
 }
 
@@ -197,8 +202,18 @@ mod tests {
         let verdicts = causes.map(Verdict::Dead).into_iter().chain([Verdict::Alive, Verdict::Unknown]);
         let (incarnation, ends) =
             (Incarnation([4; 16]), vec![LogEnd { group: GroupId::SHARE, term: 5, index: 6 }]);
-        let observed =
-            |verdict| (NodeId(7), Observed { incarnation: Some(incarnation), body, verdict, doubted: true });
+        let observed = |verdict| {
+            (
+                NodeId(7),
+                Observed {
+                    incarnation: Some(incarnation),
+                    body,
+                    verdict,
+                    doubted: true,
+                    session: Some(duration(19)),
+                },
+            )
+        };
         let report = DeathReport { incarnation: None, sign: Some(Evidence::Closed), ends: ends.clone() };
         let position = RelayPosition { term: 8, version: 9 };
         let whole = Heartbeat {

@@ -6,6 +6,8 @@
 
 mod cluster;
 
+use std::time::Duration;
+
 use milena_liveness::{HeartbeatBody, PeerHealth, Verdict};
 use milena_state::NodeId;
 
@@ -50,6 +52,26 @@ pub fn run(seed: u64, size: u64) -> Result<Heartbeats, String> {
     match (&cluster.fenced[3..], cluster.false_alarms.first()) {
         ([], None) => Ok(heartbeats),
         (fenced, alarm) => Err(format!("healthy nodes were found dead: {fenced:?} {alarm:?}")),
+    }
+}
+
+/// A broker that often pauses gets long sessions and leases. Then it pauses for good, and the controller is killed. Returns
+/// how long the next controller has waited before it fenced the broker.
+pub fn replace_controller_during_a_long_lease(seed: u64) -> Result<Duration, String> {
+    let (mut cluster, slow) = (Cluster::new(seed, 5), NodeId(5));
+    await_all_alive(&mut cluster)?;
+    for _ in 0..4 {
+        cluster.begin(slow, Outage::Paused);
+        cluster.run(220 * MS);
+        cluster.end(slow);
+        cluster.run(300 * MS);
+    }
+    cluster.begin(slow, Outage::Paused);
+    cluster.begin(NodeId(1), Outage::Killed);
+    let waited = cluster.run_until(4_000 * MS, |cluster| cluster.fenced.iter().any(|it| it.node == slow));
+    match (waited, cluster.fenced.iter().find(|it| it.had_lease)) {
+        (Some(waited), None) => Ok(Duration::from_micros(waited)),
+        _ => Err(format!("the broker was fenced with a lease, or not at all: {:?}", cluster.fenced)),
     }
 }
 

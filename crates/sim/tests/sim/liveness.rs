@@ -1,6 +1,6 @@
 //! Seeds of the simulation of failure detection.
 
-use milena_sim::liveness::{Heartbeats, run};
+use milena_sim::liveness::{Heartbeats, replace_controller_during_a_long_lease, run};
 
 #[test]
 fn failures_are_noticed_in_time_and_healthy_nodes_are_not_found_dead() {
@@ -16,5 +16,13 @@ fn broker_of_a_cluster_of_200_sends_as_few_heartbeats_as_one_of_10() {
     let want = |size: u64| Heartbeats { of_controller: 160 + 21 * (size - 3), of_broker: 25 };
     for (seed, size) in [(1, 10), (1, 200), (2, 200), (3, 200)] {
         assert_eq!(run(seed, size), Ok(want(size)), "seed={seed} size={size}");
+    }
+}
+
+#[test]
+fn new_controller_waits_for_a_long_lease_of_the_previous_one_and_no_longer() {
+    for seed in 1..=20 {
+        let waited_ms = replace_controller_during_a_long_lease(seed).map(|waited| waited.as_millis());
+        assert!(matches!(waited_ms, Ok(850..1_500)), "seed={seed}: {waited_ms:?}");
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_security::Client;
@@ -20,7 +21,7 @@ use crate::api::context::Session;
 
 /// Interval between searches for sessions that no client uses.
 const SWEEP_MS: i64 = 10_000;
-/// Time for which a connection that found nothing to evict gets only free room. Its client asks with every fetch.
+/// Time for which a connection that found nothing to evict gets only free room. Java asks with every fetch.
 const REFUSED_MS: i64 = 30_000;
 
 /// All fetch sessions.
@@ -34,7 +35,8 @@ struct State {
     by_id: HashMap<i32, Entry>,
     usage: Usage,
     evictions: u64,
-    swept_ms: i64,
+    /// Whether a task ends unused sessions. It runs only while there are sessions.
+    is_swept: bool,
 }
 
 struct Entry {
@@ -108,6 +110,9 @@ impl FetchSessions {
         };
         state.usage = state.usage.with(partitions);
         state.by_id.insert(id, entry);
+        if !std::mem::replace(&mut state.is_swept, true) {
+            tokio::spawn(Arc::clone(self).sweep());
+        }
         Some(OpenSession { sessions: Some(Arc::clone(self)), id })
     }
 
@@ -132,10 +137,7 @@ impl FetchSessions {
             }
             Ok(kept)
         };
-        let mut removed = Vec::new();
-        let mut state = self.state();
-        let kept = entry(&mut state)?;
-        state.sweep_if_due(&mut removed);
+        let kept = entry(&mut self.state())?;
         Ok((OpenSession { sessions: Some(Arc::clone(self)), id }, kept))
     }
 
@@ -157,7 +159,6 @@ impl FetchSessions {
     ) -> bool {
         let fits = |state: &State| state.usage.with(partitions).fits(self.limits);
         let now_ms = monotonic_ms();
-        state.sweep_if_due(removed);
         if !fits(state) {
             state.remove_unused(|entry| entry.connection.strong_count() == 0, removed);
         }
@@ -180,6 +181,23 @@ impl FetchSessions {
         fits(state)
     }
 
+    /// Ends unused sessions, until there are no sessions.
+    async fn sweep(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(SWEEP_MS as u64)).await;
+            // A client may continue its session on a new connection, so that gets a moment.
+            let limit_ms =
+                |entry: &Entry| if entry.connection.strong_count() == 0 { SWEEP_MS } else { PROTECTED_MS };
+            let (mut removed, now_ms) = (Vec::new(), monotonic_ms());
+            let mut state = self.state();
+            state.remove_unused(|entry| now_ms - entry.used_ms >= limit_ms(entry), &mut removed);
+            state.is_swept = !state.by_id.is_empty();
+            if !state.is_swept {
+                return;
+            }
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic while the lock is held")
     }
@@ -192,17 +210,6 @@ impl State {
 
     fn remove(&mut self, id: i32) -> Option<Entry> {
         self.by_id.remove(&id).inspect(|entry| self.usage = self.usage.without(entry.partitions))
-    }
-
-    /// A client may continue its session on a new connection, so that gets a moment.
-    fn sweep_if_due(&mut self, removed: &mut Vec<Entry>) {
-        let now_ms = monotonic_ms();
-        if now_ms - self.swept_ms >= SWEEP_MS {
-            self.swept_ms = now_ms;
-            let limit_ms =
-                |entry: &Entry| if entry.connection.strong_count() == 0 { SWEEP_MS } else { PROTECTED_MS };
-            self.remove_unused(|entry| now_ms - entry.used_ms >= limit_ms(entry), removed);
-        }
     }
 
     fn remove_unused(&mut self, is_unused: impl Fn(&Entry) -> bool, removed: &mut Vec<Entry>) {
@@ -225,12 +232,14 @@ impl OpenSession {
         state.usage.fits(sessions.limits)
     }
 
-    /// Keeps the session for the next request. Returns its id for the response; 0 if it has ended meanwhile.
+    /// Keeps the session for the next request, and returns its id for the response. If it was evicted meanwhile, the next
+    /// request finds that out: after the id 0, franz-go would never ask for a session again.
     pub(super) fn keep(mut self, kept: Kept) -> i32 {
-        let Some(sessions) = self.sessions.take() else { return 0 };
-        let mut state = sessions.state();
-        let Some(entry) = state.by_id.get_mut(&self.id) else { return 0 };
-        (entry.kept, entry.used_ms) = (Some(kept), monotonic_ms());
+        if let Some(sessions) = self.sessions.take()
+            && let Some(entry) = sessions.state().by_id.get_mut(&self.id)
+        {
+            (entry.kept, entry.used_ms) = (Some(kept), monotonic_ms());
+        }
         self.id
     }
 }

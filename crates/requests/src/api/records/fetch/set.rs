@@ -14,6 +14,9 @@ use milena_wire::{ErrorCode, Records};
 
 use super::reader::{Reader, TopicName, Wanted};
 
+/// Free slots that a session may have beyond one for each of its partitions.
+const SPARE_SLOTS: usize = 64;
+
 /// See the module.
 #[derive(Default)]
 pub(super) struct FetchSet {
@@ -94,6 +97,20 @@ impl FetchSet {
         if self.free.len() > before {
             self.due.retain(|at| self.slots[*at].is_some());
         }
+        if self.free.len() > self.len() + SPARE_SLOTS {
+            self.shrink();
+        }
+    }
+
+    /// Moves the partitions into lists of their size. The limit of all sessions counts only partitions, not free slots.
+    fn shrink(&mut self) {
+        for mut slot in std::mem::take(self).slots.into_iter().flatten() {
+            slot.unsubscribe();
+            slot.is_due = false;
+            self.by_key.insert((Arc::clone(&slot.wanted.topic), slot.wanted.index), self.slots.len());
+            self.slots.push(Some(slot));
+        }
+        self.subscribe();
     }
 
     pub(super) fn mark_all_due(&mut self) {
@@ -239,4 +256,25 @@ fn is_urgent(data: &PartitionData) -> bool {
 
 fn offsets(data: &PartitionData) -> Offsets {
     [data.high_watermark, data.last_stable_offset, data.log_start_offset]
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_wire::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn session_keeps_no_memory_for_partitions_that_it_has_forgotten() {
+        let topic = Arc::new(TopicName { name: "t".into(), id: Uuid::ZERO, is_id: false });
+        let mut set = FetchSet::default();
+        (0..10_000)
+            .for_each(|partition| set.put(&topic, &FetchPartition { partition, ..Default::default() }));
+        set.forget((0..9_998).map(|index| (Arc::clone(&topic), index)));
+        let due: Vec<_> = set.due.clone().into_iter().map(|at| set.slot(at).wanted.index).collect();
+        assert_eq!(due, [9_998, 9_999]);
+        let capacities =
+            [set.slots.capacity(), set.free.capacity(), set.by_key.capacity(), set.due.capacity()];
+        assert!(capacities.iter().all(|capacity| *capacity < 10), "{capacities:?}");
+    }
 }
