@@ -62,6 +62,14 @@ def memory_mib(brokers, field):
     return found / 1024
 
 
+def cache_files(paths):
+    """Reads files into the page cache. Some virtual machines drop pages within seconds, and a read would measure their disk."""
+    for path in paths:
+        with open(path, "rb", buffering=0) as file:
+            while file.read(1 << 20):
+                pass
+
+
 def back_memory(count):
     """Touches free memory for `count` bytes of page cache and gives it back, so that the host has given it before anything is measured.
 

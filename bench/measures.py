@@ -8,7 +8,7 @@ import time
 import bare
 from goals import AIMS, TARGETS
 from harness.broker import REPO
-from host import GIB, back_memory, children_cpu_seconds, cpu_seconds
+from host import GIB, back_memory, cache_files, children_cpu_seconds, cpu_seconds
 from rounds import ERRORS
 
 # The load of a producer whose latency is measured.
@@ -46,6 +46,7 @@ def produce_as_much_as_goes(bench, sides, size, codec, *, command, label, partit
             ERRORS: sent.get("connection_errors", 0) + sent.get("refusals", 0),
         }
         if also_consume:
+            cache_files(side.data.glob(f"{topic}-*/*.log"))
             before = cpu_seconds(side)
             read = bench.drive(consume, side, topic, count=count, **consumer_options)
             figures["consume"] = read["records"] / read["seconds"] / 1000
