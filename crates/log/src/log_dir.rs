@@ -318,29 +318,42 @@ impl LogDir {
         self.replace(kind.file(), &text)
     }
 
-    /// All directories of partitions, in order of their names.
-    ///
-    /// Those whose creation was cut short, with neither a topic id nor a record, are removed and left out. A folder
-    /// with a partition's name but other content belongs to another program, and is skipped and left untouched. The
-    /// same holds for everything in a directory that Milena has not formatted.
+    /// All directories of partitions, in order of their names: the [folders](LogDir::folders) that are
+    /// [kept](LogDir::keeps).
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, Error> {
-        let is_formatted = self.meta_properties()?.is_some();
-        let entries = self.fs.list(&self.root).map_err(Error::io("list", &self.root))?;
         let mut dirs = Vec::new();
-        for entry in entries.into_iter().filter(|entry| entry.stat.is_dir) {
-            let Some(kind) = parse_dir(&entry.name) else { continue };
-            let path = self.root.join(entry.name);
-            if matches!(kind, DirEntryKind::Partition { .. }) && is_unfinished(&*self.fs, &path)? {
-                if is_formatted && self.is_all_ours(&path)? {
-                    tracing::info!(path = %path.display(), "removing a partition whose creation was cut short");
-                    self.remove(&path)?;
-                }
-                continue;
+        for dir in self.folders()? {
+            if self.keeps(&dir)? {
+                dirs.push(dir);
             }
-            dirs.push(PartitionDir { path, kind });
         }
-        dirs.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(dirs)
+    }
+
+    /// All folders with the name of a partition, in order of their names. It looks into none of them.
+    pub fn folders(&self) -> Result<Vec<PartitionDir>, Error> {
+        let mut entries = self.fs.list(&self.root).map_err(Error::io("list", &self.root))?;
+        entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let folders = entries.into_iter().filter(|entry| entry.stat.is_dir).filter_map(|entry| {
+            Some(PartitionDir { kind: parse_dir(&entry.name)?, path: self.root.join(entry.name) })
+        });
+        Ok(folders.collect())
+    }
+
+    /// Whether a folder counts. Several threads may ask at once.
+    ///
+    /// A partition whose creation was cut short, with neither a topic id nor a record, is removed. A folder with a
+    /// partition's name but other content belongs to another program, and is left untouched. The same holds for
+    /// everything in a directory that Milena has not formatted.
+    pub fn keeps(&self, dir: &PartitionDir) -> Result<bool, Error> {
+        if !matches!(dir.kind, DirEntryKind::Partition { .. }) || !is_unfinished(&*self.fs, &dir.path)? {
+            return Ok(true);
+        }
+        if self.meta_properties()?.is_some() && self.is_all_ours(&dir.path)? {
+            tracing::info!(path = %dir.path.display(), "removing a partition whose creation was cut short");
+            self.remove(&dir.path)?;
+        }
+        Ok(false)
     }
 
     /// The topic to which the partition in `dir` belongs.

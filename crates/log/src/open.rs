@@ -153,7 +153,7 @@ impl Log {
             log,
             options,
             report: OpenReport::default(),
-            all_headers: epochs.is_none(),
+            saved_epochs: epochs,
             transactions: OpenTransactions::default(),
         };
         recovery.run(&files, replay)

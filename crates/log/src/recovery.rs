@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_partition::OpenTransactions;
+use milena_partition::{EpochCache, OpenTransactions};
 use milena_records::{BatchHeader, Offset};
 
 use crate::aborted;
@@ -23,8 +23,8 @@ pub(crate) struct Recovery<'a> {
     pub log: Log,
     pub options: &'a OpenOptions,
     pub report: OpenReport,
-    /// The epochs are lost and must be gathered from all batches.
-    pub all_headers: bool,
+    /// The epochs in their file; `None` if they are lost and must be gathered from all batches.
+    pub saved_epochs: Option<EpochCache>,
     /// Transactions without a marker, as far as the walk has come.
     pub transactions: OpenTransactions,
 }
@@ -156,13 +156,13 @@ impl Recovery<'_> {
                 break;
             }
             let next_base = self.log.segments.get(at + 1).map(|next| next.base_offset);
-            let wanted_by_replay = next_base.is_none_or(|next| next > snapshot) || self.all_headers;
+            let wanted_by_replay = next_base.is_none_or(|next| next > snapshot) || self.saved_epochs.is_none();
             let dirty = at >= dirty_from;
             // Index writes survive a process crash, but may not survive a power failure.
             let rebuild =
                 (dirty && self.options.shutdown == LastShutdown::Unclean) || !self.indexes_look_right(at);
             if dirty || rebuild || wanted_by_replay || is_last {
-                let from = if self.all_headers { Offset::ZERO } else { snapshot };
+                let from = if self.saved_epochs.is_none() { Offset::ZERO } else { snapshot };
                 expected = self.walk(at, Walk { rebuild, dirty, from, snapshot }, replay)?;
             } else {
                 expected = next_base.expect("the last segment is walked");
@@ -329,7 +329,13 @@ impl Recovery<'_> {
             log.epochs_changed |= log.epochs.truncate_from_start(log.log_start);
         }
         log.restore_cleaned_to(options.cleaned_to);
-        log.save_epochs(Durability::Later)?;
+        // Replacing the file is most of the work after a crash. As after an append, newer epochs may wait for the next
+        // index entries or snapshot: another start would find them in the batches again.
+        let saved = self.saved_epochs.as_ref().map_or(&[][..], EpochCache::entries);
+        let has_only_grown = !saved.is_empty() && log.epochs.entries().starts_with(saved);
+        if !(has_only_grown && options.shutdown == LastShutdown::ProcessCrash) {
+            log.save_epochs(Durability::Later)?;
+        }
         Ok((self.log, self.report))
     }
 }

@@ -13,7 +13,7 @@ use milena_cluster::Committed;
 use milena_config::TopicConfig;
 use milena_config::tables::RETIRED_TOPIC_SETTINGS;
 use milena_group::TopicId;
-use milena_log::Error;
+use milena_log::{Error, LastShutdown};
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
 use milena_replica::OnDamage;
@@ -75,6 +75,10 @@ impl Applier {
         let delta = Delta::between(&self.view.image(), &image);
         let lives = lives(&image);
         in_parallel(&delta.partitions, |change| self.apply_partition(&image, &lives, change));
+        // After a crash no directory is known to be durable.
+        if self.data_dirs.all().iter().any(|dir| dir.last_shutdown() != LastShutdown::Clean) {
+            self.make_durable(&delta);
+        }
         self.view.publish(image);
         let data_dirs = Arc::clone(&self.data_dirs);
         std::thread::spawn(move || data_dirs.clear_leftovers());

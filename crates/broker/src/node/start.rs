@@ -3,7 +3,6 @@
 mod before_opening;
 mod identity;
 
-use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -201,9 +200,9 @@ fn open(dir: &Path, open_files: usize) -> Result<DataDir, StartError> {
 
 /// When the previous process last wrote one of its files.
 fn last_written_ms(dir: &Path) -> Option<i64> {
-    let files =
-        dir.read_dir().ok()?.flatten().filter_map(|entry| entry.metadata().ok()).filter(Metadata::is_file);
-    let written = files.filter_map(|file| file.modified().ok()?.duration_since(UNIX_EPOCH).ok());
+    let files = dir.read_dir().ok()?.flatten().filter(|entry| entry.file_type().is_ok_and(|it| it.is_file()));
+    let written =
+        files.filter_map(|file| file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok());
     written.max().map(|since| since.as_millis() as i64)
 }
 

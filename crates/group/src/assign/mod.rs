@@ -27,8 +27,8 @@ pub(crate) struct Subscriber<'a> {
     pub instance_id: Option<&'a str>,
     /// Index into the group's distinct subscriptions.
     pub subscription: usize,
-    /// Its part of the former target.
-    pub target: &'a PartitionSet,
+    /// Its part of the former target, in ascending order.
+    pub target: &'a [(TopicId, i32)],
 }
 
 impl Assignor {

@@ -38,7 +38,8 @@ fn spread(partitions: PartitionSet, members: &[&Subscriber<'_>]) -> Vec<Partitio
     let mut targets = Vec::with_capacity(members.len());
     for member in members {
         let mut kept = PartitionSet::new();
-        for partition in member.target.range(first..=last) {
+        let from_first = &member.target[member.target.partition_point(|it| it < first)..];
+        for partition in from_first.iter().take_while(|it| *it <= last) {
             let has_capacity = kept.len() < least || (kept.len() == least && extra > 0);
             if let Some(lacks) = lacking.get_mut(partition).filter(|lacks| has_capacity && **lacks > 0) {
                 *lacks -= 1;

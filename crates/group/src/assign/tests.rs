@@ -23,8 +23,9 @@ fn assign(
     subscriptions: &[SubscribedTopics],
     before: &[PartitionSet],
 ) -> Vec<PartitionSet> {
+    let before: Vec<Vec<_>> = before.iter().map(|it| it.iter().copied().collect()).collect();
     let member = |(subscription, target)| Subscriber { instance_id: None, subscription, target };
-    assignor.assign(subscriptions, &before.iter().enumerate().map(member).collect::<Vec<_>>())
+    assignor.assign(subscriptions, &before.iter().map(Vec::as_slice).enumerate().map(member).collect::<Vec<_>>())
 }
 
 /// A former target in which partitions have these owners; those beyond `members` have left.
@@ -63,8 +64,9 @@ proptest! {
     ) {
         let topics = subscription(&sizes, u8::MAX);
         let assign = |before: &[PartitionSet]| {
+            let before: Vec<Vec<_>> = before.iter().map(|it| it.iter().copied().collect()).collect();
             let member = |target| Subscriber { instance_id: None, subscription: 0, target };
-            simple::assign(std::slice::from_ref(&topics), &before.iter().map(member).collect::<Vec<_>>())
+            simple::assign(std::slice::from_ref(&topics), &before.iter().map(Vec::as_slice).map(member).collect::<Vec<_>>())
         };
         let targets = assign(&former(&sizes, &owners, members));
         for fewer in [&targets[..], &assign(&targets[members / 3..])] {
@@ -82,8 +84,7 @@ proptest! {
     #[test]
     fn simple_gives_each_member_a_part_of_each_of_its_topics(sizes in vec(1..7, 1..5), masks in vec(0..16_u8, 2..8)) {
         let subscriptions: Vec<_> = masks.iter().map(|mask| subscription(&sizes, *mask)).collect();
-        let none = PartitionSet::new();
-        let members = (0..masks.len()).map(|subscription| Subscriber { instance_id: None, subscription, target: &none });
+        let members = (0..masks.len()).map(|subscription| Subscriber { instance_id: None, subscription, target: &[] });
         let targets = simple::assign(&subscriptions, &members.collect::<Vec<_>>());
         for (target, topics) in targets.iter().zip(&subscriptions) {
             prop_assert!(crate::by_topic(target.iter().copied()).iter().map(|it| &it.0).eq(topics.keys()));
@@ -110,11 +111,10 @@ proptest! {
 
 #[test]
 fn range_splits_topics_alike_with_static_members_first() {
-    let none = PartitionSet::new();
     let members = [None, Some("b"), Some("a")].map(|instance_id| Subscriber {
         instance_id,
         subscription: 0,
-        target: &none,
+        target: &[],
     });
     let targets = Assignor::Range.assign(&[subscription(&[5, 5], 3)], &members);
     let indexes: Vec<Vec<i32>> = targets.iter().map(|it| it.iter().map(|it| it.1).collect()).collect();

@@ -104,7 +104,7 @@ impl Step<'_> {
             let free: Vec<_> = partitions.into_iter().filter(|it| group.state.owner(it).is_none()).collect();
             ownership.assigned =
                 free.iter().map(|it| (*it, classic.generation)).chain(ownership.assigned.iter()).collect();
-            ownership.target.extend(free);
+            ownership.target = ownership.target.iter().copied().chain(free).collect();
             group.set_ownership(id, ownership);
         }
         group.must_check_topics = true;

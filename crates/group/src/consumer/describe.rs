@@ -62,7 +62,7 @@ impl Coordinator {
             topics: it.profile.topics.clone(),
             regex: it.profile.regex.clone(),
             owned: it.ownership.owned().collect(),
-            target: it.ownership.target.clone(),
+            target: it.ownership.target.to_set(),
             is_classic: it.is_classic(),
         });
         Some(ConsumerDescription {

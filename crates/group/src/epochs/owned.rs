@@ -1,6 +1,6 @@
-//! The partitions that a member owns.
+//! The partitions that a member owns, and those that it is to own.
 
-use crate::topic::TopicId;
+use crate::topic::{PartitionSet, TopicId};
 
 type Partition = (TopicId, i32);
 
@@ -40,5 +40,39 @@ impl FromIterator<(Partition, i32)> for Owned {
         pairs.dedup_by_key(|(partition, _)| *partition);
         // A vector that shrinks may keep its allocation.
         Self(pairs.as_slice().into())
+    }
+}
+
+/// The partitions that a member is to own, in ascending order. A slice for the same reason as [`Owned`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Target(Box<[Partition]>);
+
+impl Target {
+    pub fn iter(&self) -> std::slice::Iter<'_, Partition> {
+        self.0.iter()
+    }
+
+    pub fn contains(&self, partition: &Partition) -> bool {
+        self.0.binary_search(partition).is_ok()
+    }
+
+    pub fn as_slice(&self) -> &[Partition] {
+        &self.0
+    }
+
+    pub fn to_set(&self) -> PartitionSet {
+        self.iter().copied().collect()
+    }
+}
+
+impl From<PartitionSet> for Target {
+    fn from(partitions: PartitionSet) -> Self {
+        Self(partitions.into_iter().collect())
+    }
+}
+
+impl FromIterator<Partition> for Target {
+    fn from_iter<I: IntoIterator<Item = Partition>>(partitions: I) -> Self {
+        PartitionSet::from_iter(partitions).into()
     }
 }

@@ -5,7 +5,7 @@
 
 use milena_bugs::{Bug, is_on};
 
-use crate::epochs::owned::Owned;
+use crate::epochs::owned::{Owned, Target};
 use crate::stored;
 use crate::topic::{PartitionSet, TopicId, by_topic};
 
@@ -17,7 +17,7 @@ pub(crate) struct Ownership {
     pub is_paused: bool,
     pub assigned: Owned,
     pub revoking: Owned,
-    pub target: PartitionSet,
+    pub target: Target,
 }
 
 impl Ownership {
@@ -36,7 +36,7 @@ impl Ownership {
     }
 
     pub fn is_at_target(&self) -> bool {
-        self.revoking.is_empty() && self.assigned.keys().eq(&self.target)
+        self.revoking.is_empty() && self.assigned.keys().eq(self.target.iter())
     }
 
     /// Whether the member has partitions to give up; it may not know that yet.
@@ -76,7 +76,7 @@ impl Ownership {
 
     /// With another target. `member_epoch` is the present one, at which the member stays while it must revoke.
     pub fn with_target(&self, target: PartitionSet, member_epoch: i32) -> Self {
-        let next = Self { target, epoch: member_epoch.max(self.epoch), ..self.clone() };
+        let next = Self { target: target.into(), epoch: member_epoch.max(self.epoch), ..self.clone() };
         if self.is_paused { next.paused() } else { next }
     }
 

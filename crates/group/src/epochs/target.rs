@@ -66,12 +66,12 @@ impl Step<'_> {
             state.members().zip(resolved.of_members).map(|((_, it), subscription)| Subscriber {
                 instance_id: it.profile.instance_id.as_deref(),
                 subscription,
-                target: &it.ownership.target,
+                target: it.ownership.target.as_slice(),
             });
         let subscribers: Vec<_> = subscribers.collect();
         let targets = state.rules().assign(state, &self.term.settings, &resolved.distinct, &subscribers);
         let changed: Vec<_> = (state.members().zip(targets))
-            .filter(|((_, it), target)| it.ownership.target != *target)
+            .filter(|((_, it), target)| it.ownership.target.iter().ne(target))
             .map(|((id, it), target)| (Arc::clone(id), state.retargeted(it, target)))
             .collect();
         let report = GroupChange::Assigned {

@@ -41,7 +41,7 @@ impl Subscription {
 
     pub fn of_consumers(group: &EpochGroup) -> Self {
         let names: BTreeSet<_> = group.members().flat_map(|(_, it)| &it.profile.topics).collect();
-        let ids = group.members().flat_map(|(_, it)| &it.ownership.target).map(|(topic, _)| *topic);
+        let ids = group.members().flat_map(|(_, it)| it.ownership.target.iter()).map(|(topic, _)| *topic);
         Self::Assigned(names.into_iter().cloned().collect(), ids.collect())
     }
 

@@ -42,7 +42,7 @@ impl ShareGroup {
             client_id: it.profile.client_id.clone(),
             client_host: it.profile.client_host.clone(),
             topics: it.profile.topics.clone(),
-            assignment: it.ownership.target.clone(),
+            assignment: it.ownership.target.to_set(),
         });
         let stored::ConsumerGroupHeader { group_epoch, assignment_epoch, .. } = self.members.header;
         ShareDescription {

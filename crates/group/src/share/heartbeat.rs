@@ -63,7 +63,7 @@ impl Step<'_> {
             member_id: id.clone(),
             member_epoch: group.state.epoch_of(member),
             heartbeat_interval_ms: self.heartbeat_interval_ms(group, true),
-            assignment: sends_assignment.then(|| member.ownership.target.clone()),
+            assignment: sends_assignment.then(|| member.ownership.target.to_set()),
         })
     }
 }

@@ -53,7 +53,7 @@ impl EpochRules for ShareRules {
 
     fn retargeted(&self, group: &EpochGroup, _member: &EpochMember, target: PartitionSet) -> Ownership {
         // The member is sent its partitions until it reports the epoch of the next target.
-        Ownership { target, ..Ownership::at(group.header.assignment_epoch.saturating_add(1)) }
+        Ownership { target: target.into(), ..Ownership::at(group.header.assignment_epoch.saturating_add(1)) }
     }
 
     fn record_target(&self, decisions: &mut Decisions, subscriptions: Vec<SubscribedTopics>) {

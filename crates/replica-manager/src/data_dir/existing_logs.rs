@@ -9,6 +9,8 @@ use milena_records::Offset;
 use milena_replica::Checkpointed;
 use tracing::warn;
 
+use crate::in_parallel::in_parallel;
+
 /// Topic name and partition index, as in names of directories and in checkpoints.
 pub(super) type Name = (String, i32);
 
@@ -77,7 +79,9 @@ impl ExistingLogs {
         let unrecovered = root.read_checkpoint(Checkpoint::Unrecovered)?;
         let unrecovered: HashSet<Name> = unrecovered.into_iter().map(|it| (it.topic, it.partition)).collect();
         let mut found = Self::default();
-        for dir in root.partitions()? {
+        let kept = in_parallel(&root.folders()?, |dir| Ok(root.keeps(dir)?.then(|| dir.clone())));
+        for dir in kept.into_iter().filter_map(Result::<_, Error>::transpose) {
+            let dir = dir?;
             match dir.kind {
                 DirEntryKind::Partition { topic, partition } => {
                     let name = (topic, partition);
