@@ -156,7 +156,8 @@ impl Recovery<'_> {
                 break;
             }
             let next_base = self.log.segments.get(at + 1).map(|next| next.base_offset);
-            let wanted_by_replay = next_base.is_none_or(|next| next > snapshot) || self.saved_epochs.is_none();
+            let wanted_by_replay =
+                next_base.is_none_or(|next| next > snapshot) || self.saved_epochs.is_none();
             let dirty = at >= dirty_from;
             // Index writes survive a process crash, but may not survive a power failure.
             let rebuild =

@@ -25,7 +25,8 @@ fn assign(
 ) -> Vec<PartitionSet> {
     let before: Vec<Vec<_>> = before.iter().map(|it| it.iter().copied().collect()).collect();
     let member = |(subscription, target)| Subscriber { instance_id: None, subscription, target };
-    assignor.assign(subscriptions, &before.iter().map(Vec::as_slice).enumerate().map(member).collect::<Vec<_>>())
+    assignor
+        .assign(subscriptions, &before.iter().map(Vec::as_slice).enumerate().map(member).collect::<Vec<_>>())
 }
 
 /// A former target in which partitions have these owners; those beyond `members` have left.
