@@ -464,12 +464,16 @@ fn epochs_are_known_after_the_process_died_whenever_that_was() {
         let recovery_point = log.recovery_point().0;
         let path = Path::new(DIR).join("leader-epoch-checkpoint");
         let lines = rig.fs.stat(&path).map_or(0, |it| it.len);
-        drop(log);
-        rig.fs.restart();
-        // Verify no tail, because that would recover its epochs too.
-        let how = options(LastShutdown::ProcessCrash, recovery_point);
-        let (log, _) = rig.open(&OpenOptions { verify_tail_bytes: 0, ..how }).unwrap();
-        assert_eq!(epochs_of(&log), known, "{batches} batches, {is_eventful}");
+        // Twice, because opening lets the file wait as well.
+        for crash in 1..=2 {
+            drop(log);
+            rig.fs.restart();
+            // Verify no tail, because that would recover its epochs too.
+            let how = options(LastShutdown::ProcessCrash, recovery_point);
+            log = rig.open(&OpenOptions { verify_tail_bytes: 0, ..how }).unwrap().0;
+            assert_eq!(epochs_of(&log), known, "{batches} batches, {is_eventful}, crash {crash}");
+        }
+        log.flush().unwrap();
         waited += usize::from(rig.fs.stat(&path).unwrap().len != lines);
     }
     assert!(waited > 30, "{waited}");
