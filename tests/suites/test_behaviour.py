@@ -214,7 +214,8 @@ def test_pattern_subscription_finds_new_topics(broker, make, topic):
 
 def test_topic_made_again_is_another_topic(broker, make, topic):
     make(topic)
-    sender = producer(broker, topic_metadata_refresh_interval_ms=300)
+    # A producer that may create topics would create this one again with its next Metadata request.
+    sender = producer(broker, topic_metadata_refresh_interval_ms=300, allow_auto_create_topics=False)
     for i in range(30):
         sender.produce(topic, b"old")
     sender.flush(20)

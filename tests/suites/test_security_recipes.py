@@ -120,7 +120,11 @@ def test_the_application_may_write_and_no_more(recipe):
     results = []
     producer = confluent_kafka.Producer({**client, "message.timeout.ms": 10000})
     for topic in ("orders", "first"):
-        producer.produce(topic, b"x", on_delivery=lambda error, _: results.append(error and error.code()))
+        try:
+            producer.produce(topic, b"x", on_delivery=lambda error, _: results.append(error and error.code()))
+        except confluent_kafka.KafkaException as refused:
+            # librdkafka raises the error instead of reporting it when the Metadata answer arrives before it queues the record.
+            results.append(refused.args[0].code())
         assert producer.flush(15) == 0
     assert results == [None, confluent_kafka.KafkaError.TOPIC_AUTHORIZATION_FAILED]
 
