@@ -36,6 +36,7 @@ mod open;
 mod presence;
 mod read;
 mod recovery;
+mod recovery_of_aborted;
 mod replay;
 mod retention;
 mod scan;

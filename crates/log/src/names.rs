@@ -1,4 +1,4 @@
-//! Names of files and directories, all Kafka's.
+//! Names of files and directories. They are Kafka's, where it has such a file.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,8 @@ pub(crate) const TIME_INDEX: &str = "timeindex";
 pub(crate) const TXN_INDEX: &str = "txnindex";
 /// Suffix of a producer snapshot; its base is the offset it was taken at, not a segment's.
 pub(crate) const SNAPSHOT: &str = "snapshot";
+/// Suffix of an empty file that exists while the indexes of aborted transactions are rebuilt. Kafka has none.
+pub(crate) const REBUILDING: &str = "rebuilding";
 /// Second suffix of a file that is to be unlinked soon.
 pub(crate) const DELETED: &str = "deleted";
 /// Second suffix of a file with data that was truncated because a power failure lost the data before it.

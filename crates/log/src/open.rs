@@ -43,6 +43,8 @@ pub struct OpenOptions {
     pub cleaned_to: Offset,
     /// The wall clock.
     pub now_ms: i64,
+    /// The topic id in the directory, if the owner has read it.
+    pub topic_id: Option<TopicId>,
 }
 
 impl OpenOptions {
@@ -56,6 +58,7 @@ impl OpenOptions {
             verify_tail_bytes: 16 << 20,
             cleaned_to: Offset::ZERO,
             now_ms,
+            topic_id: None,
         }
     }
 }
@@ -116,7 +119,7 @@ impl Log {
         options: &OpenOptions,
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<(Self, OpenReport), Error> {
-        let topic_id = read_topic_id(&*storage.fs, dir)?;
+        let topic_id = options.topic_id.map_or_else(|| read_topic_id(&*storage.fs, dir), Ok)?;
         let mut files = Files::list(storage, dir)?;
         if files.has_others {
             cleaner::finish_swaps(storage, dir)?;
@@ -172,6 +175,8 @@ pub(crate) struct Files {
     pub time_indexes: BTreeMap<Offset, u64>,
     /// Lengths of indexes of aborted transactions by base offset.
     pub aborted: BTreeMap<Offset, u64>,
+    /// Whether an earlier start has left the indexes of aborted transactions incomplete.
+    pub is_rebuilding: bool,
     snapshots: Vec<Offset>,
     deleted: Vec<Offset>,
     /// Whether there are files of other kinds, which an interrupted cleaning may have left.
@@ -204,6 +209,7 @@ impl Files {
                 INDEX => drop(files.indexes.insert(offset, entry.stat.len)),
                 TIME_INDEX => drop(files.time_indexes.insert(offset, entry.stat.len)),
                 TXN_INDEX => drop(files.aborted.insert(offset, entry.stat.len)),
+                names::REBUILDING => files.is_rebuilding = true,
                 SNAPSHOT => files.snapshots.push(offset),
                 _ if suffix.ends_with(DELETED) && !files.deleted.contains(&offset) => {
                     files.deleted.push(offset)

@@ -12,7 +12,7 @@ use crate::entries::Entries;
 use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
-use crate::names::{LOG, TXN_INDEX};
+use crate::names::LOG;
 use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
 use crate::replay::{ReplayEvent, newest_snapshot};
 use crate::scan::{Found, Scanner};
@@ -56,8 +56,14 @@ impl Recovery<'_> {
         }
         self.replay_from = offset;
         let transactions_from = if aborted_are_right { offset } else { Offset::ZERO };
+        if !aborted_are_right {
+            self.begin_rebuilding_aborted()?;
+        }
         self.forget_aborted(transactions_from)?;
         self.walk_all(files, transactions_from, replay)?;
+        if !aborted_are_right {
+            self.finish_rebuilding_aborted()?;
+        }
         let (log, report) = self.finish()?;
         if offset > log.log_end() {
             // The snapshot covers batches that were truncated.
@@ -65,46 +71,6 @@ impl Recovery<'_> {
             log.replay(replay)?;
         }
         Ok((log, report))
-    }
-
-    /// Loads the indexes of aborted transactions. Returns whether they can be right as far as a snapshot goes.
-    fn load_aborted(&mut self, files: &Files) -> Result<bool, Error> {
-        let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
-        let place = Place { storage: &storage, dir: &dir };
-        let mut right = true;
-        for at in 0..self.log.segments.len() {
-            let end = self.log.segments.get(at + 1).map_or(Offset(i64::MAX), |next| next.base_offset);
-            let segment = &mut self.log.segments[at];
-            let base = segment.base_offset;
-            let Some(len) = files.aborted.get(&base) else {
-                // Operators remove `*index` to have the indexes rebuilt, which takes this one too.
-                let was_flushed =
-                    self.options.shutdown != LastShutdown::Unclean || base < self.options.recovery_point;
-                right &= !(was_flushed && files.lacks_indexes(base));
-                continue;
-            };
-            if *len == 0 {
-                // The file may be empty only in the page cache.
-                segment.aborted_were_cut = true;
-                continue;
-            }
-            let loaded = segment.aborted_file(place).and_then(|file| aborted::load(&*file, *len, base, end));
-            let path = place.path(base, TXN_INDEX);
-            let (entries, whole) = loaded.map_err(Error::io("open", &path))?;
-            segment.aborted = entries;
-            if !whole && self.options.shutdown != LastShutdown::Unclean {
-                tracing::warn!(path = %path.display(), "aborted transactions are gathered from the log");
-                right = false;
-            }
-        }
-        Ok(right)
-    }
-
-    /// Drops the aborted transactions that the scan will rebuild from their markers.
-    fn forget_aborted(&mut self, from: Offset) -> Result<(), Error> {
-        let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
-        let place = Place { storage: &storage, dir: &dir };
-        self.log.segments.iter_mut().try_for_each(|segment| segment.truncate_aborted(place, from))
     }
 
     /// Opens every segment's indexes. Those that cannot be right are left empty, to be rebuilt.
@@ -144,7 +110,7 @@ impl Recovery<'_> {
     fn walk_all(
         &mut self,
         files: &Files,
-        snapshot: Offset,
+        transactions_from: Offset,
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<(), Error> {
         let dirty_from = match self.options.shutdown {
@@ -173,15 +139,15 @@ impl Recovery<'_> {
             }
             let next_base = self.log.segments.get(at + 1).map(|next| next.base_offset);
             let wanted_by_replay =
-                next_base.is_none_or(|next| next > snapshot) || self.saved_epochs.is_none();
+                next_base.is_none_or(|next| next > transactions_from) || self.saved_epochs.is_none();
             let dirty = at >= dirty_from;
             // Index writes survive a process crash, but may not survive a power failure.
             let rebuild = (dirty && self.options.shutdown == LastShutdown::Unclean)
                 || files.lacks_indexes(base)
                 || !self.indexes_look_right(at);
             if dirty || rebuild || wanted_by_replay || is_last {
-                let from = if self.saved_epochs.is_none() { Offset::ZERO } else { snapshot };
-                expected = self.walk(at, Walk { rebuild, dirty, from, snapshot }, replay)?;
+                let from = if self.saved_epochs.is_none() { Offset::ZERO } else { transactions_from };
+                expected = self.walk(at, Walk { rebuild, dirty, from, transactions_from }, replay)?;
             } else {
                 expected = next_base.expect("the last segment is walked");
             }
@@ -198,7 +164,7 @@ impl Recovery<'_> {
         walk: Walk,
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<Offset, Error> {
-        let Walk { rebuild, dirty, from, snapshot } = walk;
+        let Walk { rebuild, dirty, from, transactions_from } = walk;
         let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
         let place = Place { storage: &storage, dir: &dir };
         let options = self.options;
@@ -254,7 +220,7 @@ impl Recovery<'_> {
                             self.log.epochs.assign(header.partition_leader_epoch, begins);
                     }
                     previous_end = Some(header.next_offset());
-                    if header.base_offset >= snapshot {
+                    if header.base_offset >= transactions_from {
                         let control = aborted::read_control(&*file, &header, position)
                             .map_err(Error::io("read", &path))?;
                         segment.learn_transaction(&header, control, &mut self.transactions);
@@ -371,7 +337,7 @@ struct Walk {
     /// Batches from here on must be seen, for producers or epochs.
     from: Offset,
     /// Transactions are learnt from those from here on.
-    snapshot: Offset,
+    transactions_from: Offset,
 }
 
 /// A closed segment this small may rightly have no index entry.

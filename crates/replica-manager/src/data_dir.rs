@@ -280,8 +280,9 @@ impl DataDir {
         left: &ExistingLog,
     ) -> Result<Option<OpenedLog>, Error> {
         // This check comes first: damage in a log of another topic does not matter.
-        let is_foreign = |path: &Path| self.root.topic_id(path).is_ok_and(|found| found != id);
-        if is_foreign(&left.path) {
+        let found = self.root.topic_id(&left.path).ok();
+        if found.is_some_and(|found| found != id) {
+            let is_foreign = |path: &Path| self.root.topic_id(path).is_ok_and(|found| found != id);
             self.existing.lock().unwrap().remove_foreign(&name.0, is_foreign);
             return Ok(None);
         }
@@ -291,8 +292,8 @@ impl DataDir {
                 Err(Error::Offline { dir: left.path.clone() })
             }
             _ => {
-                let last_run = (left.shutdown, left.offsets);
-                RecoveredLog::open(&self.storage, &left.path, last_run, config, on_damage, clock::unix_ms())
+                let (dir, last_run) = ((&*left.path, found), (left.shutdown, left.offsets));
+                RecoveredLog::open_with_id(&self.storage, dir, last_run, config, on_damage, clock::unix_ms())
             }
         };
         let is_damaged = match &opened {

@@ -99,6 +99,18 @@ impl RecoveredLog {
         on_damage: OnDamage,
         unix_ms: i64,
     ) -> Result<Self, Error> {
+        Self::open_with_id(storage, (dir, None), (shutdown, offsets), config, on_damage, unix_ms)
+    }
+
+    /// The same for an owner that may have read the directory's topic id.
+    pub fn open_with_id(
+        storage: &Arc<Storage>,
+        (dir, topic_id): (&Path, Option<TopicId>),
+        (shutdown, offsets): (LastShutdown, Checkpointed),
+        config: &TopicConfig,
+        on_damage: OnDamage,
+        unix_ms: i64,
+    ) -> Result<Self, Error> {
         let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = offsets;
         let damage = match on_damage {
             OnDamage::Refuse => DamagePolicy::Refuse,
@@ -110,6 +122,7 @@ impl RecoveredLog {
             recovery_point,
             log_start,
             damage,
+            topic_id,
             ..OpenOptions::new(shutdown, unix_ms)
         };
         let mut producers = Producers::default();

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use milena_log::fs::{FileSystem, Open};
+use milena_log::fs::{Fault, FileSystem, Open};
 use milena_log::{AbortedIndex, AbortedTransaction, LastShutdown, Log, LogConfig, ReplayEvent, Storage};
 use milena_partition::Producers;
 use milena_records::{
@@ -315,6 +315,40 @@ fn whatever_leaves_a_log_is_counted() {
             _ => log.truncate_fully_and_start_at(Offset(9), 0).unwrap(),
         }
         assert_ne!(log.removals(), before, "{what}");
+    }
+}
+
+#[test]
+fn removed_indexes_are_rebuilt_whole_although_that_start_crashes() {
+    for shutdown in [LastShutdown::ProcessCrash, LastShutdown::Unclean] {
+        for nth in 0.. {
+            let mut owner = Owner::new();
+            for producer in [1, 2].repeat(4) {
+                owner.append(&[
+                    Written::Data { producer, count: 2 },
+                    Written::Marker { producer, abort: true },
+                ]);
+            }
+            let entries = owner.producers.entries();
+            owner.recovery_point = owner.log.take().unwrap().close(&entries).unwrap().0;
+            let (fs, dir) = (owner.rig.fs.clone(), Path::new(DIR));
+            for index in fs.list(dir).unwrap().iter().filter(|it| it.name.ends_with("index")) {
+                fs.remove_file(&dir.join(&index.name)).unwrap();
+            }
+            fs.sync_dir(dir).unwrap();
+            fs.fail_at(nth, Fault::Crash { after_bytes: 0 });
+            let has_opened = owner.rig.open(&options(LastShutdown::Clean, owner.recovery_point)).is_ok();
+            match shutdown {
+                LastShutdown::Unclean => fs.lose_power(|_, synced, _| synced),
+                _ => fs.restart(),
+            }
+            owner.reopen(shutdown);
+            assert_eq!(owner.batches.len(), 16);
+            owner.check(&format!("{shutdown:?} at change {nth}"));
+            if has_opened {
+                break;
+            }
+        }
     }
 }
 
