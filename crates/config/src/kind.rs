@@ -28,6 +28,11 @@ pub enum ConfigType {
     Password = 9,
 }
 
+/// The number in a text like `0.1d`: Java reads the suffixes of its literals too.
+pub fn with_suffix(text: &str) -> Option<f64> {
+    text.trim().strip_suffix(['d', 'D', 'f', 'F'])?.parse().ok()
+}
+
 impl ConfigType {
     /// Kafka's name, as its messages print it.
     pub fn name(self) -> &'static str {
@@ -59,10 +64,7 @@ impl ConfigType {
             Self::Short => Value::Long(trimmed.parse::<i16>().map_err(|_| not_a_number())?.into()),
             Self::Long => Value::Long(trimmed.parse().map_err(|_| not_a_number())?),
             Self::Double => {
-                // Java reads the suffixes of its literals too.
-                let number =
-                    trimmed.parse().ok().or_else(|| trimmed.strip_suffix(['d', 'D', 'f', 'F'])?.parse().ok());
-                Value::Double(number.ok_or_else(not_a_number)?)
+                Value::Double(trimmed.parse().ok().or_else(|| with_suffix(trimmed)).ok_or_else(not_a_number)?)
             }
             Self::List if trimmed.is_empty() => Value::List(Vec::new()),
             Self::List => Value::List(trimmed.split(',').map(|part| part.trim().to_owned()).collect()),

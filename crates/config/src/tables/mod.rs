@@ -42,6 +42,11 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
     topic::TOPIC.iter().find(|row| row.name == name)
 }
 
+/// Whether the setting of a topic or a broker that is called `name` is a floating-point number.
+pub fn is_double(name: &str) -> bool {
+    topic(name).or(broker(name).map(|(.., row)| row)).is_some_and(|row| row.kind == crate::ConfigType::Double)
+}
+
 /// Settings that DescribeConfigs lists only if they are set. They are Kafka's internal ones, those of its authorizer
 /// and of the list of remote segments, the replication quotas, and those of dead letter queues, which Kafka 4.3 would
 /// refuse.

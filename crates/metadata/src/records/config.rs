@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_config::Overrides;
+use milena_config::{Overrides, kind, tables};
 use milena_levels::{Ability, whole};
 use milena_state::Changes;
 
@@ -26,8 +26,10 @@ impl Kind for ConfigSet {
     type Message = proto::ConfigSet;
 
     fn ability(&self) -> Option<Ability> {
-        self.value.as_ref()?;
+        let value = self.value.as_ref()?;
         match self.resource {
+            // An earlier release cannot read such a number.
+            _ if kind::with_suffix(value).is_some() && tables::is_double(&self.name) => Some(Ability::Import),
             // An earlier release would refuse every further change of the group's settings.
             Resource::Group(_) if self.name == "consumer.assignment.interval.ms" => {
                 Some(Ability::ConsumerGroups)

@@ -165,3 +165,14 @@ fn kinds_are_known_to_their_folder_alone() {
         assert!(named.is_empty(), "{} knows {named:?}", file.display());
     }
 }
+
+#[test]
+fn number_with_a_suffix_of_javas_needs_a_release_that_reads_it() {
+    let needs_ability = |name: &str, value: &str| {
+        let (resource, name, value) = (Resource::Topic("t".into()), name.into(), Some(value.into()));
+        Record::from(ConfigSet { resource, name, value }).ability().is_some()
+    };
+    assert!(needs_ability("min.cleanable.dirty.ratio", "0.1d"));
+    assert!(!needs_ability("min.cleanable.dirty.ratio", "0.1"));
+    assert!(!needs_ability("ssl.key.password", "0.1d"));
+}
