@@ -273,6 +273,7 @@ pub fn finish(dirs: &[PathBuf]) -> Result<(u64, Vec<PathBuf>), Error> {
         let mark = read_text(&own_root(dir).join(IMPORTED))?.unwrap_or_default();
         let linked: BTreeSet<&str> = mark.lines().filter_map(|line| line.strip_prefix(LINKED)).collect();
         let is_obsolete = |name: &String| match folder_kind(name) {
+            Some(_) if !dir.join(name).is_dir() => false,
             Some(DirEntryKind::Partition { topic, .. }) => {
                 linked.contains(&**name)
                     || names::is_internal(&topic)
