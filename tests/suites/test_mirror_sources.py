@@ -221,8 +221,9 @@ def test_protected_source_needs_only_rights_to_read_and_its_acls_are_copied(prot
         wait_users("local", "late")
         acl(source, "add", "last", "--operation", "Read", "--topic", "orders")
         until(lambda: "User:last," in milena(source, "kafka-acls", "--list").stdout, PATIENCE, lambda: "no such ACL")
-        mirror.run("promote", "--quiet-time", "200ms")
+        assert "last copied" not in mirror.run("promote", "--quiet-time", "200ms", "--topics", "orders").stderr
         wait_users("local", "late", "last")
+        assert "the ACLs were last copied" in mirror.run("promote", "--quiet-time", "200ms").stderr
 
         milena(guarded, "debug", "bundle", "-o", tmp_path / "bundle.tar.gz")
         with tarfile.open(tmp_path / "bundle.tar.gz") as archive:

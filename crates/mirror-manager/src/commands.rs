@@ -15,6 +15,7 @@ use milena_reports::mirrors::{MirrorChange, MirrorCheck, MirrorSource, NewMirror
 use milena_security::Acl;
 use milena_server_common::clock;
 use milena_wire::ErrorCode;
+use tracing::warn;
 
 use crate::MirrorManager;
 use crate::source::{QUESTION_TIMEOUT, Source};
@@ -107,7 +108,17 @@ impl MirrorManager {
                 );
                 return Err(Explained::new(ErrorCode::PolicyViolation, text));
             }
-            read => read.ok().flatten(),
+            Err(why) => {
+                let mirror = selection.mirror;
+                warn!(
+                    mirror,
+                    why,
+                    event = "mirror",
+                    "the promotion keeps ACLs that may be older than the source's"
+                );
+                None
+            }
+            Ok(acls) => acls,
         };
         let decide = |image: &Image| {
             let copied =

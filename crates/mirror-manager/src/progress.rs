@@ -142,6 +142,7 @@ fn mirror_status(image: &Image, mirror: &Mirror, mut progress: ClusterProgress) 
         source_cluster_id: mirror.source_cluster_id.clone(),
         state: mirror.state.name().to_owned(),
         copies_acls: mirror.copies_acls,
+        copied_acls: mirror.copied_acls.len(),
         bytes_per_second: mirror.bytes_per_second,
         supervision: progress.supervision,
         topics,

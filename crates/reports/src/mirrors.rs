@@ -120,6 +120,8 @@ pub struct MirrorStatus {
     pub state: String,
     /// Whether ACLs are copied. A promotion ends that.
     pub copies_acls: bool,
+    /// How many entries it has added to the ACLs.
+    pub copied_acls: usize,
     /// Most bytes that each broker copies in a second; 0 is no limit.
     pub bytes_per_second: u64,
     /// `None` if the coordinator has not answered.

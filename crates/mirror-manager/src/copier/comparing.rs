@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_client::Target;
 use milena_mirror::Comparison;
 use milena_records::{BatchHeader, LeaderEpoch, Offset};
 use milena_replica::{HeaderRead, SourcePosition, SourceResponse};
 use milena_wire::fetch::PartitionData;
 use tokio::time::{Instant, sleep};
 
-use super::fetcher::{Asked, FETCH_BY_NAME, Fetcher, answers, request};
+use super::fetcher::{Asked, Fetcher};
 use crate::manager::Place;
-use crate::source::check;
 
 /// The comparison of one partition.
 struct Search<'a> {
@@ -35,9 +33,9 @@ impl<'a> Search<'a> {
     }
 
     /// Reads the copy's next batch, and returns what to ask the source for.
-    fn next_question(&mut self) -> Option<Asked> {
+    async fn next_question(&mut self) -> Option<Asked> {
         let fetch_offset = self.comparison.next_offset().filter(|_| self.error.is_none())?;
-        let read = self.asked.replica.read_local(HeaderRead(fetch_offset));
+        let read = self.asked.replica.read(HeaderRead(fetch_offset)).await;
         self.ours =
             read.map_err(|error| self.error = Some(format!("the copy cannot be read: {error}"))).ok()?;
         let position =
@@ -78,15 +76,14 @@ impl Fetcher {
         version: i16,
         rate: u64,
     ) -> Result<bool, String> {
-        let asked: Vec<Asked> = searches.values_mut().filter_map(Search::next_question).collect();
+        let mut asked = Vec::new();
+        for search in searches.values_mut() {
+            asked.extend(search.next_question().await);
+        }
         if asked.is_empty() {
             return Ok(false);
         }
-        let request = request(&asked, rate, Duration::ZERO);
-        let response = self.source.ask(Target::Broker(self.broker), request, version).await?;
-        check(|| "to fetch".to_owned(), response.error_code)?;
-        let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
-        let answers = answers(&asked, response, version == FETCH_BY_NAME);
+        let (answers, throttle) = self.ask(&asked, (version, rate), Duration::ZERO).await?;
         if answers.is_empty() && throttle.is_zero() {
             return Err("the source has answered a fetch for none of its partitions".to_owned());
         }

@@ -116,6 +116,20 @@ impl Fetcher {
         (asked, has_waiting)
     }
 
+    /// Sends one fetch. Returns the answers, and the pause that the source asks for.
+    pub(super) async fn ask<'a>(
+        &self,
+        asked: &'a [Asked],
+        (version, rate): (i16, u64),
+        max_wait: Duration,
+    ) -> Result<(Vec<(&'a Asked, PartitionData)>, Duration), String> {
+        let response =
+            self.source.ask(Target::Broker(self.broker), request(asked, rate, max_wait), version).await?;
+        check(|| "to fetch".to_owned(), response.error_code)?;
+        let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
+        Ok((answers(asked, response, version == FETCH_BY_NAME), throttle))
+    }
+
     /// One fetch and all that follows from it. Returns the number of partitions that got batches.
     async fn fetch(&self, asked: &[Asked], max_wait: Duration) -> Result<usize, String> {
         let target = Target::Broker(self.broker);
@@ -126,10 +140,7 @@ impl Fetcher {
             version.filter(|it| *it >= FETCH_BY_NAME).ok_or("the source is older than Apache Kafka 2.8")?;
         let rate = self.manager.image().mirrors().get(&self.running.name).map_or(0, |it| it.bytes_per_second);
         let (connection, asked_ms) = (self.connected_at().await?, clock::unix_ms());
-        let response = self.source.ask(target, request(asked, rate, max_wait), version).await?;
-        check(|| "to fetch".to_owned(), response.error_code)?;
-        let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
-        let answers = answers(asked, response, version == FETCH_BY_NAME);
+        let (answers, throttle) = self.ask(asked, (version, rate), max_wait).await?;
         let sizes =
             || answers.iter().map(|(_, data)| data.records.as_ref().map_or(0, |records| records.len()));
         let (bytes, served) = (sizes().sum::<usize>(), sizes().filter(|size| *size > 0).count());
@@ -188,7 +199,7 @@ impl Fetcher {
     }
 }
 
-pub(super) fn request(asked: &[Asked], rate: u64, max_wait: Duration) -> FetchRequest {
+fn request(asked: &[Asked], rate: u64, max_wait: Duration) -> FetchRequest {
     let max_bytes = RateLimit::fetch_bytes(rate);
     let partition = |it: &Asked| FetchPartition {
         partition: it.route.index,
@@ -208,11 +219,7 @@ pub(super) fn request(asked: &[Asked], rate: u64, max_wait: Duration) -> FetchRe
 }
 
 /// Pairs the partitions of a response with those of the request.
-pub(super) fn answers(
-    asked: &[Asked],
-    response: FetchResponse,
-    is_by_name: bool,
-) -> Vec<(&Asked, PartitionData)> {
+fn answers(asked: &[Asked], response: FetchResponse, is_by_name: bool) -> Vec<(&Asked, PartitionData)> {
     let key =
         |name: &str, id: Uuid| if is_by_name { (name.to_owned(), Uuid::ZERO) } else { (String::new(), id) };
     let mut by_topic = BTreeMap::<_, BTreeMap<i32, &Asked>>::new();

@@ -142,6 +142,11 @@ impl FailoverArgs {
 fn warn_of_left_out(mirror: &MirrorStatus) {
     let left_out = mirror.supervision.iter().flat_map(|it| &it.left_out);
     left_out.for_each(|what| complain!("warning: not copied: {}", printable(what)));
+    if mirror.copied_acls > 0 && !mirror.copies_acls {
+        complain!(
+            "warning: the ACLs were last copied when the first promotion began; compare them with the source's"
+        );
+    }
 }
 
 /// Returns the status in which every leader accepts producers.
