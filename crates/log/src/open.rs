@@ -43,8 +43,6 @@ pub struct OpenOptions {
     pub cleaned_to: Offset,
     /// The wall clock.
     pub now_ms: i64,
-    /// The topic id in the directory, if the owner has read it.
-    pub topic_id: Option<TopicId>,
 }
 
 impl OpenOptions {
@@ -58,7 +56,6 @@ impl OpenOptions {
             verify_tail_bytes: 16 << 20,
             cleaned_to: Offset::ZERO,
             now_ms,
-            topic_id: None,
         }
     }
 }
@@ -119,7 +116,18 @@ impl Log {
         options: &OpenOptions,
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<(Self, OpenReport), Error> {
-        let topic_id = options.topic_id.map_or_else(|| read_topic_id(&*storage.fs, dir), Ok)?;
+        Self::open_with_id(storage, (dir, None), config, options, replay)
+    }
+
+    /// The same for an owner that may have read the directory's topic id.
+    pub fn open_with_id(
+        storage: &Arc<Storage>,
+        (dir, topic_id): (&Path, Option<TopicId>),
+        config: Arc<LogConfig>,
+        options: &OpenOptions,
+        replay: &mut dyn FnMut(ReplayEvent<'_>),
+    ) -> Result<(Self, OpenReport), Error> {
+        let topic_id = topic_id.map_or_else(|| read_topic_id(&*storage.fs, dir), Ok)?;
         let mut files = Files::list(storage, dir)?;
         if files.has_others {
             cleaner::finish_swaps(storage, dir)?;

@@ -122,12 +122,12 @@ impl RecoveredLog {
             recovery_point,
             log_start,
             damage,
-            topic_id,
             ..OpenOptions::new(shutdown, unix_ms)
         };
         let mut producers = Producers::default();
         let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
-        let (log, report) = Log::open(storage, dir, Arc::new(log_config(config)), &options, &mut replay)?;
+        let (log, report) =
+            Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), &options, &mut replay)?;
         restore_recent_batches(&log, &mut producers, unix_ms);
         if let Some(torn) = report.torn_tail {
             warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");

@@ -92,8 +92,8 @@ impl Rules<'_> {
     /// Markers stay until nothing of their transaction is left, and `delete.retention.ms` longer.
     fn judge_marker(&mut self, header: &BatchHeader, body: Bytes, is_discardable: bool) -> Outcome {
         let horizon = header.delete_horizon();
-        let is_due =
-            is_discardable && horizon.is_some_and(|horizon| horizon <= self.now_ms) || cfg_t9(is_discardable);
+        let is_due = is_discardable && horizon.is_some_and(|horizon| horizon <= self.now_ms)
+            || is_dropped_early(is_discardable);
         // A marker that must stay is kept whole: it is the only record of its producer's epoch.
         if is_due && !self.must_stay(header) {
             return Outcome::Drop;
@@ -137,6 +137,6 @@ impl Rules<'_> {
 }
 
 /// Injected bug: markers are dropped as soon as the cleaner sees them.
-fn cfg_t9(is_discardable: bool) -> bool {
+fn is_dropped_early(is_discardable: bool) -> bool {
     is_discardable && milena_bugs::is_on(milena_bugs::Bug::CompactMarkerEarly)
 }
