@@ -7,7 +7,7 @@ use milena_security::Operation;
 
 use crate::html::units::{count, span};
 use crate::html::{Screen, Tone, badge, figures, paged, table, time, topic_link};
-use crate::http::{PageError, PageResult};
+use crate::http::PageResult;
 use crate::visit::Visit;
 
 /// Most notes of one mirror that are shown.
@@ -16,7 +16,8 @@ const UNKNOWN: &str = "unknown";
 
 pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
     if !visit.may(Operation::Describe).await {
-        return Err(PageError::forbidden("mirrors need Describe on the cluster"));
+        let note = html! { p.card.empty { "Mirrors need Describe on the cluster." } };
+        return Ok(Screen::new("Mirrors", note));
     }
     let all = mirrors::list(visit.client).await?;
     let topics: Vec<_> =
