@@ -10,6 +10,7 @@ use crate::cluster::{self, Members, Quorum, UnhealthyPartitions};
 use crate::conditions::{self, Fenced};
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
+use crate::tiers::TierStatus;
 use crate::{counted, reports, topics};
 
 /// From this number of live brokers on, a single replica is reported, because new topics get three.
@@ -62,7 +63,15 @@ impl Health {
         let judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_open_node_ports(hosts.values().flatten());
-        Ok(judged.with_misadvertised(misadvertised))
+        let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
+        Ok(judged.with_misadvertised(misadvertised).with_tiers(&TierStatus::of(client, &answering).await))
+    }
+
+    /// Adds what fails in tiered storage, and how long the disks last then.
+    pub fn with_tiers(mut self, status: &TierStatus) -> Self {
+        self.healthy &= status.problems.is_empty();
+        self.reasons.extend_from_slice(&status.problems);
+        self
     }
 
     /// The same from the answers for a diagnosis.

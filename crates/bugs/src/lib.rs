@@ -182,6 +182,28 @@ bugs! {
     KeepTxnOfSourceOpen;
     /// Own records get offsets that a former leader of the mirrored partition has skipped.
     ReuseSkippedOffsets;
+    /// A leader that was replaced commits its manifest.
+    CommitManifestOfFormerLeader;
+    /// A manifest is committed although it continues another than the committed one.
+    CommitManifestOnAnyOther;
+    /// Local retention removes segments that the committed manifest lacks.
+    RemoveSegmentsBeforeCommit;
+    /// Local retention compares only offsets with the tier, not leader epochs.
+    RemoveSegmentsOfOtherHistory;
+    /// A leader writes offsets that the tier has.
+    LeadBelowTierEnd;
+    /// A replica knows only the leader epochs of its local records.
+    ForgetTieredEpochs;
+    /// A log that begins at the tier's end knows no producers.
+    ForgetTieredProducers;
+    /// A transaction stays open whose marker was lost beyond the tier's end.
+    LeaveTieredTxnOpen;
+    /// Records of open transactions are uploaded.
+    UploadUnstableRecords;
+    /// Objects are deleted before the manifest that drops them is committed (redpanda#15171).
+    DeleteObjectsBeforeCommit;
+    /// Downloaded batches are not compared with the checksum in the manifest.
+    SkipChunkChecksum;
 }
 
 #[cfg(feature = "on")]

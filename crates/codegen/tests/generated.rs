@@ -33,6 +33,7 @@ fn code_of_the_messages_is_current() {
         ("group", "group.proto"),
         ("share", "share_state.proto"),
         ("txn", "txn.proto"),
+        ("tier", "tier.proto"),
         ("quorum", "raft.proto"),
     ] {
         check(name, &[file], |files, out| {

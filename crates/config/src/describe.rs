@@ -86,7 +86,7 @@ pub fn broker(broker: &BrokerConfig) -> Vec<Entry> {
     let mut entries: Vec<Entry> = tables::BROKER
         .iter()
         .flat_map(|(_, rows)| rows.iter())
-        .filter(|row| broker.is_set(row.name) || !tables::SHOWN_WHEN_SET.contains(&row.name))
+        .filter(|row| broker.is_set(row.name) || tables::is_always_shown(row.name))
         .map(|row| {
             let value = row.default.map(str::to_owned);
             entry(row, broker_places(row.name, broker), value, row.scope == Scope::ReadOnly)
@@ -132,7 +132,7 @@ fn resource<'a>(
 ) -> Vec<Entry> {
     let mut entries: Vec<Entry> = rows
         .into_iter()
-        .filter(|row| overrides.contains_key(row.name) || !tables::SHOWN_WHEN_SET.contains(&row.name))
+        .filter(|row| overrides.contains_key(row.name) || tables::is_always_shown(row.name))
         .map(|row| {
             let own = overrides.get(row.name).filter(|text| row.parse(text).is_ok()).map(|text| {
                 SynonymEntry { name: row.name.to_owned(), value: Some(text.trim().to_owned()), source }

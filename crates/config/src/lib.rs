@@ -38,6 +38,7 @@ mod roles;
 mod setting;
 pub mod tables;
 pub mod text;
+mod tier;
 mod topic_config;
 pub mod topic_list;
 
@@ -52,6 +53,7 @@ pub use kind::{ConfigType, Value};
 pub use resource_config::{ClientMetricsConfig, GroupConfig, OffsetReset};
 pub use roles::Roles;
 pub use setting::{Effect, Scope, Setting, Synonym, Unit};
+pub use tier::AgeAndSize;
 pub use topic_config::{CompressionType, TimestampType, TopicConfig};
 
 /// Overrides of one resource by name, in a stable order. Values are the texts the client sent.

@@ -12,7 +12,7 @@ use crate::providers::{self, Nothing, Outside};
 use crate::topic_list::TopicToCreate;
 use crate::{
     BrokerConfig, Effect, Invalid, Overrides, StartError, bitnami, container, key_files, listener_variables,
-    of_listener, older_names, properties, tables, text,
+    of_listener, older_names, properties, tables, text, tier,
 };
 
 const FIRST_USER_SETTING: &str = "milena.bootstrap.user";
@@ -108,6 +108,7 @@ impl Sources {
         if self.container {
             container::add_defaults(&mut settings, bitnami, self.apache_volume);
         }
+        tier::adopt(&mut settings)?;
         refuse_unsupported_protection(&settings)?;
         warnings.extend(settings.keys().filter_map(|name| warning(name)));
         warnings.extend(replaced);
@@ -168,6 +169,17 @@ fn warning(name: &str) -> Option<String> {
     if name.starts_with("zookeeper.") || name == "control.plane.listener.name" {
         return Some(format!(
             "{name} is ignored: there is no ZooKeeper, metadata lies in the brokers' own quorum"
+        ));
+    }
+    if name == "rsm.config.storage.aws.certificate.check.enabled" {
+        return Some(format!(
+            "{name} is ignored: certificates are always checked; SSL_CERT_FILE names those to trust"
+        ));
+    }
+    if (name.starts_with(tier::PLUG_IN) || name.starts_with("rlmm.config.")) && tables::broker(name).is_none()
+    {
+        return Some(format!(
+            "{name} is ignored: tiered storage needs no plug-in and no topic for its metadata"
         ));
     }
     if matches!(name, "inter.broker.protocol.version" | "log.message.format.version") {

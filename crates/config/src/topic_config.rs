@@ -115,51 +115,6 @@ impl TopicConfig {
         }
         Ok(())
     }
-
-    fn check_tiered_storage(&self, broker: &BrokerConfig) -> Result<(), Invalid> {
-        if !self.remote_storage_enable() {
-            return Ok(());
-        }
-        if !broker.remote_log_storage_system_enable() {
-            return Err(Invalid::Conflict(
-                "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-                 storage."
-                    .into(),
-            ));
-        }
-        if self.compacts() || !self.deletes() {
-            return Err(Invalid::Conflict(
-                "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty \
-                 list."
-                    .into(),
-            ));
-        }
-        for (local, total, local_name, name) in [
-            (
-                self.local_retention_bytes(),
-                self.retention_bytes(),
-                "local.retention.bytes",
-                "retention.bytes",
-            ),
-            (self.local_retention_ms(), self.retention_ms(), "local.retention.ms", "retention.ms"),
-        ] {
-            if total != -1 && local == -1 {
-                return Err(Invalid::value(
-                    local_name,
-                    &local.to_string(),
-                    format!("Value must not be -1 as {name} value is set as {total}."),
-                ));
-            }
-            if total != -1 && local > total {
-                return Err(Invalid::value(
-                    local_name,
-                    &local.to_string(),
-                    format!("Value must not be more than {name} property value: {total}"),
-                ));
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The values in force for every row: override, else the first broker layer that has a synonym, else the default.

@@ -62,7 +62,9 @@ impl Release {
         let is_level = name.starts_with("compression.") && name.ends_with(".level");
         match resource {
             _ if name.starts_with("milena.") => false,
-            _ if name.starts_with("errors.deadletterqueue.") => self >= Self::V4_4,
+            _ if name.starts_with("errors.deadletterqueue.") || name.contains("remote.copy.lag.") => {
+                self >= Self::V4_4
+            }
             _ if is_level => self >= Self::V3_8,
             Resource::Topic(_) if RETIRED_TOPIC_SETTINGS.contains(&name) => false,
             Resource::Topic(_) if name.starts_with("remote.log.") => self >= Self::V3_9,

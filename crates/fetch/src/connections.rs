@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use milena_tls::rustls::ClientConfig;
@@ -16,18 +14,19 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep};
 
 use crate::address::Origin;
+use crate::exchange::Pieces;
 use crate::proxies::Proxy;
 use crate::{FetchError, TIMEOUT, USER_AGENT};
 
 /// For how long an idle connection is used again. Firewalls forget older ones without a word.
 const IDLE: Duration = Duration::from_secs(20);
 /// Most idle connections.
-const KEPT: usize = 8;
+const KEPT: usize = 16;
 /// Longest answer of a proxy to CONNECT.
 const TUNNEL_HEAD_BYTES: usize = 16 << 10;
 
 /// Sends the requests of one connection, which ends when this is dropped.
-pub(crate) type Sender = http1::SendRequest<Full<Bytes>>;
+pub(crate) type Sender = http1::SendRequest<Pieces>;
 
 /// The idle connections, the newest last.
 #[derive(Debug, Default)]

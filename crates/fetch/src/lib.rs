@@ -3,10 +3,13 @@
 //! Keys and tokens decide which clients log in, so they need TLS. Only this machine may answer without, unless the caller
 //! allows more. A redirect never leads from `https` to `http`, and takes no login to another server.
 //!
+//! [`WebClient`] makes the requests of tiered storage over the same connections and proxies.
+//!
 //! Absent on purpose: caches and retries, which are left to the caller.
 
 mod address;
 mod connections;
+mod exchange;
 mod proxies;
 #[cfg(test)]
 mod tests;
@@ -19,6 +22,7 @@ use milena_tls::Settings;
 use thiserror::Error;
 
 pub use address::Unencrypted;
+pub use exchange::WebClient;
 pub use proxies::Proxies;
 
 use address::{Address, Url};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION};
 use hyper::{Request, Response, StatusCode};
@@ -12,6 +12,7 @@ use milena_tls::rustls::ClientConfig;
 
 use crate::address::{Unencrypted, Url};
 use crate::connections::{Connections, Sender};
+use crate::exchange::Pieces;
 use crate::proxies::{Proxies, Proxy};
 use crate::{FetchError, InvalidAddress, MAX_BYTES, TIMEOUT, USER_AGENT};
 
@@ -140,7 +141,7 @@ impl Web {
 }
 
 impl Question {
-    fn request(&self, proxy: Option<&Proxy>) -> std::io::Result<Request<Full<Bytes>>> {
+    fn request(&self, proxy: Option<&Proxy>) -> std::io::Result<Request<Pieces>> {
         // In a tunnel the request goes to the server itself, which must not get the proxy's login.
         let proxy = proxy.filter(|_| !self.url.origin.is_encrypted);
         let mut request = Request::builder()
@@ -154,12 +155,12 @@ impl Question {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = match &self.form {
-            None => request.header(ACCEPT, DOCUMENT_TYPES).body(Full::default()),
+            None => request.header(ACCEPT, DOCUMENT_TYPES).body(Pieces::default()),
             Some(form) => request
                 .method("POST")
                 .header(ACCEPT, "application/json")
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-                .body(Full::from(form.clone())),
+                .body(Pieces::new(vec![form.clone().into()])),
         };
         request.map_err(std::io::Error::other)
     }

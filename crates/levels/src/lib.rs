@@ -44,6 +44,8 @@ pub enum Ability {
     Mirrors,
     /// The import of an Apache Kafka's directories: its records, commands and calls between nodes.
     Import,
+    /// Tiered storage and backups: their settings, records and objects, and the refusal that sends a follower there.
+    TieredStorage,
 }
 
 /// What a level is made of.
@@ -104,13 +106,21 @@ pub static LEVELS: &[Row] = &[
             (Ability::Import, "groups and transactions taken over from an Apache Kafka"),
         ],
     },
+    Row {
+        level: Level(7),
+        release: "0.7.0",
+        unlocks: &[(
+            Ability::TieredStorage,
+            "tiered storage and backups, whose records an earlier release could not read",
+        )],
+    },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(6);
+    pub const NEWEST: Level = Level(7);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -197,9 +207,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(7), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(8), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 7, this release ({RELEASE}) knows levels up to 6: start a later release here, \
+            "the cluster writes at level 8, this release ({RELEASE}) knows levels up to 7: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);

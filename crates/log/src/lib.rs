@@ -44,6 +44,7 @@ mod segment;
 mod snapshot;
 mod storage;
 mod stray;
+pub mod tiering;
 mod times;
 mod truncate;
 

@@ -54,6 +54,8 @@ pub struct Log {
     pub(crate) cleaned_to: Offset,
     /// See [`Log::removals`].
     pub(crate) removals: u64,
+    /// See [`Log::keep_snapshots`].
+    pub(crate) keeps_snapshots: bool,
     /// A fault left the files and the in-memory state inconsistent.
     pub(crate) offline: bool,
 }
@@ -100,6 +102,7 @@ impl Log {
             hints: Arc::default(),
             cleaned_to: Offset::ZERO,
             removals: 0,
+            keeps_snapshots: false,
             offline: false,
         })
     }
@@ -196,7 +199,10 @@ impl Log {
         // After a power failure the state after the recovery point is derived from the log again, open transactions
         // included, so the newest snapshot below it stays.
         let recovery_point = self.recovery_point();
-        while self.snapshots.len() > SNAPSHOTS_KEPT && self.snapshots[1] <= recovery_point {
+        while !self.keeps_snapshots
+            && self.snapshots.len() > SNAPSHOTS_KEPT
+            && self.snapshots[1] <= recovery_point
+        {
             self.remove_snapshot(0)?;
         }
         Ok(())

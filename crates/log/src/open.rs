@@ -155,6 +155,7 @@ impl Log {
             hints: Arc::default(),
             cleaned_to: Offset::ZERO,
             removals: 0,
+            keeps_snapshots: false,
             offline: false,
         };
         if options.shutdown == LastShutdown::Unclean {

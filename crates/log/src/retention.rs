@@ -52,21 +52,33 @@ impl Log {
         high_watermark: Offset,
         producers: impl FnOnce() -> Vec<ProducerEntry>,
     ) -> Result<Vec<(Offset, Expired)>, Error> {
+        let config = &self.config;
+        let limits = if config.delete { (config.retention_ms, config.retention_bytes) } else { (-1, -1) };
+        self.retention_within(limits, now_ms, high_watermark, producers)
+    }
+
+    /// The same with other limits than those of the settings, for the segments below `upper`.
+    pub fn retention_within(
+        &mut self,
+        (max_age_ms, max_bytes): (i64, i64),
+        now_ms: i64,
+        upper: Offset,
+        producers: impl FnOnce() -> Vec<ProducerEntry>,
+    ) -> Result<Vec<(Offset, Expired)>, Error> {
         self.check_online()?;
-        let config = Arc::clone(&self.config);
-        let mut excess = match config.retention_bytes {
-            limit if limit >= 0 && config.delete => self.size_bytes().saturating_sub(limit as u64),
+        let mut excess = match max_bytes {
+            limit if limit >= 0 => self.size_bytes().saturating_sub(limit as u64),
             _ => 0,
         };
         let by_time = |segment: &Segment| {
             let age_ms = now_ms.saturating_sub(segment.largest_timestamp());
-            config.delete && config.retention_ms >= 0 && age_ms > config.retention_ms
+            max_age_ms >= 0 && age_ms > max_age_ms
         };
         let mut reasons = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let end = self.segment_end(at);
             let is_active = at + 1 == self.segments.len();
-            if (is_active && segment.size == 0) || end > high_watermark {
+            if (is_active && segment.size == 0) || end > upper {
                 break;
             }
             let by_size = excess >= segment.size && excess > 0;

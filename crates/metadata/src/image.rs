@@ -11,6 +11,7 @@ use milena_state::Changes;
 use milena_wire::Uuid;
 
 use crate::mirror::Mirrors;
+use crate::tier::Tiers;
 use crate::{Broker, BrokerId, DedicatedController, Partition, Record, Resource, names};
 
 /// All metadata at one moment. Cloning costs a few reference counts; a changed copy shares what did not change.
@@ -34,6 +35,7 @@ pub struct Image {
     pub(crate) quotas: Quotas,
     pub(crate) delegation_tokens: OrdMap<Arc<str>, Arc<DelegationToken>>,
     pub(crate) mirrors: Mirrors,
+    pub(crate) tiers: Tiers,
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
 }
 

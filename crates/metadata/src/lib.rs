@@ -24,6 +24,7 @@ mod refusal;
 mod resource;
 mod state;
 mod stored;
+pub mod tier;
 
 #[cfg(test)]
 mod tests;

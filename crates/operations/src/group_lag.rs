@@ -226,10 +226,9 @@ impl GroupLags {
                 (records_behind(committed, start, end), (topic, partition, committed.max(start)));
             let time = match records {
                 0 => None,
-                _ => known
-                    .get(&key)
-                    .or(used.get(&key))
-                    .copied()
+                _ => replica
+                    .remote_time(Offset(committed))
+                    .or(known.get(&key).or(used.get(&key)).copied())
                     .or_else(|| replica.read_local(TimeRead::new(Offset(committed)))),
             };
             used.extend(time.map(|time| (key, time)));

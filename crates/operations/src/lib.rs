@@ -6,4 +6,5 @@ pub mod http;
 mod mirrors;
 pub mod monitor;
 mod reporting;
+mod tiers;
 pub mod traffic;

@@ -6,6 +6,7 @@ use milena_controller::balancer::Balancer;
 use milena_mirror_manager::MirrorManager;
 use milena_requests::api::services::Services;
 use milena_server_common::events::timeline::Timeline;
+use milena_tier_manager::TierManager;
 
 use crate::group_lag::GroupLags;
 use crate::traffic::TrafficHistory;
@@ -20,6 +21,8 @@ pub struct BrokerMonitor {
     pub group_lags: Arc<GroupLags>,
     pub(crate) traffic_history: TrafficHistory,
     pub(crate) mirrors: Arc<MirrorManager>,
+    /// `None` without a store.
+    pub(crate) tiers: Option<Arc<TierManager>>,
 }
 
 impl BrokerMonitor {
@@ -29,9 +32,18 @@ impl BrokerMonitor {
         balancer: Arc<Balancer>,
         timeline: Arc<Timeline>,
         mirrors: Arc<MirrorManager>,
+        tiers: Option<Arc<TierManager>>,
     ) -> Self {
         let (groups, partitions) = (services.coordination.clone(), Arc::clone(&services.partitions));
         let group_lags = Arc::new(GroupLags::new(services.cluster.broker_id, groups, partitions));
-        Self { services, balancer, timeline, group_lags, traffic_history: TrafficHistory::default(), mirrors }
+        Self {
+            services,
+            balancer,
+            timeline,
+            group_lags,
+            traffic_history: TrafficHistory::default(),
+            mirrors,
+            tiers,
+        }
     }
 }

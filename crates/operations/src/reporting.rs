@@ -11,6 +11,7 @@ use milena_controller::conditions;
 use milena_metadata::Resource;
 use milena_reports::ReportQuery;
 use milena_reports::mirrors::MirrorRequest;
+use milena_reports::tiers::TierRequest;
 use milena_requests::api::cluster::describe_cluster;
 use milena_requests::api::context::Context;
 use milena_requests::api::private_requests::PrivateRequests;
@@ -21,7 +22,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, mirrors, traffic};
+use super::{host, mirrors, tiers, traffic};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -65,7 +66,7 @@ impl Query {
 
     fn permission(&self) -> Permission {
         use ReportQuery::{
-            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, TopicLags, Traffic,
+            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Tier, TopicLags, Traffic,
         };
         match self {
             // Like ListPartitionReassignments, which names the same partitions.
@@ -75,9 +76,12 @@ impl Query {
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
             }
-            Self::Report(Events(_) | Traffic | Brokers | Host | Metrics | Mirror(_)) => {
-                Permission::Cluster("this needs the operation Describe on the cluster")
+            Self::Report(Tier(TierRequest::RestoreTopic { .. } | TierRequest::RestoreCluster { .. })) => {
+                Permission::AlterCluster
             }
+            Self::Report(
+                Events(_) | Traffic | Brokers | Host | Metrics | Mirror(_) | Tier(TierRequest::Status),
+            ) => Permission::Cluster("this needs the operation Describe on the cluster"),
         }
     }
 }
@@ -183,6 +187,7 @@ async fn report(
             serde_json::to_vec(&names.collect::<Vec<_>>())
         }
         ReportQuery::Mirror(request) => return mirrors::answer(monitor, context, *request).await,
+        ReportQuery::Tier(request) => return tiers::answer(monitor, context, request).await,
         ReportQuery::Events(filter) => serde_json::to_vec(&monitor.timeline.read(filter).await),
         ReportQuery::Traffic => {
             serde_json::to_vec(&traffic::report(monitor, &|topic| describes(ResourceType::Topic, topic)))

@@ -76,7 +76,7 @@ impl ReplicaState {
         if !is_on(Bug::SkipFollowerEpochCheck) {
             self.check_exact_epoch(fetch.leader_epoch)?;
         }
-        if self.role() != Role::Leader {
+        if self.role() != Role::Leader || self.is_held() {
             return Err(FetchRefusal::NotLeader);
         }
         if fetch.replica == self.broker || !self.leadership.replicas.contains(&fetch.replica) {

@@ -39,6 +39,8 @@ pub struct ReplicaState {
     pub(crate) pending: Option<Box<Pending>>,
     /// Whether the leader reported that this broker's metadata is outdated.
     pub(crate) awaits_metadata: bool,
+    /// See [`ReplicaState::hold`].
+    is_held: bool,
     /// The latest time that was passed in.
     pub(crate) now_ms: i64,
     pub(crate) lag_max_ms: i64,
@@ -63,6 +65,7 @@ impl ReplicaState {
             followers: Followers::default(),
             pending: None,
             awaits_metadata: false,
+            is_held: false,
             now_ms: 0,
             lag_max_ms: IsrLimits::default().lag_max_ms,
             stall_max_ms: IsrLimits::default().stall_max_ms,
@@ -158,6 +161,16 @@ impl ReplicaState {
         self.advance_high_watermark();
     }
 
+    /// Makes a new leader refuse clients and followers until its log is ready, or ends that.
+    pub fn hold(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    /// Whether this replica leads, but serves nothing yet.
+    pub fn is_held(&self) -> bool {
+        self.is_held && self.role() == Role::Leader
+    }
+
     /// Whether a client may append; `requires_all` for `acks=all`.
     pub fn check_append(&self, requires_all: bool) -> Result<(), AppendRefusal> {
         if self.role() != Role::Leader {
@@ -165,6 +178,9 @@ impl ReplicaState {
                 leader: self.leadership.leader,
                 leader_epoch: self.leadership.leader_epoch.0,
             });
+        }
+        if self.is_held {
+            return Err(AppendRefusal::NotLeader { leader: -1, leader_epoch: -1 });
         }
         if self.origin == Origin::Mirrored {
             return Err(AppendRefusal::Mirrored);
@@ -239,7 +255,7 @@ impl ReplicaState {
         self.assert_invariants();
     }
 
-    /// Records that the log start offset was raised to `start`; the high watermark is never lower.
+    /// Records that the log start offset is now `start`; the high watermark is never lower.
     pub fn log_start_moved(&mut self, start: Offset) {
         self.log_start = start;
         self.log_end = self.log_end.max(start);

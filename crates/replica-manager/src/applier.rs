@@ -29,7 +29,7 @@ use super::applier_queue::{ApplierQueue, ApplierTask};
 use crate::data_dirs::DataDirs;
 use crate::in_parallel::in_parallel;
 use crate::partitions::{Loss, Partitions};
-use crate::replica::Replica;
+use crate::replica::{RemoteReader, Replica};
 use crate::replication::{Fetchers, IsrQueue, PartitionKey};
 
 /// Interval between attempts to open partitions whose opening failed with a temporary error.
@@ -60,6 +60,8 @@ pub struct Applier {
     pub fetchers: Arc<Fetchers>,
     /// Queue of led partitions whose ISR may have to change.
     pub isr: Arc<IsrQueue>,
+    /// Reads from tiered storage; `None` on a broker without a store.
+    pub remote: Option<Arc<dyn RemoteReader>>,
     /// Partitions that could not be opened because of a temporary error: a full disk, or no free file descriptors.
     pub unopened: Mutex<BTreeSet<PartitionKey>>,
     /// Partitions whose log was found damaged and was left unchanged.
@@ -153,6 +155,12 @@ impl Applier {
         let began = Instant::now();
         let image = self.committed.image();
         let delta = Delta::between(&self.view.image(), &image);
+        // Before the roles: a new leader compares its log with the tier.
+        for (topic, index) in image.tiers().changed_since(self.view.image().tiers()) {
+            if let Some(replica) = self.partitions.get(topic, index) {
+                replica.set_tier(image.tiers().pointer(topic, index).cloned());
+            }
+        }
         if delta.is_empty() {
             self.view.publish(image);
             return Vec::new();
@@ -300,6 +308,7 @@ impl Applier {
                     config,
                     opened,
                     Arc::clone(&self.isr),
+                    (image.tiers().pointer(change.topic, change.index).cloned(), self.remote.clone()),
                 ));
                 replica.see_brokers(lives);
                 self.partitions.insert(Arc::clone(&replica));

@@ -84,10 +84,14 @@ impl Housekeeping {
             self.retain(&all, config.producer_id_expiration_ms().into());
             due.retention = now + millis(config.log_retention_check_interval_ms());
         }
-        // On a full disk, removed segments are deleted without waiting for `file.delete.delay.ms`.
+        // In every round: the disk of a tiered topic may hold only minutes of it.
+        all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally(clock::unix_ms_for_ages()));
         let unix_ms = clock::unix_ms();
-        let removed_before = |space| if space == SpaceLevel::Full { i64::MAX } else { unix_ms };
-        all.iter().for_each(|replica| replica.purge(removed_before(replica.disk_space())));
+        for replica in &all {
+            // From this level on, removed segments are deleted without waiting for `file.delete.delay.ms`.
+            let urgent = if replica.is_tiered() { SpaceLevel::Scarce } else { SpaceLevel::Full };
+            replica.purge(if replica.disk_space() >= urgent { i64::MAX } else { unix_ms });
+        }
         if now >= due.checkpoint && !touched.is_empty() {
             self.data_dirs.checkpoint(&self.partitions);
             due.checkpoint = now + millis(config.replica_high_watermark_checkpoint_interval_ms());
@@ -116,6 +120,7 @@ impl Housekeeping {
         let now = clock::unix_ms_for_ages();
         for replica in all {
             replica.retain(now, producer_expiration_ms);
+            replica.retain_locally(now);
         }
     }
 }

@@ -28,7 +28,7 @@ impl Replica {
             self.roll_for_compaction(limits.max_lag_ms, now);
         }
         let min_lag_ms = self.config.min_compaction_lag_ms();
-        (self.log.cleanable(self.last_stable_offset(), min_lag_ms, now.unix_ms), limits)
+        (self.log.cleanable(self.cleanable_end(), min_lag_ms, now.unix_ms), limits)
     }
 
     /// The flush that must complete before a section up to `end` is cleaned; `None` if all of it is flushed.
@@ -38,6 +38,10 @@ impl Replica {
 
     /// Starts a cleaning.
     pub fn begin_cleaning(&mut self, range: Cleanable, options: CleaningOptions) -> Result<Cleaning, Error> {
+        // As of 1970 no tombstone has expired.
+        let delete_retention_ms = options.delete_retention_ms.saturating_add(options.now_ms);
+        let keeping = CleaningOptions { delete_retention_ms, now_ms: 0, ..options };
+        let options = if self.keeps_tombstones() { keeping } else { options };
         self.log.begin_cleaning(range, &self.producers.entries(), options)
     }
 

@@ -78,6 +78,9 @@ impl Replica {
             // way: the position that the leader has is no longer the current one.
             Judgement::Drop if self.has_other_epoch_at_position(&asked) => Ok(FollowStep::SendPosition),
             Judgement::Drop | Judgement::AwaitMetadata => Ok(FollowStep::Wait),
+            Judgement::Retry if response.outcome == Outcome::Refused(Refusal::OffsetMovedToTier) => {
+                self.follow_moved(response.log_start, now)
+            }
             Judgement::Retry => Ok(FollowStep::SendPositionLater),
             Judgement::Append => self.take_batches(&asked, response, now),
             Judgement::Truncate { to } => self.truncate(to, now),
@@ -243,7 +246,11 @@ fn reply(response: &Response) -> Reply {
         Outcome::Refused(Refusal::OffsetOutOfRange) => Reply::OutOfRange { log_start, log_end },
         Outcome::Refused(Refusal::FencedLeaderEpoch) => Reply::Fenced,
         Outcome::Refused(
-            Refusal::UnknownLeaderEpoch | Refusal::NotLeader | Refusal::UnknownTopic | Refusal::StorageError,
+            Refusal::UnknownLeaderEpoch
+            | Refusal::NotLeader
+            | Refusal::UnknownTopic
+            | Refusal::StorageError
+            | Refusal::OffsetMovedToTier,
         ) => Reply::Retry,
     }
 }

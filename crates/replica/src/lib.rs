@@ -24,6 +24,7 @@ mod retention;
 mod roles;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod validate;
 
 pub use acks::{Acks, WaitingAcks};
@@ -43,4 +44,5 @@ pub use read::{
 pub use refusal::ProduceRefusal;
 pub use replica::{Now, Replica};
 pub use retention::DeleteRefusal;
+pub use tier::{RemoteRange, TierEnd};
 pub use validate::{Admitted, ValidBatch};

@@ -65,6 +65,8 @@ pub enum Refusal {
     UnknownTopic,
     /// The leader cannot read its log.
     StorageError,
+    /// The next record is only in tiered storage.
+    OffsetMovedToTier,
 }
 
 impl Response {

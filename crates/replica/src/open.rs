@@ -29,6 +29,8 @@ pub struct RecoveredLog {
     pub producers: Producers,
     /// The high watermark of the checkpoint.
     pub high_watermark: Offset,
+    /// The log start offset of the checkpoint. It lies before the log's own if older records are tiered.
+    pub log_start: Offset,
 }
 
 /// Offsets of a partition that survive a restart.
@@ -36,7 +38,7 @@ pub struct RecoveredLog {
 pub struct Checkpointed {
     /// Everything below is on disk.
     pub recovery_point: Offset,
-    /// First offset that can be read from the files.
+    /// First offset that can be read.
     pub log_start: Offset,
     /// First offset not yet committed.
     pub high_watermark: Offset,
@@ -87,7 +89,12 @@ impl RecoveredLog {
         unix_ms: i64,
     ) -> Result<Self, Error> {
         let log = Log::create(storage, dir, topic_id, Arc::new(log_config(config)), unix_ms)?;
-        Ok(Self { log, producers: Producers::default(), high_watermark: Offset::ZERO })
+        Ok(Self {
+            log,
+            producers: Producers::default(),
+            high_watermark: Offset::ZERO,
+            log_start: Offset::ZERO,
+        })
     }
 
     /// Opens the log in `dir`. `shutdown` and `offsets` are what the last run left of it.
@@ -132,7 +139,7 @@ impl RecoveredLog {
         if let Some(torn) = report.torn_tail {
             warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");
         }
-        Ok(Self { log, producers, high_watermark })
+        Ok(Self { log, producers, high_watermark, log_start })
     }
 }
 

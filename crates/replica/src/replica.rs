@@ -10,6 +10,7 @@ use milena_records::{LeaderEpoch, Offset};
 use crate::copy::CopyState;
 use crate::flush::Unflushed;
 use crate::open::{Checkpointed, RecoveredLog, log_config};
+use crate::tier::TierState;
 
 /// The time of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,13 +39,15 @@ pub struct Replica {
     /// Whether a read has found a damaged batch.
     pub(crate) is_damaged: bool,
     pub(crate) copy: Option<Box<CopyState>>,
+    pub(crate) tier: Option<Box<TierState>>,
 }
 
 impl Replica {
     /// The replica on `broker`. It neither leads nor follows before [`Replica::apply`].
     pub fn new(broker: i32, config: Arc<TopicConfig>, recovered: RecoveredLog) -> Self {
-        let RecoveredLog { mut log, producers, high_watermark } = recovered;
+        let RecoveredLog { mut log, producers, high_watermark, .. } = recovered;
         let bounds = LogBounds { start: log.log_start(), end: log.log_end() };
+        log.keep_snapshots(config.remote_storage_enable());
         log.set_config(Arc::new(log_config(&config)));
         Self {
             broker,
@@ -58,11 +61,13 @@ impl Replica {
             is_handing_over: false,
             is_damaged: false,
             copy: None,
+            tier: None,
         }
     }
 
     /// Applies changed settings of the topic.
     pub fn configure(&mut self, config: Arc<TopicConfig>) {
+        self.log.keep_snapshots(config.remote_storage_enable());
         self.config = config;
         self.apply_log_config();
     }
@@ -137,7 +142,7 @@ impl Replica {
     pub fn checkpointed(&self) -> Checkpointed {
         Checkpointed {
             recovery_point: self.log.recovery_point(),
-            log_start: self.local_start(),
+            log_start: self.log_start().min(self.local_start()),
             high_watermark: self.high_watermark(),
             cleaned_to: self.log.cleaned_to(),
         }

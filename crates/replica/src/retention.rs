@@ -36,7 +36,7 @@ impl Replica {
         if !self.config.deletes() || self.state.origin() == Origin::Mirrored {
             return Err(DeleteRefusal::Policy);
         }
-        if !self.is_leader() {
+        if !self.is_leader() || self.state.is_held() {
             return Err(DeleteRefusal::NotLeader);
         }
         let target = if offset == -1 { self.high_watermark() } else { Offset(offset) };
@@ -54,6 +54,11 @@ impl Replica {
         producer_expiration_ms: i64,
     ) -> Result<Vec<(Offset, Expired)>, Error> {
         self.producers.expire(unix_ms, producer_expiration_ms);
+        self.settle_log_start();
+        if self.remote_range().is_some() {
+            // The oldest records are in the tier, where the leader drops them.
+            return Ok(Vec::new());
+        }
         let removed = self.log.retention(unix_ms, self.state.high_watermark(), || self.producers.entries());
         // After an error, too: some segments may be gone.
         self.raise_log_start(self.local_start());
@@ -71,5 +76,6 @@ impl Replica {
         let start = offset.min(self.log_end()).max(self.log_start());
         self.log.advance_log_start(start);
         self.state.log_start_moved(start);
+        self.add_tiered_epochs();
     }
 }

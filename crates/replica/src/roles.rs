@@ -56,6 +56,9 @@ impl Replica {
         if self.state.origin() != Origin::Mirrored || is_on(Bug::BeginOwnEpochInMirror) {
             self.log.assign_epoch(self.leader_epoch());
         }
-        self.abort_copied_transactions(now);
+        self.lead_after_tier(now);
+        if !self.state.is_held() {
+            self.abort_copied_transactions(now);
+        }
     }
 }

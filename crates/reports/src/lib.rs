@@ -4,6 +4,7 @@
 
 mod brokers;
 pub mod mirrors;
+pub mod tiers;
 pub mod words;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,8 @@ pub enum ReportQuery {
     Brokers,
     /// A question about mirrors, or a change of one.
     Mirror(Box<mirrors::MirrorRequest>),
+    /// A question about tiered storage, or a restore.
+    Tier(tiers::TierRequest),
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_log::AbortedTransaction;
 use milena_records::{BatchHeader, batches};
-use milena_replica::{FetchFrom, FetchRead, FetchRefusal, Fetched};
+use milena_replica::{FetchFrom, FetchRefusal, Fetched};
 use milena_share::{Acquisition, Batch, Limits, Window};
 use milena_wire::ErrorCode;
 
@@ -160,7 +160,7 @@ impl SharePartition {
             last_fetched_epoch: -1,
             from_follower: false,
         };
-        self.replica().read(FetchRead::new(from, read_committed, true)).await
+        self.replica().fetch(from, read_committed, true).await
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use milena_config::OffsetReset;
 use milena_group::StartFrom;
-use milena_replica::{OffsetQuery, OffsetRead};
+use milena_replica::OffsetQuery;
 use milena_server_common::clock;
 use milena_share::LeaderState;
 use milena_share::message::{Answer, Command, PartitionState, TakeOver};
@@ -136,7 +136,7 @@ async fn take_over(shares: &Shares, partition: &SharePartition) -> TakeOver {
     let settings = shares.settings(&partition.id.group);
     let (leader_epoch, read_committed) = (tenure.leader_epoch, settings.read_committed);
     let find = |query| async move {
-        let found = tenure.replica.read(OffsetRead::new(query, leader_epoch, read_committed)).await;
+        let found = tenure.replica.find_offset(query, leader_epoch, read_committed).await;
         found.ok().map(|it| it.offset)
     };
     let (start_offset, is_chosen_by_operator) =

@@ -24,6 +24,7 @@ impl DoctorArgs {
         let mirrors = found.mirrors(&client).await;
         let mut diagnosis = diagnosis::of(&found);
         diagnosis.check_mirrors(&mirrors);
+        diagnosis.check_tiers(&found.tiers(&client).await);
         output::print(self.format, &diagnosis, tables)?;
         if diagnosis.findings.is_empty() && diagnosis.unchecked.is_empty() {
             Ok(())

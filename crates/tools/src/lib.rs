@@ -14,6 +14,8 @@ pub mod group;
 pub mod health;
 pub mod mirror;
 pub mod produce;
+pub mod restore;
 pub mod security;
+pub mod tier;
 pub mod topic;
 pub mod txn;

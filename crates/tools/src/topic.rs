@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::arguments::{key_value, pattern};
 use crate::candidates;
 use crate::each::Each;
+use crate::restore::RestoreTopicArgs;
 
 /// Partitions asked for at once.
 const PAGE: i32 = 2000;
@@ -34,6 +35,8 @@ pub enum TopicCommand {
     /// Delete topics.
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
+    /// Bring a deleted topic back from tiered storage.
+    Restore(RestoreTopicArgs),
 }
 
 impl TopicCommand {
@@ -45,6 +48,7 @@ impl TopicCommand {
             TopicCommand::Describe(it) => it.run().await,
             TopicCommand::Alter(it) => it.run().await,
             TopicCommand::Delete(it) => it.run().await,
+            TopicCommand::Restore(it) => it.run().await,
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::conditions::{self, Fenced};
 use crate::configs::{self, Entry, Kind};
 use crate::mirrors;
 use crate::reports;
+use crate::tiers::TierStatus;
 use crate::time;
 use crate::topics::{self, Moves, TopicDescription};
 
@@ -70,6 +71,12 @@ impl Examination {
             true => Vec::new(),
             false => self.in_time("mirrors", mirrors::list(client)).await.unwrap_or_default(),
         }
+    }
+
+    /// Tiered storage on the brokers that have given their report, for
+    /// [`Diagnosis::check_tiers`](super::Diagnosis::check_tiers).
+    pub async fn tiers(&self, client: &Client) -> TierStatus {
+        TierStatus::of(client, &Vec::from_iter(self.hosts.keys().copied())).await
     }
 
     pub(super) fn min_isr(&self, topic: &TopicDescription) -> usize {

@@ -8,6 +8,7 @@ mod hosts;
 mod mirrors;
 #[cfg(test)]
 mod tests;
+mod tiers;
 
 pub use examination::Examination;
 pub use findings::{Area, Diagnosis};

@@ -56,14 +56,17 @@ impl Broker {
         let endpoints = clients::endpoints(&bound);
         let epoch = register(member, &endpoints).await?;
         milena_import::decide::steps::check_protection(&member.controller.image(), &member.config)?;
-        let replicas = Replicas::open(member, epoch).await?;
+        let store =
+            milena_tier_manager::open(&member.settings, &member.controller.image(), &member.data_dirs).await;
+        let store = store.map_err(StartError::Store)?;
+        let replicas = Replicas::open(member, epoch, store.clone().map(|it| it as _)).await?;
         let watches = member.watch(control)?;
         let mut clients = ClientConnections::new(member, &watches, control);
         let (everywhere, unfenced) = unfence(member, epoch, control).await?;
         let (coordinators, coordinating) = Coordinators::new(member, &access, &replicas.partitions, epoch);
         let services =
             services::start(member, access, &replicas.partitions, coordinators, everywhere, &bound);
-        let monitor = services::monitor(member, &services);
+        let monitor = services::monitor(member, &services, store);
         let lost_dirs = replicas.spawn(member, &services, epoch);
         coordinating.spawn(&mut member.tasks, &member.shutdown);
         member.view.applied(unfenced).await;

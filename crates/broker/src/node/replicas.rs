@@ -12,6 +12,7 @@ use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
 use milena_replica_manager::housekeeping::Housekeeping;
 use milena_replica_manager::lost_dirs::LostDirs;
 use milena_replica_manager::partitions::Partitions;
+use milena_replica_manager::replica::RemoteReader;
 use milena_replica_manager::replication::{
     Feeder, FetcherContext, Fetchers, IsrQueue, IsrUpdater, ReplicationQuota, Side,
 };
@@ -38,8 +39,12 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     /// Opens the logs, and reports the damaged ones to the controller.
-    pub(crate) async fn open(member: &Member, epoch: BrokerEpoch) -> Result<Self, StartError> {
-        let replicas = Self::new(member, epoch);
+    pub(crate) async fn open(
+        member: &Member,
+        epoch: BrokerEpoch,
+        remote: Option<Arc<dyn RemoteReader>>,
+    ) -> Result<Self, StartError> {
+        let replicas = Self::new(member, epoch, remote);
         member.startup.enter("opening logs");
         let applier = Arc::clone(&replicas.applier);
         let opening = tokio::task::spawn_blocking(move || applier.start());
@@ -95,7 +100,7 @@ impl Replicas {
     }
 
     /// Creates the replicas and adds the replication service for other brokers.
-    fn new(member: &Member, epoch: BrokerEpoch) -> Self {
+    fn new(member: &Member, epoch: BrokerEpoch, remote: Option<Arc<dyn RemoteReader>>) -> Self {
         let Member { settings, data_dirs, shutdown, .. } = member;
         let (broker, peering) = (member.broker(), member.peering.as_ref());
         let fetch_max_bytes = member.config.fetch_max_bytes().max(0) as usize;
@@ -126,6 +131,7 @@ impl Replicas {
             broker,
             fetchers: Fetchers::new(fetchers, shutdown.clone()),
             isr: Arc::clone(&isr),
+            remote,
             committed: member.quorum.committed.clone(),
             view: Arc::clone(&member.view),
             partitions: Arc::clone(&partitions),

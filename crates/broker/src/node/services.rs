@@ -13,6 +13,7 @@ use milena_requests::quotas::ClientQuotas;
 use milena_server_common::access::{Access, AccessError};
 use milena_server_common::task;
 use milena_share_manager::{PartitionService, Shares};
+use milena_tier_manager::{Downloads, TierManager};
 use tokio::runtime::Handle;
 use tracing::warn;
 
@@ -75,10 +76,15 @@ pub(crate) fn start(
 }
 
 /// Starts the measurements for operators and for the balancer.
-pub(crate) fn monitor(member: &mut Member, services: &Arc<Services>) -> Arc<BrokerMonitor> {
+pub(crate) fn monitor(
+    member: &mut Member,
+    services: &Arc<Services>,
+    store: Option<Arc<Downloads>>,
+) -> Arc<BrokerMonitor> {
     let (balancer, timeline) = (Arc::clone(&member.balancer), Arc::clone(&member.timeline));
     let mirrors = start_mirrors(member, services);
-    let monitor = Arc::new(BrokerMonitor::new(Arc::clone(services), balancer, timeline, mirrors));
+    let tiers = store.map(|store| start_tiers(member, services, store));
+    let monitor = Arc::new(BrokerMonitor::new(Arc::clone(services), balancer, timeline, mirrors, tiers));
     member.balancer.sampler.get_or_init(|| load_samples::sampler(services));
     member.tasks.spawn(task::of(Arc::clone(&monitor.group_lags).run(member.shutdown.clone())));
     member.tasks.spawn(task::until(&member.shutdown, traffic::record(Arc::clone(&monitor))));
@@ -113,6 +119,18 @@ fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Pa
     }
     member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&shares).run()));
     shares
+}
+
+/// Starts the uploads, downloads and backups of tiered storage.
+fn start_tiers(member: &mut Member, services: &Services, store: Arc<Downloads>) -> Arc<TierManager> {
+    let tiers = Arc::new(TierManager::new(
+        (store, Arc::clone(&services.cluster)),
+        (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
+        (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
+        services.access.has_rules(),
+    ));
+    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&tiers).run()));
+    tiers
 }
 
 /// Starts the mirrors, and adds the service by which brokers ask each other for their progress.

@@ -150,6 +150,8 @@ pub enum StartError {
     DiskWatch(std::io::Error),
     #[error("the broker could not register itself: {0}")]
     Registration(String),
+    #[error("milena.tier.store: {0}")]
+    Store(String),
 }
 
 impl StartError {

@@ -10,6 +10,7 @@ pub mod resources;
 pub mod sasl;
 pub mod security;
 pub mod sockets;
+pub mod tier;
 pub mod topic;
 pub mod transactions;
 
@@ -17,7 +18,7 @@ use crate::Setting;
 
 /// The broker's pages, with their titles in the documentation. The position of a page is the part number its rows
 /// are declared with.
-pub static BROKER: [(&str, &[Setting]); 10] = [
+pub static BROKER: [(&str, &[Setting]); 11] = [
     ("Identity and quorum", identity::IDENTITY),
     ("Listeners and sockets", sockets::SOCKETS),
     ("Topics and logs", logs::LOGS),
@@ -28,6 +29,7 @@ pub static BROKER: [(&str, &[Setting]); 10] = [
     ("Logins with OAuth", sasl::SASL),
     ("Quotas", clients::CLIENTS),
     ("Milena's own", milena::MILENA),
+    ("Tiered storage", tier::TIER),
 ];
 
 /// The broker's setting called `name`, with its position in [`BROKER`].
@@ -45,6 +47,18 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
 /// Whether the setting of a topic or a broker that is called `name` is a floating-point number.
 pub fn is_double(name: &str) -> bool {
     topic(name).or(broker(name).map(|(.., row)| row)).is_some_and(|row| row.kind == crate::ConfigType::Double)
+}
+
+/// Whether DescribeConfigs lists a setting that is not set. Those of tiered storage that Kafka 4.3 lacks are not.
+pub fn is_always_shown(name: &str) -> bool {
+    let of_tiers = [
+        "milena.tier.backup",
+        "milena.tier.max.",
+        "remote.copy.lag.",
+        "log.remote.copy.lag.",
+        crate::tier::PLUG_IN,
+    ];
+    !SHOWN_WHEN_SET.contains(&name) && !of_tiers.iter().any(|it| name.starts_with(it))
 }
 
 /// Settings that DescribeConfigs lists only if they are set. They are Kafka's internal ones, those of its authorizer

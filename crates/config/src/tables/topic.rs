@@ -45,10 +45,10 @@ settings! { TopicConfig part 0 TOPIC:
         Resource(&[same("log.index.interval.bytes")]), Now;
     /// With tiered storage: bytes kept on local disk per partition; -2 means `retention.bytes`.
     local_retention_bytes: "local.retention.bytes", Long = "-2", AtLeast(-2),
-        Resource(&[same("log.local.retention.bytes")]), Later;
+        Resource(&[same("log.local.retention.bytes")]), Now;
     /// With tiered storage: time kept on local disk; -2 means `retention.ms`.
     local_retention_ms: "local.retention.ms", Long = "-2", AtLeast(-2),
-        Resource(&[same("log.local.retention.ms")]), Later;
+        Resource(&[same("log.local.retention.ms")]), Now;
     /// Longest a record may stay uncompacted.
     max_compaction_lag_ms: "max.compaction.lag.ms", Long = 9223372036854775807, AtLeast(1),
         Resource(&[same("log.cleaner.max.compaction.lag.ms")]), Now;
@@ -75,11 +75,21 @@ settings! { TopicConfig part 0 TOPIC:
     /// Reserve a segment's whole size on disk when it is created.
     preallocate: "preallocate", Boolean = false, Any, Resource(&[same("log.preallocate")]), Now;
     /// Keep older segments in tiered storage.
-    remote_storage_enable: "remote.storage.enable", Boolean = false, Any, Resource(&[]), Later;
+    remote_storage_enable: "remote.storage.enable", Boolean = false, Any, Resource(&[]), Now;
     /// With tiered storage: copy no further segments.
-    remote_log_copy_disable: "remote.log.copy.disable", Boolean = false, Any, Resource(&[]), Later;
+    remote_log_copy_disable: "remote.log.copy.disable", Boolean = false, Any, Resource(&[]), Now;
     /// With tiered storage: delete the remote copies when it is switched off.
-    remote_log_delete_on_disable: "remote.log.delete.on.disable", Boolean = false, Any, Resource(&[]), Later;
+    remote_log_delete_on_disable: "remote.log.delete.on.disable", Boolean = false, Any, Resource(&[]), Now;
+    /// With tiered storage: age at which a closed segment is uploaded; -1 means the local retention.
+    remote_copy_lag_ms: "remote.copy.lag.ms", Long = 0, AtLeast(-1), Resource(&[same("log.remote.copy.lag.ms")]), Now;
+    /// With tiered storage: bytes of newer records at which a closed segment is uploaded; -1 means the local retention.
+    remote_copy_lag_bytes: "remote.copy.lag.bytes", Long = "-1", AtLeast(-1),
+        Resource(&[same("log.remote.copy.lag.bytes")]), Now;
+    /// Copy the records to the store, and keep them on the disks too. The topic may be compacted.
+    tier_backup: "milena.tier.backup", Boolean = false, Any, Resource(&[same("milena.tier.backup")]), Now;
+    /// Longest that a record waits for its upload while its segment is active; -1 waits until that is closed.
+    tier_max_delay_ms: "milena.tier.max.delay.ms", Long = 600_000, AtLeast(-1),
+        Resource(&[same("milena.tier.max.delay.ms")]), Now;
     /// Bytes kept per partition before old segments are deleted; negative means no limit.
     retention_bytes: "retention.bytes", Long = "-1", Any, Resource(&[same("log.retention.bytes")]), Now;
     /// Time after which segments are deleted; -1 means never.

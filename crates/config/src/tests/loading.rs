@@ -381,11 +381,11 @@ fn a_set_argument_without_value_is_refused() {
 #[test]
 fn a_protection_that_is_not_there_stops_a_start() {
     let policy = "no Java classes are loaded, so the policy would not be enforced";
-    let tiers = "there is no tiered storage yet, so no segment would be copied";
+    let tiers = "objects are not encrypted before their upload, so let the store encrypt them";
     for (name, value, why) in [
         ("create.topic.policy.class.name", "com.example.Names", policy),
         ("alter.config.policy.class.name", "com.example.Limits", policy),
-        ("remote.log.storage.system.enable", "true", tiers),
+        ("rsm.config.encryption.enabled", "true", tiers),
     ] {
         let refusal = load_set(&[&format!("{name}={value}")]).map(|_| ()).map_err(|error| error.to_string());
         let want = format!(

@@ -109,6 +109,13 @@ fn topics_have_the_settings_of_kafka_4_3() {
     ];
     // KIP-1191, which Kafka 4.3 does not have yet.
     wanted.push("errors.deadletterqueue.group.enable");
+    // KIP-1241, and our own.
+    wanted.extend([
+        "remote.copy.lag.ms",
+        "remote.copy.lag.bytes",
+        "milena.tier.backup",
+        "milena.tier.max.delay.ms",
+    ]);
     let mut names = names;
     names.sort_unstable();
     wanted.sort_unstable();
@@ -147,6 +154,8 @@ fn a_setting_said_to_be_obeyed_is_read_somewhere() {
         .filter(|row| !(crate::of_listener::is_read(row.name) && code.contains(&format!("\"{}\"", row.name))))
         // Read by name from the cluster's metadata.
         .filter(|row| !(row.check == crate::Check::BrokerIds && code.contains(&format!("\"{}\"", row.name))))
+        // Read by name, to find the store.
+        .filter(|row| !include_str!("../tier.rs").contains(&format!("\"{}\"", row.name)))
         // Read by name, before there are settings to ask.
         .filter(|row| !["broker.id", "config.providers", "milena.bootstrap.user"].contains(&row.name))
         .map(|row| row.name)

@@ -10,13 +10,14 @@ use crate::sessions::SignedIn;
 use crate::visit::Site;
 
 /// Label, page, and the outline of an icon of 24 by 24.
-const SECTIONS: [[&str; 3]; 10] = [
+const SECTIONS: [[&str; 3]; 11] = [
     ["Overview", "", "M3 12h4l3-7 4 14 3-7h4"],
     ["Topics", "topics", "M4 6h16M4 12h11M4 18h14"],
     ["Groups", "groups", "M4 12h16M9 12l4-7h7M9 12l4 7h7"],
     ["Brokers", "brokers", "M4 4h16v7H4zM4 14h16v7H4zM8 7.5h1M8 17.5h1"],
     ["Load", "load", "M5 20v-7M12 20V4M19 20V9"],
     ["Mirrors", "mirrors", "M12 3v18M8 7v10H3zM16 7v10h5z"],
+    ["Storage", "storage", "M3 5h18v4H3zM5 9v10h14V9M10 13h4"],
     ["Events", "events", "M12 3a9 9 0 1 0 .01 0M12 7v5l3 3"],
     ["Settings", "settings", "M4 7h16M4 17h16M9 4v6M15 14v6"],
     ["Access", "access", "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3"],

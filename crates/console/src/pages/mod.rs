@@ -12,5 +12,6 @@ pub(crate) mod overview;
 pub(crate) mod partitions;
 pub(crate) mod record;
 pub(crate) mod settings;
+pub(crate) mod tiers;
 mod topic_frame;
 pub(crate) mod topics;

@@ -28,12 +28,14 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
     let (found, lags, recent) = tokio::join!(examine(visit), lags::all(visit, None), recent);
     let mut found = found?;
     let mirrors = found.mirrors(visit.client).await;
+    let tiers = found.tiers(visit.client).await;
     // If the controller gets no heartbeats from a broker either, the broker is down and its address is not at fault.
     let silent = found.quorum.as_ref().map(Quorum::silent_voters).unwrap_or_default();
     found.misadvertised.retain(|id, _| !silent.contains(id));
     let (mut health, mut diagnosis, no_lags) =
-        (Health::of_examined(&found), diagnosis::of(&found), Lags::new());
+        (Health::of_examined(&found).with_tiers(&tiers), diagnosis::of(&found), Lags::new());
     diagnosis.check_mirrors(&mirrors);
+    diagnosis.check_tiers(&tiers);
     health.healthy &= visit.silent().is_empty();
     diagnosis.findings.sort_by_key(|it| it.area != Area::Cluster);
     let known_lags = lags.as_ref().unwrap_or(&no_lags);
@@ -138,6 +140,7 @@ fn related(health: &Health, check: &str) -> Markup {
         "unsteady-node" => link("events", "events", &[("kind", "fencing")]),
         "slow-requests" => link("events", "events", &[("kind", "slow-request")]),
         "min-isr" | "unclean-election" | "different-settings" => link("changed settings", "settings", &[]),
+        "tier-store" => link("storage", "storage", &[]),
         _ if check.starts_with("mirror-") => link("mirrors", "mirrors", &[]),
         _ => return Markup::default(),
     };

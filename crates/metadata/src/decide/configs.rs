@@ -4,7 +4,7 @@ use milena_config::{
     BrokerConfig, ClientMetricsConfig, ConfigType, GroupConfig, Overrides, Setting, TopicConfig, tables,
 };
 
-use crate::decide::{Decision, mirrors};
+use crate::decide::{Decision, mirrors, tiers};
 use crate::election::PartitionChange;
 use crate::records::{ConfigSet, PartitionSet};
 use crate::{BrokerId, Image, Record, Refusal, Resource, names};
@@ -175,6 +175,9 @@ fn alter_one(
         && mirrors::settings::copied(&now).ne(mirrors::settings::copied(&next))
     {
         mirrors::check_not_mirrored(image, topic)?;
+    }
+    if let Resource::Topic(topic) = &resource {
+        records.extend(tiers::switch_off(image, config, topic, (&now, &next))?);
     }
     let removed = now.keys().filter(|name| !next.contains_key(*name)).map(|name| (name, None));
     // A broker's settings are written even if they stay the same: it makes the broker read its key stores again.

@@ -137,7 +137,7 @@ pub(super) fn create_one(
     random: Random<'_>,
 ) -> Result<CreatedTopic, Refusal> {
     check_name(image, &topic.name, unified)?;
-    let mut overrides = check_configs(topic, config)?;
+    let mut overrides = check_configs(image, topic, config)?;
     let replication = match topic.replication_factor {
         -1 => config.topic_replication_factor(image.brokers().count()),
         wanted => wanted,
@@ -191,15 +191,26 @@ fn check_name(image: &Image, name: &str, unified: &BTreeMap<String, String>) -> 
     }
 }
 
-fn check_configs(topic: &NewTopic, config: &BrokerConfig) -> Result<Overrides, Refusal> {
+fn check_configs(image: &Image, topic: &NewTopic, config: &BrokerConfig) -> Result<Overrides, Refusal> {
     let nulls: Vec<String> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone()).collect();
     if !nulls.is_empty() {
         return Err(Refusal::NullTopicConfigs(nulls));
     }
-    let overrides: Overrides =
+    let mut overrides: Overrides =
         topic.configs.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     configs::check_lengths(overrides.values())?;
+    if config.tier_default()
+        && image.level().allows(Ability::TieredStorage)
+        && !names::is_internal(&topic.name)
+    {
+        let mut tiered = overrides.clone();
+        tiered.entry("remote.storage.enable".to_owned()).or_insert_with(|| "true".to_owned());
+        // A default refuses no topic, such as a compacted one.
+        if TopicConfig::validate(&tiered, config).is_ok() {
+            overrides = tiered;
+        }
+    }
     TopicConfig::validate(&overrides, config).map_err(Refusal::InvalidConfig)?;
     Ok(overrides)
 }
@@ -266,7 +277,7 @@ fn lay_out_assigned(image: &Image, topic: &NewTopic, min_isr: i32) -> Result<Vec
 }
 
 /// A random id (RFC 9562 version 4) whose text does not begin with a hyphen, which tools would take for an option.
-fn topic_id(random: Random<'_>) -> Uuid {
+pub(super) fn topic_id(random: Random<'_>) -> Uuid {
     loop {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&random().to_be_bytes());

@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 40, 41, 42, 43"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -74,6 +74,14 @@ pub mod record {
         MirroredPartitionSet(super::MirroredPartitionSet),
         #[prost(int64, tag = "34")]
         ProducerIdsMoved(i64),
+        #[prost(bytes, tag = "40")]
+        TierStoreSet(::prost::alloc::vec::Vec<u8>),
+        #[prost(message, tag = "41")]
+        TierFolderSet(super::TierFolder),
+        #[prost(bytes, tag = "42")]
+        TierFolderRemoved(::prost::alloc::vec::Vec<u8>),
+        #[prost(message, tag = "43")]
+        TierPointerSet(super::TierPointer),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -491,4 +499,91 @@ pub struct OffsetRange {
     /// Exclusive.
     #[prost(int64, tag = "2")]
     pub end: i64,
+}
+/// The objects of one topic in tiered storage, from the time when tiering was switched on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TierFolder {
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    /// Set once the topic is deleted, or its tiering switched off.
+    #[prost(message, optional, tag = "3")]
+    pub deleted: ::core::option::Option<DeletedTier>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeletedTier {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// In milliseconds since 1970; the coordinator adds it a moment later.
+    #[prost(int64, optional, tag = "2")]
+    pub since_ms: ::core::option::Option<i64>,
+    #[prost(int32, tag = "3")]
+    pub partitions: i32,
+    #[prost(int32, tag = "4")]
+    pub replication_factor: i32,
+    /// The highest of its partitions.
+    #[prost(int32, tag = "5")]
+    pub leader_epoch: i32,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub configs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// The committed manifest of a partition, and what replicas must know without reading it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TierPointer {
+    #[prost(bytes = "vec", tag = "1")]
+    pub folder: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, tag = "2")]
+    pub index: i32,
+    /// Store id of the cluster that wrote the manifest.
+    #[prost(bytes = "vec", tag = "3")]
+    pub owner: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "4")]
+    pub manifest: ::prost::alloc::string::String,
+    #[prost(int64, tag = "5")]
+    pub start: i64,
+    #[prost(int64, tag = "6")]
+    pub end: i64,
+    /// Of the last batch.
+    #[prost(sint32, tag = "7")]
+    pub last_epoch: i32,
+    #[prost(message, repeated, tag = "8")]
+    pub epochs: ::prost::alloc::vec::Vec<TierEpoch>,
+    #[prost(message, repeated, tag = "9")]
+    pub unmarked: ::prost::alloc::vec::Vec<TierTransaction>,
+    #[prost(uint64, tag = "10")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "11")]
+    pub objects: u64,
+    /// Of the oldest object.
+    #[prost(int64, tag = "12")]
+    pub first_end: i64,
+    #[prost(uint64, tag = "13")]
+    pub first_bytes: u64,
+    #[prost(int64, tag = "14")]
+    pub first_time_ms: i64,
+    #[prost(int64, tag = "15")]
+    pub uploaded_ms: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierEpoch {
+    #[prost(int32, tag = "1")]
+    pub epoch: i32,
+    #[prost(int64, tag = "2")]
+    pub start: i64,
+}
+/// A transaction with records in the tier, whose marker lies beyond its end.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierTransaction {
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "2")]
+    pub producer_epoch: i32,
+    #[prost(int64, tag = "3")]
+    pub first_offset: i64,
+    #[prost(bool, tag = "4")]
+    pub is_aborted: bool,
 }

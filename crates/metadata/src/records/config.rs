@@ -35,6 +35,14 @@ impl Kind for ConfigSet {
                 Some(Ability::ConsumerGroups)
             }
             Resource::Group(_) if self.name == "share.assignment.interval.ms" => Some(Ability::ShareGroups),
+            _ if self.name == "remote.storage.enable" => {
+                value.trim().eq_ignore_ascii_case("true").then_some(Ability::TieredStorage)
+            }
+            Resource::Topic(_)
+                if ["milena.tier.", "remote.copy.lag."].iter().any(|it| self.name.starts_with(it)) =>
+            {
+                Some(Ability::TieredStorage)
+            }
             _ if self.name.starts_with("errors.deadletterqueue.") => Some(Ability::ShareGroups),
             _ => self.name.starts_with("milena.balance.").then_some(Ability::Balancing),
         }

@@ -17,6 +17,7 @@ mod import;
 mod mirror;
 mod partition;
 mod quota;
+mod tier;
 mod topic;
 mod user;
 
@@ -129,6 +130,7 @@ records! {
     import b"i/": ImportNoteSet;
     mirror b"r/": MirrorSet, MirrorRemoved, MirroredTopicSet, MirroredPartitionSet, ProducerIdsMoved;
     quota b"q/": QuotaSet;
+    tier b"s/": TierStoreSet, TierFolderSet, TierFolderRemoved, TierPointerSet;
     topic b"t/": TopicCreated, TopicDeleted, PartitionSet;
     user b"u/": ScramCredentialSet;
 }

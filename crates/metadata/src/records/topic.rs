@@ -9,7 +9,7 @@ use milena_state::Changes;
 use milena_wire::Uuid;
 
 pub use super::partition::PartitionSet;
-use super::{Kind, Record, config, mirror, partition};
+use super::{Kind, Record, TierFolderSet, config, mirror, partition};
 use crate::stored::{DecodeError, encoded, proto, uuid};
 use crate::{Image, Resource, Topic, names};
 
@@ -42,7 +42,7 @@ impl Kind for TopicCreated {
     }
 }
 
-/// A topic, its partitions and its settings are gone.
+/// A topic, its partitions and its settings are gone. Its folder in tiered storage is marked as deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDeleted {
     /// The topic's id.
@@ -61,6 +61,9 @@ impl Kind for TopicDeleted {
     }
 
     fn replay(&self, image: &mut Image, changes: &mut Changes) {
+        if let Some(folder) = image.deleted_folder(self.id) {
+            TierFolderSet(folder).replay(image, changes);
+        }
         let Some(topic) = image.topics.remove(&self.id.0) else { return };
         changes.remove(key(topic.id));
         for (index, _) in topic.iter() {

@@ -11,6 +11,7 @@ use milena_security::{Acl, AclFields, ScramCredential, ScramHash};
 
 use crate::mirror::*;
 use crate::records::*;
+use crate::tier::{TierFolder, TierPointer};
 use crate::{DedicatedController, Resource};
 
 /// One of each kind, in an order in which each has an effect.
@@ -19,7 +20,7 @@ fn one_of_each() -> Vec<Record> {
     let broker = (**lab.image().broker(BrokerId(1)).unwrap()).clone();
     let controller =
         DedicatedController { id: BrokerId(101), directory: Uuid([7; 16]), peer_address: "c:9093".into() };
-    let (kept, to_delete) = (Uuid([1; 16]), Uuid([2; 16]));
+    let (kept, to_delete, folder) = (Uuid([1; 16]), Uuid([2; 16]), Uuid([4; 16]));
     let partition = {
         let mut lab = Lab::of(1);
         lab.assign("a", &[&[1]]);
@@ -57,7 +58,11 @@ fn one_of_each() -> Vec<Record> {
         MirroredTopicSet(mirrored(to_delete, MirrorState::Failed(MirrorFault::Replaced))).into(),
         notes(kept).into(),
         notes(to_delete).into(),
+        TierStoreSet(Uuid([3; 16])).into(),
+        TierFolderSet(TierFolder { id: folder, topic: to_delete, deleted: None }).into(),
+        TierPointerSet(TierPointer::empty(Uuid([3; 16]), folder, 0).into()).into(),
         TopicDeleted { id: to_delete }.into(),
+        TierFolderRemoved(folder).into(),
         FeatureSet { name: "f".into(), level: 1 }.into(),
         ProducerIdsAllocated { next: 7 }.into(),
         ImportNoteSet { key: "kept".into(), value: Some("a".into()) }.into(),

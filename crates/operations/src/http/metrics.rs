@@ -22,11 +22,11 @@ use milena_server_common::{clock, platform};
 use super::disks;
 use super::exposition::{Kind, Page, Scrape};
 use super::groups;
-use super::mirrors;
 use super::peers;
 use super::quotas;
 use super::requests;
 use super::shares;
+use super::{mirrors, tiers};
 use crate::monitor::BrokerMonitor;
 
 use partitions::{all, by_topic, is_at_min_isr, is_under_min_isr, is_under_replicated, led};
@@ -55,6 +55,7 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     groups::render(&mut page, monitor);
     shares::render(&mut page, &services.shares);
     mirrors::render(&mut page, &monitor.mirrors, &image);
+    tiers::render(&mut page, &crate::tiers::report(monitor));
     disks::render(&mut page, services);
     cleaner(&mut page, services);
     let cluster = &services.cluster;

@@ -19,6 +19,7 @@ pub(super) mod readiness;
 mod requests;
 mod shares;
 mod startup;
+mod tiers;
 mod viewers;
 
 use std::io;

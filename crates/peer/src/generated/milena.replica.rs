@@ -117,6 +117,8 @@ pub enum Refusal {
     OffsetOutOfRange = 4,
     UnknownTopic = 5,
     StorageError = 6,
+    /// The next record is only in tiered storage. The follower goes on at the end of that.
+    OffsetMovedToTier = 7,
 }
 impl Refusal {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -132,6 +134,7 @@ impl Refusal {
             Self::OffsetOutOfRange => "OFFSET_OUT_OF_RANGE",
             Self::UnknownTopic => "UNKNOWN_TOPIC",
             Self::StorageError => "STORAGE_ERROR",
+            Self::OffsetMovedToTier => "OFFSET_MOVED_TO_TIER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -144,6 +147,7 @@ impl Refusal {
             "OFFSET_OUT_OF_RANGE" => Some(Self::OffsetOutOfRange),
             "UNKNOWN_TOPIC" => Some(Self::UnknownTopic),
             "STORAGE_ERROR" => Some(Self::StorageError),
+            "OFFSET_MOVED_TO_TIER" => Some(Self::OffsetMovedToTier),
             _ => None,
         }
     }

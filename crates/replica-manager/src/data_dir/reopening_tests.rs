@@ -135,7 +135,8 @@ fn log_that_was_given_up_keeps_its_offsets_and_is_checked() {
     let data_dir = DataDir::open(dir.path(), 64).unwrap();
     let opened = open(&data_dir, OLD, OnDamage::Refuse).unwrap();
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    let replica = Replica::new(("words".into(), OLD, 0), 1, Arc::new(config), opened, Arc::default());
+    let replica =
+        Replica::new(("words".into(), OLD, 0), 1, Arc::new(config), opened, Arc::default(), (None, None));
     data_dir.write_checkpoints(|| vec![row(4, 3)]).unwrap();
     data_dir.give_up(&replica);
     data_dir.try_checkpoint(&no_partitions()).unwrap();

@@ -10,6 +10,7 @@ mod moving;
 mod pending_acks;
 mod read;
 mod replication;
+mod tier;
 mod upkeep;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -19,6 +20,7 @@ use arc_swap::ArcSwap;
 use milena_config::TopicConfig;
 use milena_disk::{Health, SpaceLevel};
 use milena_metadata::Partition;
+use milena_metadata::tier::TierPointer;
 use milena_partition::{Lives, ProducerEntry, Transition};
 use milena_records::Offset;
 use milena_replica::{Now, Replica as State, WaitingAcks};
@@ -29,6 +31,7 @@ use tokio::sync::oneshot;
 
 pub use copy::LeaderOffsets;
 pub use pending_acks::{PendingAck, wait_for_acks};
+pub use tier::RemoteReader;
 
 use moving::Moving;
 
@@ -54,6 +57,8 @@ pub struct Replica {
     pub(crate) disk: Arc<Health>,
     /// The settings in force, for callers that must not wait for the lock.
     config: ArcSwap<TopicConfig>,
+    /// `None` on a broker without a store.
+    remote: Option<Arc<dyn RemoteReader>>,
     throttled: Throttled,
     moving: Moving,
     /// `None` after the partition was deleted or closed for shutdown: no request is served any more.
@@ -96,9 +101,10 @@ impl Replica {
         config: Arc<TopicConfig>,
         opened: OpenedLog,
         isr: Arc<IsrQueue>,
+        (pointer, remote): (Option<Arc<TierPointer>>, Option<Arc<dyn RemoteReader>>),
     ) -> Self {
         let OpenedLog { recovered, disk } = opened;
-        let state = State::new(broker, Arc::clone(&config), recovered);
+        let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
         Self {
             topic,
             topic_id,
@@ -107,6 +113,7 @@ impl Replica {
             waiters: Waiters::default(),
             traffic: Traffic::default(),
             disk,
+            remote,
             throttled: Throttled::new(&config, index, broker),
             moving: Moving::default(),
             config: ArcSwap::new(config),

@@ -47,6 +47,25 @@ impl Replica {
         }
     }
 
+    /// Removes uploaded segments that are beyond the local retention.
+    pub(crate) fn retain_locally(&self, now_ms: i64) {
+        // With another store than its leader's, this broker could not read them any more.
+        if !self.remote.as_ref().is_some_and(|it| it.is_verified()) {
+            return;
+        }
+        let retained = self
+            .change(|state| (state.retain_locally(now_ms), state.local_start(), state.log().has_deleted()));
+        let Some((removed, local_start, has_removed)) = retained else { return };
+        self.has_removed.fetch_or(has_removed, Ordering::Relaxed);
+        match removed.map(|it| it.len()) {
+            Ok(0) => {}
+            Ok(segments) => {
+                info!(topic = %self.topic, partition = self.index, segments, %local_start, "local retention removed uploaded segments")
+            }
+            Err(error) => warn!(%error, "retention failed"),
+        }
+    }
+
     /// Deletes the files of segments removed at least `file.delete.delay.ms` ago.
     pub(crate) fn purge(&self, now_ms: i64) {
         if !self.has_removed.load(Ordering::Relaxed) {

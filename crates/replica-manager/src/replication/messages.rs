@@ -49,6 +49,7 @@ pub(super) fn encode_response(key: Key, response: Response) -> PartitionBatches 
             Refusal::OffsetOutOfRange => message::Refusal::OffsetOutOfRange,
             Refusal::UnknownTopic => message::Refusal::UnknownTopic,
             Refusal::StorageError => message::Refusal::StorageError,
+            Refusal::OffsetMovedToTier => message::Refusal::OffsetMovedToTier,
         }),
     }
     message
@@ -66,6 +67,7 @@ pub(super) fn decode_response(message: PartitionBatches) -> Response {
         (message::Refusal::OffsetOutOfRange, _) => Outcome::Refused(Refusal::OffsetOutOfRange),
         (message::Refusal::UnknownTopic, _) => Outcome::Refused(Refusal::UnknownTopic),
         (message::Refusal::StorageError, _) => Outcome::Refused(Refusal::StorageError),
+        (message::Refusal::OffsetMovedToTier, _) => Outcome::Refused(Refusal::OffsetMovedToTier),
     };
     Response {
         leader_epoch: LeaderEpoch(message.leader_epoch),
@@ -101,6 +103,7 @@ mod tests {
             Refusal::OffsetOutOfRange,
             Refusal::UnknownTopic,
             Refusal::StorageError,
+            Refusal::OffsetMovedToTier,
         ];
         let end = EpochEnd { epoch: LeaderEpoch(6), end_offset: Offset(7) };
         let others = [Outcome::Batches(Bytes::from_static(b"batches")), Outcome::Diverging(end)];

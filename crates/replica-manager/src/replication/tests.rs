@@ -123,7 +123,8 @@ impl TestCluster {
         ));
         let opened = data_dir.open_partition("words", TOPIC, 0, &config, OnDamage::Refuse).unwrap();
         data_dir.mark_running(epoch).unwrap();
-        let replica = Replica::new(("words".into(), TOPIC, 0), id, config, opened, Arc::clone(&isr));
+        let replica =
+            Replica::new(("words".into(), TOPIC, 0), id, config, opened, Arc::clone(&isr), (None, None));
         let replica = Arc::new(replica);
         partitions.insert(Arc::clone(&replica));
         let context = FetcherContext {

@@ -5,7 +5,7 @@ use milena_log::{AbortedIndex, AbortedTransaction, Error, ReadPlan};
 use milena_records::{LeaderEpoch, Offset};
 
 use super::{FetchRefusal, Read, Source, Step};
-use crate::Replica;
+use crate::{RemoteRange, Replica};
 
 /// Start and limits of a fetch.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +37,8 @@ pub struct Fetched {
     pub aborted: Vec<AbortedTransaction>,
     /// Set if the client's last epoch ended earlier in this log: the largest common epoch and its end offset.
     pub diverging: Option<(LeaderEpoch, Offset)>,
+    /// Set instead of the records if these are only in tiered storage.
+    pub remote: Option<RemoteRange>,
 }
 
 /// A read of batches. Offsets between the end of the readable records and the log end are valid and return no records.
@@ -115,7 +117,7 @@ impl FetchRead {
 
     fn plan_batches(&mut self, replica: &Replica) -> Result<FetchStep, FetchRefusal> {
         let from = &self.from;
-        match from.from_follower {
+        match from.from_follower && !replica.is_leader() {
             true => replica.state.check_epoch(from.current_leader_epoch).map_err(FetchRefusal::Epoch)?,
             false => replica.check_reader(from.current_leader_epoch)?,
         }
@@ -134,6 +136,12 @@ impl FetchRead {
         }
         let upper = replica.readable_end(self.read_committed);
         if self.at >= upper || (from.max_bytes == 0 && !self.at_least_one) {
+            return Ok(Step::Done(self.finish()));
+        }
+        if let Some(RemoteRange { pointer, .. }) =
+            replica.remote_range().filter(|it| self.at < it.offsets.end)
+        {
+            self.fetched.remote = Some(RemoteRange { offsets: self.at..upper.min(pointer.end), pointer });
             return Ok(Step::Done(self.finish()));
         }
         self.removals = replica.log.removals();

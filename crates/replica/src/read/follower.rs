@@ -47,7 +47,8 @@ impl FollowerRead {
             return Ok(None);
         }
         if self.at < replica.local_start() {
-            return Err(Refusal::OffsetOutOfRange);
+            let is_tiered = replica.remote_range().is_some();
+            return Err(if is_tiered { Refusal::OffsetMovedToTier } else { Refusal::OffsetOutOfRange });
         }
         self.removals = replica.log.removals();
         let plan = replica.log.plan_read(self.at, self.max_bytes, replica.log_end(), true);

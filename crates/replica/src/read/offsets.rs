@@ -21,8 +21,10 @@ pub enum OffsetQuery {
     EarliestLocal,
     /// The record with the largest timestamp.
     MaxTimestamp,
-    /// Last offset in tiered storage, which Milena does not have.
+    /// Last offset in tiered storage.
     LatestTiered,
+    /// First offset that is still to be uploaded.
+    EarliestPendingUpload,
 }
 
 /// Response to ListOffsets; -1 in each field without a value.
@@ -86,7 +88,18 @@ impl OffsetRead {
         let wanted = match self.query {
             OffsetQuery::Earliest => return done(replica.start_at(replica.log_start())),
             OffsetQuery::EarliestLocal => return done(replica.start_at(replica.local_start())),
-            OffsetQuery::LatestTiered => return done(FoundOffset::NONE),
+            OffsetQuery::LatestTiered => {
+                let last = replica.tier().map(|it| (it.end.0 - 1, it.last_epoch.0));
+                let (offset, leader_epoch) = last.unwrap_or((-1, -1));
+                return done(FoundOffset { timestamp: -1, offset, leader_epoch });
+            }
+            OffsetQuery::EarliestPendingUpload if !replica.config.uses_store() => {
+                return done(FoundOffset::NONE);
+            }
+            OffsetQuery::EarliestPendingUpload => {
+                let uploaded = replica.tier().map_or(Offset::ZERO, |it| it.end);
+                return done(replica.start_at(uploaded.max(replica.log_start())));
+            }
             OffsetQuery::Latest => {
                 let offset = latest()?;
                 let leader_epoch = replica.next_epoch(offset);

@@ -16,6 +16,7 @@ use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Align, Format, Table};
 use serde::Serialize;
 
+use crate::restore::RestoreClusterArgs;
 use balance::BalanceArgs;
 use drain::{DrainArgs, ReplaceArgs, UndrainArgs};
 use events::EventsArgs;
@@ -49,6 +50,8 @@ pub enum ClusterCommand {
     Undrain(UndrainArgs),
     /// Create the replicas of a lost broker on the others now, pass its vote on, and forget it.
     Replace(ReplaceArgs),
+    /// Give an empty cluster the topics, settings, ACLs and offsets of a backup.
+    Restore(RestoreClusterArgs),
 }
 
 impl ClusterCommand {
@@ -66,6 +69,7 @@ impl ClusterCommand {
             ClusterCommand::Drain(it) => it.run().await,
             ClusterCommand::Undrain(it) => it.run().await,
             ClusterCommand::Replace(it) => it.run().await,
+            ClusterCommand::Restore(it) => it.run().await,
         }
     }
 }

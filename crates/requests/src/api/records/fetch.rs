@@ -200,14 +200,17 @@ impl Fetch {
 
     /// Reads until the response has enough records or the time is over.
     async fn run(mut self, max_wait: Duration) -> Outcome {
-        let (set, deadline) = (&mut self.kept.set, Instant::now() + max_wait);
+        let (set, began) = (&mut self.kept.set, Instant::now());
         let mut is_last = max_wait.is_zero() || set.len() == 0;
         loop {
             // The limit may have become lower since the request arrived, because other clients do not read their
             // responses.
             let max_bytes = self.max_bytes.min(self.reader.partitions.fetch_max_bytes());
             let found = set.read(&self.reader, self.min_bytes, max_bytes).await;
-            if is_last || found.urgent || found.available >= self.min_bytes {
+            let shortest = if found.bytes == 0 { self.reader.shortest_wait() } else { Duration::ZERO };
+            let (deadline, must_wait) =
+                (began + max_wait.max(shortest), !shortest.is_zero() && began.elapsed() < shortest);
+            if found.urgent || (!must_wait && (is_last || found.available >= self.min_bytes)) {
                 return self.finish();
             }
             if let pause_ms @ 1.. = (found.bytes / REREAD_BYTES_PER_MS).min(LONGEST_PAUSE_MS) {
@@ -244,6 +247,10 @@ impl Fetch {
         }
         let respond = match &self.quota {
             Some(quota) if sum > 0 => self.respond.throttled(quota.spend(sum as f64)),
+            // A mirror takes an empty response without a throttle time for a gap that compaction has left.
+            _ if sum == 0 && !self.reader.shortest_wait().is_zero() => {
+                self.respond.throttled(Duration::from_millis(1))
+            }
             _ => self.respond,
         };
         let session_id = self.session.map_or(0, |session| session.keep(self.kept));

@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use milena_replica::{OffsetQuery, OffsetRead};
+use milena_replica::OffsetQuery;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_wire::ErrorCode;
 use milena_wire::list_offsets::{
@@ -64,11 +64,9 @@ async fn one(
     if !matches!(query, OffsetQuery::Earliest | OffsetQuery::EarliestLocal) && !partitions.may_lead() {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let found = replica
-        .read(OffsetRead::new(query, asked.current_leader_epoch, read_committed))
-        .await
-        .map_err(|refusal| {
-            match refusal.code() {
+    let found =
+        replica.find_offset(query, asked.current_leader_epoch, read_committed).await.map_err(|code| {
+            match code {
                 // Clients know this code from version 5 on.
                 ErrorCode::OffsetNotAvailable if caller.version < 5 => ErrorCode::LeaderNotAvailable,
                 code => code,
@@ -92,7 +90,7 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
         -3 if version >= 7 => Some(OffsetQuery::MaxTimestamp),
         -4 if version >= 8 => Some(OffsetQuery::EarliestLocal),
         -5 if version >= 9 => Some(OffsetQuery::LatestTiered),
-        -6 if version >= 11 => Some(OffsetQuery::LatestTiered),
+        -6 if version >= 11 => Some(OffsetQuery::EarliestPendingUpload),
         _ => None,
     }
 }

@@ -1,10 +1,12 @@
 //! Reads one partition for a consumer, and turns the result into its part of a response.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use milena_metadata::BrokerId;
 use milena_partition::EpochRefusal;
-use milena_replica::{FetchFrom, FetchRead, FetchRefusal, Fetched};
+use milena_replica::{FetchFrom, FetchRefusal, Fetched};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::Replica;
 use milena_server_common::settings::Settings;
@@ -63,6 +65,10 @@ pub(super) struct Reader {
     pub(super) options: ReadOptions,
     pub(super) partitions: Arc<Partitions>,
     pub(super) session: Arc<Session>,
+    /// `remote.fetch.max.wait.ms`.
+    remote_wait: Duration,
+    /// Whether records of a partition are being downloaded.
+    is_downloading: AtomicBool,
 }
 
 impl Reader {
@@ -79,7 +85,18 @@ impl Reader {
             from_follower: caller.version >= 11 && !request.rack_id.is_empty(),
             nearby: nearby(partitions, settings, request),
         };
-        Self { options, partitions: Arc::clone(partitions), session: Arc::clone(&caller.session) }
+        Self {
+            options,
+            partitions: Arc::clone(partitions),
+            session: Arc::clone(&caller.session),
+            remote_wait: Duration::from_millis(settings.broker().remote_fetch_max_wait_ms() as u64),
+            is_downloading: AtomicBool::new(false),
+        }
+    }
+
+    /// How long a request without records waits at least. As in Kafka, a download is awaited beyond the client's limit.
+    pub(super) fn shortest_wait(&self) -> Duration {
+        if self.is_downloading.load(Ordering::Relaxed) { self.remote_wait } else { Duration::ZERO }
     }
 
     /// Adds the current leader if another broker leads the partition (KIP-951).
@@ -158,11 +175,14 @@ impl Reader {
     /// records is harmless.
     async fn fetch(
         &self,
-        replica: &Replica,
+        replica: &Arc<Replica>,
         from: &FetchFrom,
         at_least_one: bool,
     ) -> Result<Fetched, FetchRefusal> {
-        let found = replica.read(FetchRead::new(*from, self.options.read_committed, at_least_one)).await;
+        let found = replica.fetch(*from, self.options.read_committed, at_least_one).await;
+        if found.as_ref().is_ok_and(|it| it.remote.is_some()) {
+            self.is_downloading.store(true, Ordering::Relaxed);
+        }
         let sends_back = match &found {
             Ok(fetched) => fetched.diverging.is_some(),
             Err(refusal) => matches!(refusal, FetchRefusal::OutOfRange),

@@ -1,0 +1,119 @@
+//! Reads across both tiers, and what the uploader needs of a replica.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::BoxFuture;
+use milena_log::{Error, RecordTime};
+use milena_metadata::tier::TierPointer;
+use milena_records::Offset;
+use milena_replica::{
+    FetchFrom, FetchRead, FetchRefusal, Fetched, FoundOffset, OffsetQuery, OffsetRead, RemoteRange, TierEnd,
+};
+use milena_tier::{FetchLimits, RemoteBatches};
+use milena_wire::ErrorCode;
+
+use super::{Replica, State, now};
+
+/// Reads from tiered storage.
+pub trait RemoteReader: Send + Sync {
+    /// The first batches of `range`. `None` while they are being downloaded; the replica's waiters are woken then.
+    fn fetch(
+        &self,
+        replica: &Arc<Replica>,
+        range: &RemoteRange,
+        limits: FetchLimits,
+    ) -> Result<Option<RemoteBatches>, FetchRefusal>;
+
+    /// Searches `range` for a record.
+    fn find(
+        &self,
+        range: RemoteRange,
+        wanted: RecordTime,
+    ) -> BoxFuture<'_, Result<Option<FoundOffset>, ErrorCode>>;
+
+    /// About the timestamp of the first record of `range`. `None` while the manifest is being downloaded.
+    fn first_time(&self, range: &RemoteRange) -> Option<i64>;
+
+    /// Whether this broker has lately found the cluster's objects in its store.
+    fn is_verified(&self) -> bool;
+}
+
+impl Replica {
+    /// Reads batches from the tier that has them. [`Fetched::remote`] is set if they are being downloaded.
+    pub async fn fetch(
+        self: &Arc<Self>,
+        from: FetchFrom,
+        read_committed: bool,
+        at_least_one: bool,
+    ) -> Result<Fetched, FetchRefusal> {
+        let fetched = self.read(FetchRead::new(from, read_committed, at_least_one)).await?;
+        let Some(range) = &fetched.remote else { return Ok(fetched) };
+        let limits = FetchLimits { max_bytes: from.max_bytes, at_least_one, read_committed };
+        Ok(match self.remote.as_ref().ok_or(FetchRefusal::Storage)?.fetch(self, range, limits)? {
+            Some(RemoteBatches { records, aborted, .. }) => {
+                Fetched { records, aborted, remote: None, ..fetched }
+            }
+            None => fetched,
+        })
+    }
+
+    /// Answers ListOffsets over both tiers.
+    pub async fn find_offset(
+        &self,
+        query: OffsetQuery,
+        current_leader_epoch: i32,
+        read_committed: bool,
+    ) -> Result<FoundOffset, ErrorCode> {
+        let local = self.read(OffsetRead::new(query, current_leader_epoch, read_committed)).await;
+        let local = local.map_err(|refusal| refusal.code())?;
+        let wanted = match query {
+            OffsetQuery::Timestamp(time) => RecordTime::Since(time),
+            OffsetQuery::MaxTimestamp => RecordTime::Largest,
+            _ => return Ok(local),
+        };
+        // Afterwards, so that it includes the segments that have left the disk during the local search.
+        let Some(range) = self.remote_range() else { return Ok(local) };
+        let remote = self.remote.as_ref().ok_or(ErrorCode::KafkaStorageError)?.find(range, wanted).await?;
+        Ok(remote
+            .filter(|it| wanted != RecordTime::Largest || it.timestamp >= local.timestamp)
+            .unwrap_or(local))
+    }
+
+    /// About the timestamp of the record at `offset`, if that is only in the tier and its manifest is at hand.
+    pub fn remote_time(&self, offset: Offset) -> Option<i64> {
+        let reader = self.remote.as_ref()?;
+        let mut range = self.remote_range().filter(|it| offset < it.offsets.end)?;
+        range.offsets.start = range.offsets.start.max(offset);
+        reader.first_time(&range)
+    }
+
+    /// Looks at the replica under its lock; `None` if it is closed.
+    pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> Option<T> {
+        self.with(|state| look(state))
+    }
+
+    /// See [`milena_replica::Replica::offer_tier_end`].
+    pub fn offer_tier_end(&self, end: &TierEnd) -> Result<bool, Error> {
+        let offered = self.change(|state| state.offer_tier_end(end, now())).unwrap_or(Ok(true));
+        self.touched.store(true, Ordering::Relaxed);
+        self.has_removed.store(true, Ordering::Relaxed);
+        self.waiters.wake();
+        offered
+    }
+
+    /// Applies a newer pointer.
+    pub(crate) fn set_tier(&self, pointer: Option<Arc<TierPointer>>) {
+        self.change(|state| state.set_tier(pointer));
+        self.touched.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether segments leave the disk once they are uploaded.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.remote.is_some() && self.config.load().remote_storage_enable()
+    }
+
+    fn remote_range(&self) -> Option<RemoteRange> {
+        self.with(|state| state.remote_range())?
+    }
+}

@@ -1,0 +1,24 @@
+//! Tries each operation on a small object.
+
+use bytes::Bytes;
+use milena_tier::{Store, TierError};
+
+/// Writes, reads, lists and deletes an object below `folder`. An error names the step and the right that it needs.
+pub async fn probe(store: &dyn Store, folder: &str) -> Result<(), TierError> {
+    let (folder, name) = (format!("{folder}/probes"), format!("{:016x}", milena_random::word()));
+    let (key, content) = (format!("{folder}/{name}"), Bytes::from(name.clone()));
+    let failed = |step: &'static str| {
+        move |error| match error {
+            TierError::Unavailable(why) => TierError::Unavailable(format!("cannot {step}: {why}")),
+            error => TierError::Refused(format!("cannot {step}: {error}")),
+        }
+    };
+    store.put(key.clone(), vec![content.clone()]).await.map_err(failed("write an object (PutObject)"))?;
+    let read = store.get(key.clone(), Some(2..9)).await;
+    let read =
+        read.and_then(|it| if it == content[2..9] { Ok(()) } else { Err(TierError::Damaged(key.clone())) });
+    let (listed, deleted) = (store.list(folder).await, store.delete(vec![key]).await);
+    read.map_err(failed("read an object (GetObject)"))?;
+    listed.map_err(failed("list objects (ListBucket)"))?;
+    deleted.map_err(failed("delete an object (DeleteObject)"))
+}

@@ -1,0 +1,102 @@
+//! What the tasks of tiered storage share.
+
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use milena_cluster::{Cluster, Controller};
+use milena_coordinators::groups::Applied;
+use milena_group::Groups;
+use milena_metadata::Image;
+use milena_metadata::decide::Decision;
+use milena_quorum::Proposer;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_replica_manager::partitions::Partitions;
+use milena_server_common::task;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use crate::Downloads;
+use crate::commits::Commits;
+
+/// Longest wait for the Raft group `coordination`.
+pub(crate) const COORDINATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A decision about the metadata, which may be made several times.
+type Decide<'a, T> = &'a mut (dyn FnMut(&Image) -> Result<Decision<T>, String> + Send);
+
+/// Tiered storage on this broker.
+pub struct TierManager {
+    pub(crate) downloads: Arc<Downloads>,
+    pub(crate) cluster: Arc<Cluster>,
+    /// With a queue of its own, so that the changes of clients do not wait for pointers.
+    controller: Controller,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) data_dirs: Arc<DataDirs>,
+    pub(crate) coordination: Proposer<Applied>,
+    pub(crate) groups: Arc<RwLock<Groups>>,
+    /// Whether this broker enforces ACLs.
+    pub(crate) has_authorizer: bool,
+    pub(crate) commits: Commits,
+    /// Makes the leaders look for work before their next turn.
+    pub(crate) has_work: Notify,
+    /// Held by a restore, and by a backup, which must not be of half a cluster.
+    pub(crate) restoring: tokio::sync::Mutex<()>,
+}
+
+impl TierManager {
+    /// `coordination` and `groups` are the Raft group of that name and its state.
+    pub fn new(
+        (downloads, cluster): (Arc<Downloads>, Arc<Cluster>),
+        (partitions, data_dirs): (Arc<Partitions>, Arc<DataDirs>),
+        (coordination, groups): (Proposer<Applied>, Arc<RwLock<Groups>>),
+        has_authorizer: bool,
+    ) -> Self {
+        let (controller, (commits, has_work, restoring)) =
+            (cluster.controller.with_own_queue(), Default::default());
+        Self {
+            downloads,
+            cluster,
+            controller,
+            partitions,
+            data_dirs,
+            coordination,
+            groups,
+            has_authorizer,
+            commits,
+            has_work,
+            restoring,
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self: Arc<Self>) {
+        let this = || Arc::clone(&self);
+        let tasks = [
+            task::of(Arc::clone(&self.downloads).run()),
+            task::of(this().verify()),
+            task::of(this().upload()),
+            task::of(this().commit()),
+            task::of(this().offer_tier_ends()),
+            task::of(this().back_up()),
+            task::of(this().remove_deleted()),
+        ];
+        JoinSet::from_iter(tasks).join_all().await;
+    }
+
+    /// The metadata that this broker has applied.
+    pub(crate) fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.cluster.view.image())
+    }
+
+    pub(crate) fn is_coordinator(&self) -> bool {
+        self.cluster.coordinator_id() == Some(self.cluster.broker_id)
+    }
+
+    /// Changes the metadata, and waits until this broker has applied the change.
+    pub(crate) async fn change<T>(&self, decide: Decide<'_, T>) -> Result<T, String> {
+        let changed = self.controller.change(|image| decide(image).map_err(std::io::Error::other)).await;
+        let changed = changed.map_err(|error| error.to_string())?;
+        self.cluster.view.applied(changed.index).await;
+        Ok(changed.answer)
+    }
+}

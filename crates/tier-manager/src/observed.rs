@@ -1,0 +1,62 @@
+//! What this broker has observed of its store.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use milena_reports::tiers::TopicTier;
+use milena_wire::Uuid;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+/// What can fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    Store,
+    Uploads,
+    Downloads,
+    Objects,
+    Backups,
+    Deletions,
+}
+
+#[derive(Default)]
+pub(crate) struct Observed {
+    /// The latest error of each activity that fails, and since when it does.
+    pub problems: BTreeMap<Activity, (String, Instant)>,
+    /// The counters of topics.
+    pub topics: BTreeMap<Uuid, TopicTier>,
+    /// By topic, since when records wait for their upload.
+    pub pending_since_ms: BTreeMap<Uuid, i64>,
+    /// The free bytes of each data directory when uploads began to fail.
+    pub free_bytes: Option<(Instant, Vec<Option<i64>>)>,
+    pub backed_up_at: Option<Instant>,
+    pub cache_hits: u64,
+    pub orphans: u64,
+}
+
+impl Activity {
+    pub fn failure(self) -> &'static str {
+        match self {
+            Self::Store => "the store cannot be used",
+            Self::Uploads => "uploads fail",
+            Self::Downloads => "downloads fail",
+            Self::Objects => "the store has lost records",
+            Self::Backups => "the backup of settings and offsets fails",
+            Self::Deletions => "deleted topics are not removed",
+        }
+    }
+}
+
+impl Observed {
+    /// Notes how an activity goes, and logs a change of that.
+    pub fn note(&mut self, activity: Activity, error: Option<impl Display>) {
+        let (before, what) = (self.problems.remove(&activity), activity.failure());
+        match (&error, &before) {
+            (Some(error), None) => warn!(%error, event = "tier", "tiered storage: {what}"),
+            (None, Some(_)) => info!(problem = what, event = "tier", "tiered storage: a problem has ended"),
+            _ => {}
+        }
+        let since = before.map_or_else(Instant::now, |(_, since)| since);
+        self.problems.extend(error.map(|it| (activity, (it.to_string(), since))));
+    }
+}

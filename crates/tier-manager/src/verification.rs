@@ -1,0 +1,133 @@
+//! Checks that the store works, and that it is the one with the cluster's objects. Until then this broker uploads nothing
+//! and removes no local segment.
+
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use milena_metadata::Image;
+use milena_metadata::decide::tiers;
+use milena_replica_manager::data_dirs::DataDirs;
+use milena_server_common::settings::Settings;
+use milena_store::probe;
+use milena_tier::{Store, TierError, keys};
+use milena_wire::Uuid;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+
+use crate::observed::Activity;
+use crate::{Downloads, TierManager};
+
+/// Longest that the probe delays a start.
+const START_PATIENCE: Duration = Duration::from_secs(3);
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The same after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Opens the store of a starting broker, if it has one.
+///
+/// # Errors
+/// If the settings are wrong, or if a store refuses the probe that the cluster has not used yet. Later no failure of the
+/// store keeps a broker from serving its local records.
+pub async fn open(
+    settings: &Arc<Settings>,
+    image: &Image,
+    dirs: &DataDirs,
+) -> Result<Option<Arc<Downloads>>, String> {
+    let config = Arc::clone(&settings.broker());
+    let Some(store) = milena_store::open(&config)? else {
+        crate::without_store(image)
+            .problems
+            .iter()
+            .for_each(|it| error!(event = "tier", "tiered storage: {it}"));
+        return Ok(None);
+    };
+    if image.tiers().store_id().is_none()
+        && let Ok(Err(TierError::Refused(why))) =
+            timeout(START_PATIENCE, probe(&store, &keys::text(milena_random::uuid()))).await
+    {
+        return Err(format!("{why} (with {})", store.credentials));
+    }
+    Ok(Some(Arc::new(Downloads::new(
+        store,
+        Arc::clone(settings),
+        dirs.of_partitions().first().unwrap_or(dirs.first()),
+    ))))
+}
+
+impl TierManager {
+    /// Checks the store again and again.
+    pub(crate) async fn verify(self: Arc<Self>) {
+        let (downloads, mut is_probed, mut changes) = (&self.downloads, false, self.cluster.view.indexes());
+        loop {
+            let store_id = self.image().tiers().store_id();
+            let mut result = self.find_owner(store_id).await;
+            downloads.is_verified.store(store_id.is_some() && result.is_ok(), Ordering::Relaxed);
+            self.has_work.notify_one();
+            if !is_probed && result.is_ok() {
+                result = self.probe(store_id.unwrap_or_else(milena_random::uuid)).await;
+                is_probed = result.is_ok();
+            }
+            let pause = if result.is_ok() { INTERVAL } else { RETRY };
+            downloads.observed().note(Activity::Store, result.err());
+            self.note_free_bytes();
+            tokio::select! {
+                () = sleep(pause) => {}
+                Ok(()) = async { changes.wait_for(|_| self.image().tiers().store_id() != store_id).await.map(drop) } => {}
+            }
+        }
+    }
+
+    /// The cluster's store id. The first call draws it.
+    pub(crate) async fn store_id(&self) -> Result<Uuid, String> {
+        if let Some(known) = self.image().tiers().store_id() {
+            return Ok(known);
+        }
+        let (store, drawn) = (&self.downloads.store, milena_random::uuid());
+        store.put(keys::owner(drawn), vec![keys::text(drawn).into()]).await.map_err(|it| it.to_string())?;
+        let chosen = self.change(&mut |image| Ok(tiers::set_store_id(image, drawn))).await?;
+        if chosen != drawn {
+            let _ = store.delete(vec![keys::owner(drawn)]).await;
+        }
+        Ok(chosen)
+    }
+
+    async fn find_owner(&self, store_id: Option<Uuid>) -> Result<(), TierError> {
+        let Some(store_id) = store_id else { return Ok(()) };
+        match self.downloads.store.get(keys::owner(store_id), None).await {
+            Err(TierError::Missing(key)) => Err(TierError::Refused(format!(
+                "{}/{key} is missing: the store was emptied, or is not the one of the other brokers",
+                self.downloads.store.address
+            ))),
+            found => found.map(drop),
+        }
+    }
+
+    async fn probe(&self, store_id: Uuid) -> Result<(), TierError> {
+        let store = &self.downloads.store;
+        probe(store, &keys::text(store_id)).await?;
+        info!(
+            store = store.address,
+            credentials = store.credentials,
+            "tiered storage can write, read, list and delete"
+        );
+        let device = |path: &std::path::Path| path.metadata().ok().map(|it| it.dev());
+        let folder = store.address.strip_prefix("file://").and_then(|it| device(it.as_ref()));
+        if folder.is_some() && self.data_dirs.all().iter().any(|dir| device(dir.root()) == folder) {
+            warn!(
+                "milena.tier.store is on the disk of a data directory: it frees no space, and is lost with that disk"
+            );
+        }
+        Ok(())
+    }
+
+    fn note_free_bytes(&self) {
+        let (free, mut observed) = (self.free_bytes(), self.downloads.observed());
+        let is_failing =
+            [Activity::Store, Activity::Uploads].iter().any(|it| observed.problems.contains_key(it));
+        observed.free_bytes =
+            is_failing.then(|| observed.free_bytes.take().unwrap_or((Instant::now(), free)));
+    }
+}

@@ -1,0 +1,79 @@
+//! Drops objects from the manifest, and deletes those that a committed manifest has dropped. No name is used twice, so
+//! a deletion does no harm however late it arrives.
+
+use std::collections::BTreeSet;
+
+use milena_bugs::{Bug, is_on};
+use milena_wire::Uuid;
+
+use super::Draft;
+use crate::stored::Dropped;
+use crate::{TierError, keys};
+
+impl Draft<'_> {
+    /// Call this before the draft is changed.
+    pub(super) async fn delete_dropped(&mut self) -> Result<(), TierError> {
+        let (round, work, dropped) = (self.round, self.round.work, &mut self.manifest.stored.dropped);
+        let is_ours = self.manifest.pointer.owner == round.place.owner;
+        dropped.retain(|it| is_ours && it.since_ms > work.deleted_to_ms);
+        self.result.deleted_to_ms = work.deleted_to_ms;
+        let is_due =
+            |it: &Dropped| work.timing.now_ms.saturating_sub(it.since_ms) > work.timing.delete_delay_ms;
+        let due = Vec::from_iter(dropped.iter().filter(|it| is_due(it)).cloned());
+        if let Some(newest_ms) = due.iter().map(|it| it.since_ms).max() {
+            let keys = due.iter().map(|it| round.key(&it.name)).collect();
+            round.store.delete(keys).await?;
+            dropped.retain(|it| !is_due(it));
+            (self.result.deleted, self.result.deleted_to_ms) = (due.len() as u64, newest_ms);
+        }
+        Ok(())
+    }
+
+    /// Drops what the folder has and the manifest does not name. If the draft is committed, no other writer of these
+    /// objects can commit any more: it began with this manifest or an earlier one. Also notes what the folder lacks.
+    pub(super) async fn drop_orphans(&mut self) -> Result<(), TierError> {
+        let round = self.round;
+        let mut unseen = BTreeSet::from_iter(self.manifest.keys(round.parts).await?);
+        let dropped = BTreeSet::from_iter(self.manifest.stored.dropped.iter().map(|it| it.name.clone()));
+        let folder = keys::partition(round.place.owner, &round.place);
+        for name in BTreeSet::from_iter(round.store.list(folder.clone()).await?) {
+            if !unseen.remove(&round.key(&name)) && keys::is_name(&name) && !dropped.contains(&name) {
+                if is_on(Bug::DeleteObjectsBeforeCommit) {
+                    round.store.delete(vec![round.key(&name)]).await?;
+                }
+                self.drop_object(round.place.owner, name);
+                self.result.orphans += 1;
+            }
+        }
+        // A listing may lack a new object, so a read decides.
+        if let Some(key) =
+            unseen.into_iter().find(|it| it.starts_with(&folder) && self.manifest.pointer.objects > 0)
+        {
+            match round.store.get(key, Some(0..1)).await {
+                Err(TierError::Missing(key)) => self.result.missing = Some(key),
+                found => drop(found?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies retention and DeleteRecords.
+    pub(super) async fn drop_expired(&mut self) -> Result<(), TierError> {
+        let mut expiry = self.round.work.expiry;
+        for entry in self.manifest.remove_oldest(self.round.parts, &mut |it| expiry.takes(it)).await? {
+            self.drop_object(entry.store_id(), entry.name);
+        }
+        let pointer = &mut self.manifest.pointer;
+        pointer.start = expiry.start.clamp(pointer.start, pointer.end);
+        Ok(())
+    }
+
+    /// The objects of a cluster that this one was restored from are only forgotten.
+    pub(super) fn drop_object(&mut self, owner: Uuid, name: String) {
+        if owner == self.round.place.owner {
+            let now_ms = self.round.work.timing.now_ms + self.round.leader.elapsed_ms();
+            let since_ms = now_ms.max(self.result.deleted_to_ms + 1);
+            self.manifest.stored.dropped.push(Dropped { name, since_ms });
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Decides when the leader of a partition has work in the store. It needs no request for that.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use milena_bugs::{Bug, is_on};
+use milena_metadata::tier::{ObjectSummary, TierPointer};
+use milena_records::{LeaderEpoch, Offset};
+use milena_replica::Replica;
+use milena_wire::Uuid;
+
+use crate::{RoundResult, TierError};
+
+/// How often a leader that has had no failure compares the folder with the manifest.
+const SWEEP_INTERVAL_MS: i64 = 24 * 3_600_000;
+/// The pause after a first failure. It doubles up to eight times as much.
+const RETRY_MS: i64 = 1_000;
+
+/// The time, and the broker's settings about it.
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    /// Milliseconds since 1970, without recent jumps of the clock.
+    pub now_ms: i64,
+    /// `milena.tier.delete.delay.ms`
+    pub delete_delay_ms: i64,
+    /// `remote.log.manager.task.interval.ms`
+    pub interval_ms: i64,
+    /// `producer.id.expiration.ms`
+    pub producer_expiration_ms: i64,
+}
+
+/// What a leader remembers of a partition from one round to the next, within its epoch.
+#[derive(Debug)]
+pub struct Schedule {
+    /// Since when records wait for their upload.
+    pending_since_ms: Option<i64>,
+    /// When the folder is next searched for objects that no manifest names.
+    sweep_at_ms: i64,
+    /// Since when the oldest dropped object waits for its deletion.
+    dropped_ms: Option<i64>,
+    /// The objects dropped up to this time are deleted, although the manifest may still list them.
+    deleted_to_ms: i64,
+    /// How far the log was cleaned when its size was last compared with the tier's.
+    compared_at: Offset,
+    /// An object that the last search did not find.
+    missing: Option<String>,
+    failures: u32,
+    retry_at_ms: i64,
+}
+
+/// The work of one round.
+#[derive(Debug, Clone)]
+pub struct Work {
+    pub(crate) timing: Timing,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) before: Option<Arc<TierPointer>>,
+    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(crate) upload: Range<Offset>,
+    /// At most so many bytes are uploaded.
+    pub(crate) bytes: u64,
+    pub(crate) expiry: Expiry,
+    pub(crate) cleaned: Option<Cleaned>,
+    pub(crate) sweeps: bool,
+    pub(crate) deleted_to_ms: i64,
+}
+
+/// A compacted log that may have become much smaller than its objects.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cleaned {
+    pub to: Offset,
+    pub local_bytes: u64,
+    pub delete_retention_ms: i64,
+}
+
+/// Retention over both tiers. Each offset counts once: in the tier up to its end, and on the disk from there on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Expiry {
+    /// The log start offset; it follows the objects that expire.
+    pub start: Offset,
+    /// From here on the log's own retention decides.
+    pub local_start: Offset,
+    older_than_ms: i64,
+    excess_bytes: u64,
+}
+
+impl Schedule {
+    /// For a new leader. It looks for what its predecessor has left once that is due for deletion.
+    pub fn new(replica: &Replica, timing: Timing) -> Self {
+        Self {
+            pending_since_ms: replica.tier().map(|it| it.uploaded_ms),
+            sweep_at_ms: timing.now_ms.saturating_add(timing.delete_delay_ms),
+            dropped_ms: None,
+            deleted_to_ms: i64::MIN,
+            compared_at: Offset::ZERO,
+            missing: None,
+            failures: 0,
+            retry_at_ms: i64::MIN,
+        }
+    }
+
+    /// Since when records wait for their upload.
+    pub fn pending_since_ms(&self) -> Option<i64> {
+        self.pending_since_ms
+    }
+
+    /// The key of an object that the manifest needs and the store lacks.
+    pub fn missing(&self) -> Option<&str> {
+        self.missing.as_deref()
+    }
+
+    /// The work that is due, if `replica` leads. Call [`Schedule::finish`] before the next call.
+    pub fn next(&mut self, replica: &Replica, store_id: Uuid, timing: Timing) -> Option<Work> {
+        let (before, now_ms) = (replica.tier(), timing.now_ms);
+        let from = first_pending(replica);
+        let is_pending = replica.config().uploads() && from < replica.log_end();
+        self.pending_since_ms = is_pending.then(|| self.pending_since_ms.map_or(now_ms, |it| it.min(now_ms)));
+        let must_pause = (1..=8 * RETRY_MS).contains(&self.retry_at_ms.saturating_sub(now_ms));
+        if !replica.is_leader() || replica.state().is_held() || must_pause {
+            return None;
+        }
+        let (upload, expiry, cleaned) =
+            (from..self.due_end(replica, from, timing), Expiry::of(replica, now_ms), self.cleaned(replica));
+        let sweeps = now_ms >= self.sweep_at_ms;
+        let needs_upkeep = before.is_some_and(|it| {
+            // The cluster that this one was restored from may delete its manifest.
+            it.owner != store_id
+                || it.start < expiry.start.min(it.end)
+                || (it.objects > 0 && { expiry }.takes(it.first))
+                || sweeps
+                || self.dropped_ms.is_some_and(|since| now_ms.saturating_sub(since) > timing.delete_delay_ms)
+        });
+        // After a failure a round runs even without work, so that the failure is seen to end.
+        (!upload.is_empty() || cleaned.is_some() || needs_upkeep || self.failures > 0).then(|| Work {
+            timing,
+            leader_epoch: replica.leader_epoch(),
+            before: before.cloned(),
+            epochs: replica.log().epochs().entries().iter().map(|it| (it.epoch, it.start_offset)).collect(),
+            upload,
+            bytes: cleaned.map_or_else(|| pending_bytes(replica), |it| it.local_bytes),
+            expiry,
+            cleaned,
+            sweeps,
+            deleted_to_ms: self.deleted_to_ms,
+        })
+    }
+
+    /// Notes how a round has ended.
+    pub fn finish(&mut self, work: &Work, result: &Result<RoundResult, TierError>, now_ms: i64) {
+        if let Ok(result) = result {
+            (self.dropped_ms, self.deleted_to_ms) = (result.dropped_ms, result.deleted_to_ms);
+            self.compared_at = work.cleaned.map_or(self.compared_at, |it| it.to);
+            if !work.upload.is_empty() && result.end >= work.upload.end {
+                self.pending_since_ms = Some(work.timing.now_ms);
+            }
+            if work.sweeps {
+                self.missing =
+                    result.missing.clone().or(self.missing.take().filter(|_| result.failure.is_some()));
+                let pause_ms =
+                    self.missing.as_ref().map_or(SWEEP_INTERVAL_MS, |_| work.timing.delete_delay_ms);
+                self.sweep_at_ms = now_ms.saturating_add(pause_ms);
+            }
+            if result.failure.is_none() {
+                self.failures = 0;
+                return;
+            }
+        }
+        self.retry_at_ms = now_ms + (RETRY_MS << self.failures.min(3));
+        self.failures += 1;
+        self.sweep_at_ms = self.sweep_at_ms.min(now_ms.saturating_add(work.timing.delete_delay_ms));
+    }
+
+    /// The end of what must be uploaded now. All transactions below the last stable offset are decided, so an object can
+    /// name the aborted ones.
+    fn due_end(&self, replica: &Replica, from: Offset, timing: Timing) -> Offset {
+        let Some(since_ms) = self.pending_since_ms else { return from };
+        let stable = if is_on(Bug::UploadUnstableRecords) {
+            replica.high_watermark()
+        } else {
+            replica.last_stable_offset()
+        };
+        let (config, segments) = (replica.config(), replica.log().outline_from(from));
+        let (lag, waited_ms) = (config.copy_lag(), timing.now_ms - since_ms);
+        let reaches = |value: i64, limit: i64| limit >= 0 && value.max(0) >= limit;
+        let age_ms = |time_ms| timing.now_ms.saturating_sub(time_ms);
+        let (active, closed) = segments.split_last().expect("a log has an active segment");
+        let is_eager = lag.ms == 0 || lag.bytes == 0 || config.tier_backup();
+        let must_leave =
+            config.remote_storage_enable() && reaches(age_ms(active.time_ms), config.local_retention().ms);
+        if (is_eager && reaches(waited_ms, config.tier_max_delay_ms()))
+            || (must_leave && waited_ms >= timing.interval_ms)
+        {
+            return stable;
+        }
+        let mut newer: u64 = segments.iter().map(|it| it.bytes).sum();
+        let due = closed.iter().take_while(|it| {
+            newer -= it.bytes;
+            it.end <= stable
+                && (is_eager || reaches(age_ms(it.time_ms), lag.ms) || reaches(newer as i64, lag.bytes))
+        });
+        due.last().map_or(from, |it| it.end)
+    }
+
+    fn cleaned(&self, replica: &Replica) -> Option<Cleaned> {
+        let (log, config, pointer) = (replica.log(), replica.config(), replica.tier()?);
+        let is_readable = replica.local_start() < pointer.end && pointer.end <= replica.last_stable_offset();
+        (config.uploads()
+            && log.cleaned_to() > self.compared_at
+            && is_readable
+            && pointer.bytes > 2 * log.size_bytes())
+        .then(|| Cleaned {
+            to: log.cleaned_to(),
+            local_bytes: log.size_bytes(),
+            delete_retention_ms: config.delete_retention_ms(),
+        })
+    }
+}
+
+impl Expiry {
+    fn of(replica: &Replica, now_ms: i64) -> Self {
+        let (kept, from) = (replica.config().total_retention(), first_pending(replica));
+        let excess_bytes = match replica.tier() {
+            // The objects of a compacted topic have records that no longer count.
+            Some(pointer) if kept.bytes >= 0 && !replica.config().compacts() => {
+                let newer = replica.log().outline_from(from).into_iter().filter(|it| it.start >= from);
+                (pointer.bytes + newer.map(|it| it.bytes).sum::<u64>()).saturating_sub(kept.bytes as u64)
+            }
+            _ => 0,
+        };
+        let older_than_ms = if kept.ms < 0 { i64::MIN } else { now_ms.saturating_sub(kept.ms) };
+        Self { start: replica.log_start(), local_start: replica.local_start(), older_than_ms, excess_bytes }
+    }
+
+    /// Whether the oldest remaining object expires.
+    pub fn takes(&mut self, object: ObjectSummary) -> bool {
+        let is_beyond_limits = object.time_ms < self.older_than_ms || object.bytes <= self.excess_bytes;
+        let expires = object.end <= self.start || (self.start < self.local_start && is_beyond_limits);
+        if expires {
+            (self.start, self.excess_bytes) =
+                (self.start.max(object.end), self.excess_bytes.saturating_sub(object.bytes));
+        }
+        expires
+    }
+}
+
+/// About the bytes of a replica that are not uploaded.
+pub fn pending_bytes(replica: &Replica) -> u64 {
+    replica.log().bytes_from(first_pending(replica))
+}
+
+fn first_pending(replica: &Replica) -> Offset {
+    replica.tier().map_or(Offset::ZERO, |it| it.end).max(replica.local_start())
+}

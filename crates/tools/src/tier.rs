@@ -1,0 +1,101 @@
+//! `milena tier`
+
+use clap::{Args, Subcommand};
+use milena_admin::failure::{Failure, Outcome};
+use milena_admin::tiers::TierStatus;
+use milena_admin::{cluster, time};
+use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::output::Align::{Left, Right};
+use milena_tool_common::output::{self, Format, Table, printable, say};
+
+use crate::cluster::balance::size;
+
+/// Tiered storage and backups: status.
+#[derive(Debug, Subcommand)]
+pub enum TierCommand {
+    /// Show what is in the store, what waits for its upload, and what fails.
+    Status(StatusArgs),
+}
+
+/// Arguments of `milena tier status`.
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    /// What the store charges for a GiB and a month, for the column COST/MONTH.
+    #[arg(long, value_name = "PRICE")]
+    price: Option<f64>,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl TierCommand {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        let Self::Status(args) = self;
+        let client = args.connection.open().await?;
+        let live = Vec::from_iter(
+            cluster::members(&client).await?.brokers.iter().filter(|it| !it.fenced).map(|it| it.id),
+        );
+        let status = TierStatus::of(&client, &live).await;
+        if let Some((id, why)) = status.unanswered.first_key_value().filter(|_| status.store.is_none()) {
+            return Err(Failure::new(format!("broker {id} gives no report: {why}")));
+        }
+        if status.store.is_none() && status.problems.is_empty() && args.format == Format::Table {
+            return say(format_args!("there is no store; the broker setting milena.tier.store names one"));
+        }
+        output::print(args.format, &status, |it| {
+            [summary(it), topics(it, args.price)].into_iter().chain(deleted(it)).chain(problems(it)).collect()
+        })
+    }
+}
+
+fn summary(status: &TierStatus) -> Table {
+    let mut table =
+        Table::new([("STORE", Left), ("STORE-ID", Left), ("BACKUP-AGE", Right), ("REQUESTS", Left)]);
+    let requests =
+        Vec::from_iter(status.requests.iter().map(|(operation, count)| format!("{count} {operation}")));
+    table.row([
+        printable(status.store.as_deref().unwrap_or_default()),
+        status.store_id.clone().unwrap_or_default(),
+        status.backup_age_seconds.map_or("unknown".to_owned(), |it| format!("{it:.0} s")),
+        requests.join(", "),
+    ]);
+    table
+}
+
+fn topics(status: &TierStatus, price: Option<f64>) -> Table {
+    let figures =
+        ["REMOTE", "OBJECTS", "LOCAL", "PENDING", "WAITING"].into_iter().chain(price.map(|_| "COST/MONTH"));
+    let mut table =
+        Table::new([("TOPIC", Left), ("MODE", Left)].into_iter().chain(figures.map(|it| (it, Right))));
+    for (name, it) in &status.topics {
+        let [remote, local, pending] =
+            [it.remote_bytes, it.local_bytes, it.pending_bytes].map(|it| size(it as i64));
+        let cost = price.map(|price| format!("{:.2}", price * it.remote_bytes as f64 / f64::from(1 << 30)));
+        let figures =
+            [remote, it.objects.to_string(), local, pending, format!("{:.0} s", it.pending_seconds)];
+        let bound = if it.unknown_partitions > 0 { ">=" } else { "" };
+        let figures = figures.into_iter().chain(cost).map(|it| format!("{bound}{it}"));
+        table.row([name.clone(), it.mode.clone()].into_iter().chain(figures));
+    }
+    table
+}
+
+fn deleted(status: &TierStatus) -> Option<Table> {
+    let mut table = Table::new([("DELETED-TOPIC", Left), ("REMOTE", Right), ("KEPT-UNTIL", Left)]);
+    status
+        .deleted
+        .iter()
+        .for_each(|it| table.row([it.name.clone(), size(it.bytes as i64), time::rfc3339(it.kept_until_ms)]));
+    (!status.deleted.is_empty()).then_some(table)
+}
+
+fn problems(status: &TierStatus) -> Option<Table> {
+    let unanswered = status.unanswered.iter().map(|(id, why)| format!("broker {id} gives no report: {why}"));
+    let (all, mut table) =
+        (Vec::from_iter(status.problems.iter().cloned().chain(unanswered)), Table::new([("PROBLEM", Left)]));
+    all.iter().for_each(|it| table.row([printable(it)]));
+    (!all.is_empty()).then_some(table)
+}
