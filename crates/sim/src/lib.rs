@@ -20,6 +20,7 @@ mod consensus;
 pub mod consumers;
 mod control;
 mod disk;
+mod exchange;
 mod faults;
 mod follower;
 pub mod groups;
@@ -48,6 +49,7 @@ pub mod report;
 mod second_mode;
 pub mod shares;
 mod shrink;
+pub mod tiers;
 pub mod transactions;
 mod world;
 

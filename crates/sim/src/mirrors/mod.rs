@@ -22,11 +22,12 @@ use milena_metadata::records::{PartitionSet, ProducerIdsAllocated};
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image, Partition, PartitionEpoch};
 use milena_mirror::MirrorLeader;
 use milena_records::{LeaderEpoch, Offset};
-use milena_replica::{CopyStep, FollowStep, Follower, FollowerRead, PositionResult};
+use milena_replica::CopyStep;
 use milena_wire::Uuid;
 
+use crate::exchange::Exchange;
 use crate::random::Random;
-use node::{Exchange, NOW, Node};
+use node::{NOW, Node};
 use producers::Producer;
 use source::Source;
 
@@ -223,31 +224,10 @@ impl World {
         self.check_copied(at, &asked)
     }
 
-    /// The next step between a follower and the broker that it takes for its leader.
     fn replicate(&mut self, at: usize) {
-        self.nodes[at].exchange = match std::mem::take(&mut self.nodes[at].exchange) {
-            Exchange::Idle => {
-                let Some(position) = self.nodes[at].replica.position() else { return };
-                let leader = self.nodes[at].replica.state().leadership().leader as usize;
-                match self.nodes[leader].replica.take_position(
-                    &Follower { broker: at as i32, broker_epoch: 1 },
-                    &position,
-                    NOW,
-                ) {
-                    PositionResult::Accepted { .. } => Exchange::Accepted(leader, position),
-                    PositionResult::Refused(response) => Exchange::Answered(response),
-                }
-            }
-            Exchange::Accepted(leader, position) => {
-                let response = self.nodes[leader].read(FollowerRead::new(position, self.random.below(400)));
-                let is_news = response.ends_position() || response.has_newer_offsets(&position);
-                if is_news { Exchange::Answered(response) } else { Exchange::Accepted(leader, position) }
-            }
-            Exchange::Answered(response) => {
-                while self.nodes[at].replica.follow(&response, NOW) == FollowStep::LowerRecoveryPoint {}
-                Exchange::Idle
-            }
-        };
+        let exchange = std::mem::take(&mut self.nodes[at].exchange);
+        let replicas = self.nodes.iter_mut().map(|it| &mut it.replica).collect();
+        self.nodes[at].exchange = exchange.step(replicas, at, &mut self.random, NOW);
     }
 
     /// Nothing fails any more, and every step is taken until all is done.
@@ -264,7 +244,7 @@ impl World {
     }
 }
 
-fn broker(id: i32) -> Broker {
+pub(crate) fn broker(id: i32) -> Broker {
     Broker {
         id: BrokerId(id),
         epoch: BrokerEpoch(1),

@@ -8,25 +8,13 @@ use milena_log::fs::MemoryFs;
 use milena_log::{LastShutdown, Storage, TopicId};
 use milena_metadata::Image;
 use milena_records::{BatchHeader, Offset};
-use milena_replica::{
-    Now, OnDamage, Position, Read, RecoveredLog, Replica, Response, SourcePosition, SourceResponse, Step,
-};
+use milena_replica::{Now, OnDamage, Read, RecoveredLog, Replica, SourcePosition, SourceResponse, Step};
 
 use super::TOPIC;
+use crate::exchange::Exchange;
 
 pub(super) const NOW: Now = Now { unix_ms: 1_000, monotonic_ms: 0 };
 const DIR: &str = "/words-0";
-
-/// Where a follower's exchange with its leader stands.
-#[derive(Debug, Default)]
-pub(super) enum Exchange {
-    #[default]
-    Idle,
-    /// This broker has accepted the position, and answers it when there is something to send.
-    Accepted(usize, Position),
-    /// The response is on its way.
-    Answered(Response),
-}
 
 pub(super) struct Node {
     id: i32,

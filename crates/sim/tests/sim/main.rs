@@ -7,4 +7,5 @@ mod liveness;
 mod mirrors;
 mod openraft;
 mod seeds;
+mod tiers;
 mod transactions;

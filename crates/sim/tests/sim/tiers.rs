@@ -1,0 +1,37 @@
+//! A tiered partition against a faulty store. `PROPTEST_RNG_SEED` chooses the first seed.
+
+#[test]
+fn nothing_is_lost_or_changed_and_nothing_is_left_in_the_store() {
+    let first: u64 = std::env::var("PROPTEST_RNG_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(1);
+    let seeds = if std::env::var_os("MILENA_TEST_FULL").is_some() { 300 } else { 70 };
+    let failed = (first..first + seeds)
+        .filter_map(|seed| Some(format!("seed={seed}: {}", milena_sim::tiers::run(seed).err()?)));
+    assert_eq!(Vec::from_iter(failed.take(20)), Vec::<String>::new());
+}
+
+#[cfg(feature = "bugs")]
+#[test]
+fn each_rule_that_is_taken_back_is_noticed() {
+    use milena_bugs::Bug;
+
+    let mut missed = vec![
+        (Bug::CommitManifestOfFormerLeader, "has lost the records"),
+        (Bug::CommitManifestOnAnyOther, "went back"),
+        (Bug::RemoveSegmentsBeforeCommit, "which the tier lacks"),
+        (Bug::RemoveSegmentsOfOtherHistory, "which the tier lacks"),
+        (Bug::LeadBelowTierEnd, "has lost the records"),
+        (Bug::ForgetTieredEpochs, "has the epoch"),
+        (Bug::ForgetTieredProducers, "other producers"),
+        (Bug::LeaveTieredTxnOpen, "stays open"),
+        (Bug::UploadUnstableRecords, "wrong result"),
+        (Bug::DeleteObjectsBeforeCommit, "is not whole"),
+        (Bug::SkipChunkChecksum, "two contents"),
+    ];
+    missed.retain(|(bug, how)| {
+        let notices = |seed: &u64| {
+            milena_bugs::with(Some(*bug), || milena_sim::tiers::run(*seed)).is_err_and(|it| it.contains(how))
+        };
+        (1..300).find(notices).inspect(|seed| println!("{bug:?}: seed {seed}")).is_none()
+    });
+    assert_eq!(missed, []);
+}
