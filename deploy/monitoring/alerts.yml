@@ -152,3 +152,17 @@ groups:
         annotations:
           summary: "Producers still write to the source of mirror {{ $labels.mirror }} after its promotion."
           action: "`milena mirror status` names the partitions. Move those producers, and send their records again."
+      - alert: MilenaTierFails
+        expr: milena_tier_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its store, or read from it."
+          action: "`milena tier status` shows the error. Records stay on the disks meanwhile."
+      - alert: MilenaTierDiskFills
+        expr: milena_tier_disk_full_in_seconds < 4 * 3600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Uploads of {{ $labels.instance }} fail, and its disk is full within four hours."
+          action: "Bring the store back, or enlarge the disk. Producers are refused when it is full."

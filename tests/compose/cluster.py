@@ -1,6 +1,7 @@
 """Three brokers by docker-compose.yml, by deploy/protected.yml, and by what Apache Kafka's own example says."""
 
 import contextlib
+import json
 import os
 import pathlib
 import time
@@ -19,10 +20,10 @@ INSIDE = ["--bootstrap-server", "localhost:9092"]
 class Cluster:
     """The services kafka-1 to kafka-3 of a compose file."""
 
-    def __init__(self, engine, file):
+    def __init__(self, engine, *files):
         self.engine = engine
         os.environ.setdefault("IMAGE", "milena")
-        self.base = ["-p", "milena-test", "-f", str(file)]
+        self.base = ["-p", "milena-test", *(word for file in files for word in ("-f", str(file)))]
 
     def compose(self, *arguments):
         return self.engine.compose(*self.base, *arguments)
@@ -42,9 +43,9 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def started(engine, file, *flags):
+def started(engine, file, *flags, overrides=()):
     """The cluster of a compose file, healthy; gone afterwards with its volumes."""
-    cluster = Cluster(engine, file)
+    cluster = Cluster(engine, file, *overrides)
     cluster.compose("down", "-v")
     try:
         began = time.monotonic()
@@ -154,10 +155,24 @@ def protected_brokers_are_for_their_users_alone(engine):
         cluster.tool(1, "milena", "cluster", "health", "--wait", "-b", "kafka-2:9092", *admin)
 
 
+def tiered_brokers_share_their_store(engine):
+    with started(engine, REPO / "docker-compose.yml", overrides=[REPO / "deploy/tiered.yml"]) as cluster:
+        until("all brokers are known", lambda: sorted(metadata(OURS).brokers) == [1, 2, 3])
+        cluster.tool(1, "milena", "topic", "create", "t", "-p", "3", "-c", "milena.tier.max.delay.ms=0")
+        round_trip(OURS, "t", 300)
+
+        def is_uploaded():
+            topic = json.loads(cluster.tool(2, "milena", "tier", "status", "--format", "json"))["topics"]["t"]
+            return topic["remote_bytes"] > 0 and topic["pending_bytes"] == topic["unknown_partitions"] == 0
+
+        until("all records are uploaded", is_uploaded)
+
+
 TESTS = [
     nothing_acknowledged_is_lost_when_a_broker_is_killed,
     each_broker_stops_in_turn_without_a_failed_record,
     apache_s_own_example_runs_with_the_image_s_name_changed,
     apache_s_example_of_roles_apart_runs_too,
     protected_brokers_are_for_their_users_alone,
+    tiered_brokers_share_their_store,
 ]

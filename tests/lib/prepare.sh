@@ -172,3 +172,10 @@ prepare_archives() {
         stamped "classes-$version" "$repo/tests/lib/archive_classes.py" <(java -version 2>&1; ls -ln --time-style=+%s "$cache/kafka-$version/libs") -- archive_classes $version
     done
 }
+
+# A server of S3. Its licence is the AGPL: the tests run it, and nothing ships it.
+prepare_garage() {
+    [ -x "$cache/garage/bin/garage" ] && return 0
+    command -v micromamba >/dev/null || { echo "micromamba is needed to install Garage from conda-forge"; return 2; }
+    micromamba create --yes --quiet --prefix "$cache/garage" --override-channels --channel conda-forge garage=2.2.0 </dev/null
+}

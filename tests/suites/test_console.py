@@ -45,6 +45,7 @@ PAGES = [
         "brokers",
         "load",
         "mirrors",
+        "storage",
         "events",
         "settings",
         "connect",

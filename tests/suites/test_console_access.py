@@ -32,6 +32,7 @@ LISTS = [
     "broker?broker=1",
     "load",
     "mirrors",
+    "storage",
     "events",
     "settings",
     "broker/elect",

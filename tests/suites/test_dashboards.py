@@ -83,8 +83,8 @@ def test_own_dashboard_and_alerts_name_exported_metrics(brokers, tmp_path):
     queries = [target["expr"] for panel in panels for target in panel["targets"]]
     for text in (*queries, (REPO / "deploy/monitoring/alerts.yml").read_text()):
         names = set(re.findall(r"\b(?:kafka|milena|process)_\w+", text)) - {"kafka_cluster"}
-        # The suite of mirrors checks their metrics, which a cluster without one does not have.
-        assert names and {it for it in names - exported if not it.startswith("milena_mirror_")} == set()
+        # The suites of mirrors and tiers check their metrics, which this cluster does not have.
+        assert names and {it for it in names - exported if not it.startswith(("milena_mirror_", "milena_tier_"))} == set()
 
 
 def test_values_are_those_of_the_clients(brokers):
