@@ -59,7 +59,8 @@ def bare_download(store: FaultyS3) -> float:
 
 def old_data(broker: Broker, store: FaultyS3, megabytes: int) -> None:
     mirrors.create(broker, "old")
-    records = drive("ready-made", broker, "old", count=megabytes * 1_000)["records"]
+    drive("ready-made", broker, "old", count=megabytes * 1_000)
+    records = mirrors.offset(broker, "old")
     size = drive("consume", broker, "old", count=records)["bytes"]
     back_memory(size)
     store.requests.clear()
