@@ -4,6 +4,7 @@ Started by `bench/run --tier`. The server runs in this process and keeps its obj
 """
 
 import argparse
+import hashlib
 import http.client
 import json
 import os
@@ -28,6 +29,7 @@ from host import GIB, back_memory, cpu_seconds, memory_mib
 
 CHUNK_BYTES, DOWNLOADS = 2 << 20, 10
 ROUNDS = 3
+SEGMENT_BYTES = 8 << 20
 # Without the cache on the disk, every round reads from the store.
 SETTINGS = {"remote.log.manager.task.interval.ms": "1", "milena.tier.cache.bytes": "0"}
 
@@ -63,6 +65,7 @@ def old_data(broker: Broker, store: FaultyS3, megabytes: int) -> None:
     records = mirrors.offset(broker, "old")
     size = drive("consume", broker, "old", count=records)["bytes"]
     back_memory(size)
+    peak = memory_mib(broker, "VmHWM")
     store.requests.clear()
     memory, cpu, began = memory_mib(broker, "VmRSS"), cpu_seconds(broker), time.monotonic()
     milena(broker, "topic", "alter", "old", "--set", "remote.storage.enable=true", "--set", "local.retention.ms=0")
@@ -80,21 +83,37 @@ def old_data(broker: Broker, store: FaultyS3, megabytes: int) -> None:
     drive("ready-made", broker, "busy", count=megabytes * 500)
     drive("consume", broker, "old", count=records)
     show("highest memory above that before, with both at once, MiB (goal 128)", memory_mib(broker, "VmHWM") - memory)
+    show("  above the highest that producer and consumer caused before", memory_mib(broker, "VmHWM") - peak)
     tiers.wait_for(lambda: tiers.status(broker)["topics"]["busy"]["pending_bytes"], lambda it: it <= 4 * 32 << 20)
 
 
-def latency(broker: Broker) -> None:
-    """Both topics close a segment about every second."""
-    p99: dict[str, list[float]] = {"false": [], "true": []}
+def bare_uploads(store: FaultyS3, seconds: int) -> None:
+    """Hashes and uploads a segment every second, as a broker must."""
+    connection, began = http.client.HTTPConnection("127.0.0.1", store.server_port), time.monotonic()
+    segment = b"x" * SEGMENT_BYTES
+    for second in range(seconds):
+        time.sleep(max(0, began + second + 0.5 - time.monotonic()))
+        connection.request("PUT", f"/{BUCKET}/bare/{began}-{second}-{hashlib.sha256(segment).hexdigest()}", segment)
+        answer = connection.getresponse()
+        assert (answer.status, answer.read()) == (200, b"")
+
+
+def latency(broker: Broker, store: FaultyS3) -> None:
+    """Each topic closes a segment about every second."""
+    p99: dict[str, list[float]] = {"plain": [], "tiered": [], "bare": []}
     for number in range(ROUNDS):
-        for is_tiered, figures in p99.items():
-            topic = f"paced-{is_tiered}-{number}"
-            mirrors.create(broker, topic, remote_storage_enable=is_tiered, segment_bytes=8 << 20)
+        for kind, figures in p99.items():
+            topic = f"paced-{kind}-{number}"
+            mirrors.create(broker, topic, remote_storage_enable=kind == "tiered", segment_bytes=SEGMENT_BYTES)
             back_memory(200 << 20)
-            figures.append(drive("latency", broker, topic, seconds=8, rate=2_000, size=4_096)["p99_ms"])
-    plain, tiered = map(statistics.median, p99.values())
+            with ThreadPoolExecutor(1) as pool:
+                uploads = pool.submit(bare_uploads, store, 8 if kind == "bare" else 0)
+                figures.append(drive("latency", broker, topic, seconds=8, rate=2_000, size=4_096)["p99_ms"])
+                uploads.result()
+    plain, tiered, bare = map(statistics.median, p99.values())
     show("a producer's p99 at 8 MB/s without tiering, ms", plain)
     show("  with tiering, times that (goal 1.2)", tiered / plain)
+    show("  while a bare program uploads as much, times that", bare / plain)
 
 
 def failover(folder: pathlib.Path, store: FaultyS3) -> None:
@@ -128,7 +147,7 @@ def main() -> None:
         store.delay_s = 0.05
         with Broker(pathlib.Path(folder), store.settings | SETTINGS) as broker:
             old_data(broker, store, megabytes)
-            latency(broker)
+            latency(broker, store)
         failover(pathlib.Path(folder), store)
 
 
