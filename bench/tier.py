@@ -28,7 +28,7 @@ from harness.object_stores import BUCKET, FaultyS3
 from host import GIB, back_memory, cpu_seconds, memory_mib
 
 CHUNK_BYTES, DOWNLOADS = 2 << 20, 10
-ROUNDS = 3
+ROUNDS = 5
 SEGMENT_BYTES = 8 << 20
 # Without the cache on the disk, every round reads from the store.
 SETTINGS = {"remote.log.manager.task.interval.ms": "1", "milena.tier.cache.bytes": "0"}
@@ -65,7 +65,6 @@ def old_data(broker: Broker, store: FaultyS3, megabytes: int) -> None:
     records = mirrors.offset(broker, "old")
     size = drive("consume", broker, "old", count=records)["bytes"]
     back_memory(size)
-    peak = memory_mib(broker, "VmHWM")
     store.requests.clear()
     memory, cpu, began = memory_mib(broker, "VmRSS"), cpu_seconds(broker), time.monotonic()
     milena(broker, "topic", "alter", "old", "--set", "remote.storage.enable=true", "--set", "local.retention.ms=0")
@@ -83,7 +82,6 @@ def old_data(broker: Broker, store: FaultyS3, megabytes: int) -> None:
     drive("ready-made", broker, "busy", count=megabytes * 500)
     drive("consume", broker, "old", count=records)
     show("highest memory above that before, with both at once, MiB (goal 128)", memory_mib(broker, "VmHWM") - memory)
-    show("  above the highest that producer and consumer caused before", memory_mib(broker, "VmHWM") - peak)
     tiers.wait_for(lambda: tiers.status(broker)["topics"]["busy"]["pending_bytes"], lambda it: it <= 4 * 32 << 20)
 
 
@@ -107,8 +105,8 @@ def latency(broker: Broker, store: FaultyS3) -> None:
             mirrors.create(broker, topic, remote_storage_enable=kind == "tiered", segment_bytes=SEGMENT_BYTES)
             back_memory(200 << 20)
             with ThreadPoolExecutor(1) as pool:
-                uploads = pool.submit(bare_uploads, store, 8 if kind == "bare" else 0)
-                figures.append(drive("latency", broker, topic, seconds=8, rate=2_000, size=4_096)["p99_ms"])
+                uploads = pool.submit(bare_uploads, store, 5 if kind == "bare" else 0)
+                figures.append(drive("latency", broker, topic, seconds=5, rate=2_000, size=4_096)["p99_ms"])
                 uploads.result()
     plain, tiered, bare = map(statistics.median, p99.values())
     show("a producer's p99 at 8 MB/s without tiering, ms", plain)

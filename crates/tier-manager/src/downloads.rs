@@ -62,7 +62,7 @@ impl Downloads {
             settings,
             is_verified: AtomicBool::new(false),
             observed: Mutex::default(),
-            cache: Mutex::new(Cache::new(eighth * 5 / 2, eighth)),
+            cache: Mutex::new(Cache::new(eighth * 2, eighth)),
             on_disk: DiskCache::new(dir.root().into(), on_disk as u64),
             disk: dir.health(),
             writes: (Semaphore::new(DISK_WRITES), Mutex::default()),
@@ -74,7 +74,7 @@ impl Downloads {
 
     /// The part of `milena.tier.memory.bytes` for uploads. The rest is for the cache and for connections.
     pub(crate) fn upload_bytes(&self) -> usize {
-        self.settings.broker().tier_memory_bytes() as usize / 4
+        self.settings.broker().tier_memory_bytes() as usize / 5
     }
 
     pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {

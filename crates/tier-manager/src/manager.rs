@@ -12,6 +12,7 @@ use milena_quorum::Proposer;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::task;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -23,6 +24,18 @@ pub(crate) const COORDINATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A decision about the metadata, which may be made several times.
 type Decide<'a, T> = &'a mut (dyn FnMut(&Image) -> Result<Decision<T>, String> + Send);
+
+/// Threads for the connections to the store.
+const THREADS: usize = 2;
+
+/// Ends its threads without waiting for a store that hangs.
+struct OwnThreads(Option<Runtime>);
+
+impl Drop for OwnThreads {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
 
 /// Tiered storage on this broker.
 pub struct TierManager {
@@ -68,7 +81,7 @@ impl TierManager {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Runs until it is dropped, on threads of its own: sending an object would hold up the clients of a thread.
     pub async fn run(self: Arc<Self>) {
         let this = || Arc::clone(&self);
         let tasks = [
@@ -80,7 +93,12 @@ impl TierManager {
             task::of(this().back_up()),
             task::of(this().remove_deleted()),
         ];
-        JoinSet::from_iter(tasks).join_all().await;
+        let built =
+            Builder::new_multi_thread().worker_threads(THREADS).thread_name("tier").enable_all().build();
+        let (own, mut running) = (OwnThreads(built.ok()), JoinSet::new());
+        let runtime = own.0.as_ref().map_or_else(Handle::current, |it| it.handle().clone());
+        tasks.into_iter().for_each(|it| drop(running.spawn_on(it, &runtime)));
+        running.join_all().await;
     }
 
     /// The metadata that this broker has applied.

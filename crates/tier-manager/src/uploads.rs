@@ -70,7 +70,7 @@ impl TierManager {
     pub(crate) async fn upload(self: Arc<Self>) {
         let (memory, usual) = (self.downloads.upload_bytes(), Sizes::default());
         let limits = Arc::new(Limits {
-            sizes: Sizes { object_bytes: usual.object_bytes.min(memory), ..usual },
+            sizes: Sizes { object_bytes: (memory / 2).clamp(usual.chunk_bytes, usual.object_bytes), ..usual },
             memory: Arc::new(Semaphore::new(memory >> 10)),
             requests: Arc::new(Semaphore::new(
                 self.cluster.settings().remote_log_manager_copier_thread_pool_size() as usize,
