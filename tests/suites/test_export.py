@@ -3,6 +3,7 @@
 
 import pathlib
 import shutil
+import signal
 from typing import Any, NamedTuple
 
 import pytest
@@ -76,6 +77,10 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> dict[int, pathlib.Path]:
         cluster.create("everywhere")
         cluster.create("only-on-3", assignment=[[3]])
         cluster.produce("everywhere", wire.batch())
+        cluster.wait_whole("everywhere")
+        # Otherwise the survivors of the first kill change the in-sync replicas.
+        for broker in cluster.brokers.values():
+            broker.process.send_signal(signal.SIGSTOP)
     return {i: dirs_of(broker)[0] for i, broker in cluster.brokers.items()}
 
 
@@ -174,7 +179,7 @@ def test_node_of_a_cluster_needs_the_other_nodes(three, tmp_path):
 
 
 def test_node_whose_machine_went_down_is_refused(three, tmp_path):
-    # The node that was killed last is still in sync, together with another.
+    # The node is in sync, together with the others.
     copy = shutil.copytree(three[3], tmp_path / "copy")
     # Without this file nothing says that the page cache has survived.
     (copy / "running").unlink()
