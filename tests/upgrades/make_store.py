@@ -26,6 +26,8 @@ with tempfile.TemporaryDirectory() as name:
             tiers.wait_remote(broker, topic)
         milena(broker, "topic", "delete", "deleted")
         mirrors.commit(broker, "billing", "orders", 4, "note")
+        for schema in ('"int"', '"long"'):
+            milena(broker, "schema", "register", "orders-key", "-", stdin=schema)
         changed = time.monotonic()
         tiers.wait_backed_up(broker, lambda: time.monotonic() - changed)
         broker.kill()

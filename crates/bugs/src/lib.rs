@@ -204,6 +204,12 @@ bugs! {
     DeleteObjectsBeforeCommit;
     /// Downloaded batches are not compared with the checksum in the manifest.
     SkipChunkChecksum;
+    /// A change of the schema registry is applied on another revision than it was decided on.
+    ApplyOutdatedSchemas;
+    /// The id of a schema that was deleted permanently is given out again.
+    ReuseSchemaIds;
+    /// A node says that a schema does not exist without asking the leader.
+    MissSchemasLocally;
 }
 
 #[cfg(feature = "on")]

@@ -35,37 +35,32 @@ pub fn add_to(server: &Server, config: BrokerConfig) {
     }
 }
 
-/// Whether the settings protect anything. Then the console shows nothing without a login: the broker may reach an open
-/// listener that the viewer cannot.
-pub fn needs_login(config: &BrokerConfig) -> bool {
-    let asks_for_certificates = |it: &Listener| {
-        config
-            .of_listener(&it.name, "ssl.client.auth")
-            .is_some_and(|it| !it.1.trim().eq_ignore_ascii_case("none"))
-    };
-    !config.authorizer_class_name().trim().is_empty()
-        || config.http_auth() == Some("basic")
-        || config
-            .listeners()
-            .bind
-            .iter()
-            .any(|it| it.protocol.is_sasl() || (it.protocol.is_tls() && asks_for_certificates(it)))
+/// The broker's listeners, in the order in which its own clients prefer them.
+pub fn listeners<'a>(server: &'a Server, config: &'a BrokerConfig) -> Vec<(&'a Listener, &'a Endpoint)> {
+    let bound = |endpoint: &Endpoint| config.listeners().bind.iter().find(|it| it.name == endpoint.listener);
+    let mut listeners: Vec<_> = server.endpoints().iter().filter_map(|it| Some((bound(it)?, it))).collect();
+    listeners.sort_by_key(|(it, _)| {
+        (
+            !is_allowed(config, it),
+            mechanisms(config, it).is_empty(),
+            it.name != config.listeners().inter_broker,
+        )
+    });
+    listeners
+}
+
+fn is_allowed(config: &BrokerConfig, listener: &Listener) -> bool {
+    config.console_listener_name().is_none_or(|name| name.eq_ignore_ascii_case(&listener.name))
 }
 
 fn options(server: &Server, config: &BrokerConfig) -> Result<ConsoleOptions, &'static str> {
-    let bound = |endpoint: &Endpoint| config.listeners().bind.iter().find(|it| it.name == endpoint.listener);
-    let mut listeners: Vec<_> = server.endpoints().iter().filter_map(|it| Some((bound(it)?, it))).collect();
-    let is_allowed =
-        |it: &Listener| config.console_listener_name().is_none_or(|name| name.eq_ignore_ascii_case(&it.name));
-    listeners.sort_by_key(|(it, _)| {
-        (!is_allowed(it), mechanisms(config, it).is_empty(), it.name != config.listeners().inter_broker)
-    });
+    let listeners = listeners(server, config);
     let &(listener, endpoint) = listeners
         .first()
-        .filter(|it| is_allowed(it.0))
+        .filter(|it| is_allowed(config, it.0))
         .ok_or("milena.console.listener.name names no listener of this broker")?;
     let admission = match &mechanisms(config, listener)[..] {
-        [] if needs_login(config) => Admission::Closed(NO_LOGINS.to_owned()),
+        [] if config.needs_login() => Admission::Closed(NO_LOGINS.to_owned()),
         [] => Admission::Anonymous { trusts_all: config.console_trust() == "all" },
         all => {
             Admission::Users { allows_plain: all.contains(&"PLAIN"), has_acls_by_host: server.acls_by_host() }
@@ -96,19 +91,16 @@ fn options(server: &Server, config: &BrokerConfig) -> Result<ConsoleOptions, &'s
 }
 
 /// Those of [`MECHANISMS`] that a listener accepts.
-fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<&'static str> {
-    let enabled = config
-        .of_listener(&listener.name, "sasl.enabled.mechanisms")
-        .filter(|_| listener.protocol.is_sasl())
-        .unwrap_or_default()
-        .1;
-    MECHANISMS
-        .into_iter()
-        .filter(|name| enabled.split(',').any(|it| it.trim().eq_ignore_ascii_case(name)))
-        .collect()
+pub fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<&'static str> {
+    MECHANISMS.into_iter().filter(|name| accepts(config, listener, name)).collect()
 }
 
-fn client_options(
+pub fn accepts(config: &BrokerConfig, listener: &Listener, mechanism: &str) -> bool {
+    let (_, enabled) = config.of_listener(&listener.name, "sasl.enabled.mechanisms").unwrap_or_default();
+    listener.protocol.is_sasl() && enabled.split(',').any(|it| it.trim().eq_ignore_ascii_case(mechanism))
+}
+
+pub fn client_options(
     config: &BrokerConfig,
     listener: &Listener,
     endpoint: &Endpoint,

@@ -11,6 +11,7 @@ mod console;
 mod container;
 mod exposure;
 mod kafka;
+mod rest;
 mod serve;
 
 use std::ffi::OsString;

@@ -16,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
-use crate::{console, exposure};
+use crate::{console, exposure, rest};
 
 /// Runs a broker in the foreground.
 ///
@@ -156,13 +156,14 @@ fn serve(loaded: Loaded) -> ExitCode {
                 return ExitCode::SUCCESS;
             }
         };
-        let running = match started {
+        let mut running = match started {
             Ok(running) => running,
             Err(error) => {
                 error!("{error}");
                 return ExitCode::FAILURE;
             }
         };
+        rest::add_to(&mut running, &config);
         console::add_to(&running, config);
         announce(&running);
         let code = tokio::select! {

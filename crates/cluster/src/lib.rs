@@ -7,6 +7,7 @@ mod applied_everywhere;
 pub mod availability;
 mod cluster;
 mod explained;
+mod later_groups;
 mod leadership;
 pub mod liveness;
 mod machine;

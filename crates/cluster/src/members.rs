@@ -176,6 +176,10 @@ pub struct Members {
     pub groups: [GroupHandle; 2],
     /// Once it is formed, its leader gives it the members of `coordination`.
     pub share: GroupHandle,
+    /// Like `share`.
+    pub schemas: GroupHandle,
+    /// The state of `cluster`, which says whether `schemas` is formed.
+    pub metadata: crate::Committed,
     /// The state of `coordination`, which says whether `share` is formed.
     pub coordinated: Arc<RwLock<Groups>>,
     /// The addresses of the other nodes.
@@ -201,9 +205,12 @@ pub enum MembersError {
 }
 
 impl Members {
-    /// All groups, without `share` before its formation.
+    /// All groups, without those that are not formed yet.
     pub fn formed(&self) -> Vec<&GroupHandle> {
-        self.groups.iter().chain(Some(&self.share).filter(|it| it.is_formed())).collect()
+        self.groups
+            .iter()
+            .chain([&self.share, &self.schemas].into_iter().filter(|it| it.is_formed()))
+            .collect()
     }
 
     /// How far `share` is with its formation, by this node's state of `coordination`.
@@ -211,9 +218,9 @@ impl Members {
         self.coordinated.read().unwrap().share_quorum()
     }
 
-    /// Makes a change to `cluster` and `coordination`, and waits until `share` has the same voters.
+    /// Makes a change to `cluster` and `coordination`, and waits until the other groups have the same voters.
     ///
-    /// The change is not sent to `share`. That group may still lack an earlier change, and a removal before an earlier
+    /// The change is not sent to those. Such a group may still lack an earlier change, and a removal before an earlier
     /// addition would leave it with too few voters to survive a failure.
     pub async fn change(&self, change: &Change) -> Result<(), MembersError> {
         for group in &self.groups {
@@ -222,24 +229,38 @@ impl Members {
         if matches!(change, Change::AddLearner(_)) {
             return Ok(());
         }
-        timeout(TIMEOUT, self.await_share()).await.map_err(|_| MembersError::TimedOut {
-            group: self.share.id().name(),
+        let [cluster, coordination] = &self.groups;
+        let has_shares = || self.share_stage() != ShareQuorum::Unneeded;
+        let has_schemas = || !self.metadata.image().registry().founders.is_empty();
+        let late = |group: &GroupHandle| MembersError::TimedOut {
+            group: group.id().name(),
             last: "its voters are not yet those of coordination; start all voters".to_owned(),
-        })
+        };
+        timeout(TIMEOUT, self.await_voters(&self.share, coordination, &has_shares))
+            .await
+            .map_err(|_| late(&self.share))?;
+        timeout(TIMEOUT, self.await_voters(&self.schemas, cluster, &has_schemas))
+            .await
+            .map_err(|_| late(&self.schemas))
     }
 
-    /// Waits until `share` has committed the voters of `coordination`, if a share group has made it necessary.
-    async fn await_share(&self) {
+    /// Waits until `group` has committed the voters of `coordination`, if the state of `parent` says that it is needed.
+    async fn await_voters(
+        &self,
+        group: &GroupHandle,
+        parent: &GroupHandle,
+        is_needed: &(dyn Fn() -> bool + Sync),
+    ) {
         let ([_, coordination], peers) = (&self.groups, self.peers.as_ref());
-        // A new node may not have read yet that `share` is formed.
-        while !raft_status::catch_up(coordination, peers).await {
+        // A new node may not have read yet that the group is formed.
+        while !raft_status::catch_up(parent, peers).await {
             tokio::time::sleep(PAUSE).await;
         }
-        while self.share_stage() != ShareQuorum::Unneeded {
-            let present = raft_status::of_leader(&self.share, peers).await;
+        while is_needed() {
+            let present = raft_status::of_leader(group, peers).await;
             if present.leader.is_some()
                 && present.voters == coordination.status().voters
-                && self.share.wait_applied(present.last_index.unwrap_or(0)).await
+                && group.wait_applied(present.last_index.unwrap_or(0)).await
             {
                 return;
             }

@@ -16,6 +16,7 @@ const SERVICES: &[&str] = &[
     "balance.proto",
     "share.proto",
     "mirror.proto",
+    "registry.proto",
 ];
 
 #[test]
@@ -27,6 +28,9 @@ fn code_of_the_messages_is_current() {
             .out_dir(out)
             .compile_fds(protox::compile(files, [PROTO])?)?;
         Ok(())
+    });
+    check("registry", &["registry_state.proto"], |files, out| {
+        Ok(prost_build::Config::new().out_dir(out).compile_fds(protox::compile(files, [PROTO])?)?)
     });
     // Contents are slices of the entry or the request that they came in.
     for (name, file) in [

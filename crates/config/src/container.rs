@@ -22,10 +22,18 @@ const BITNAMI_DATA_DIR: &str = "/bitnami/kafka/data";
 /// Listeners: without any, the broker is open on port 9092 of every interface and advertises `localhost:9092`, which
 /// works with `docker run -p 9092:9092`.
 pub(crate) fn add_defaults(settings: &mut Overrides, bitnami: bool, apache_volume: bool) {
+    let is_local = |it: &str| ["://localhost:", "://127.", "://[::1]:"].iter().any(|host| it.contains(host));
+    let is_private = settings
+        .get("listeners")
+        .is_some_and(|all| all.split(',').all(|it| is_local(it) || it.contains("CONTROLLER")));
     let mut default = |name: &str, value: &str| {
         settings.entry(name.to_owned()).or_insert_with(|| value.to_owned());
     };
     default("milena.http.listener", "0.0.0.0:9644");
+    // Records over HTTP must not be more open than the listeners.
+    if !is_private {
+        default("milena.api.host", "0.0.0.0");
+    }
     if !settings.contains_key("log.dirs") && !settings.contains_key("log.dir") {
         let dir = match apache_volume {
             _ if bitnami => BITNAMI_DATA_DIR,
@@ -63,7 +71,12 @@ mod tests {
 
     #[test]
     fn what_is_given_stays() {
-        let given = [("listeners", "A://:1"), ("log.dir", "/data"), ("milena.http.listener", "")];
+        let given = [
+            ("listeners", "A://:1"),
+            ("log.dir", "/data"),
+            ("milena.http.listener", ""),
+            ("milena.api.host", ""),
+        ];
         let settings = with_defaults(&given, true);
         assert_eq!(settings.len(), given.len(), "{settings:?}");
     }

@@ -6,7 +6,9 @@
 
 use crate::first_user::{self, FirstUser};
 use crate::topic_list::{self, TopicToCreate};
-use crate::{Invalid, JavaProperties, Overrides, StartError, of_listener, properties, providers, tables};
+use crate::{
+    Invalid, JavaProperties, Overrides, StartError, http_apis, of_listener, properties, providers, tables,
+};
 
 /// What the environment says.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +67,7 @@ where
             "KAFKA_CREATE_TOPICS" => found.create_topics = topic_list::parse(&value)?,
             FIRST_USER => found.first_user = first_user::parse(FIRST_USER, &value)?,
             FIRST_USER_FILE => found.first_user_file = Some(value).filter(|file| !file.is_empty()),
+            _ if http_apis::adopt(&name, &value, &mut found.settings)? => {}
             _ => {
                 // For a service named kafka, Kubernetes sets KAFKA_PORT=tcp://..
                 let is_address = name == "KAFKA_PORT" && value.contains("://");

@@ -54,7 +54,8 @@ pub(crate) fn never_read(config: &BrokerConfig) -> Vec<String> {
         for_clients.chain(config.controller_listener_names()).map(|it| it.to_lowercase()).collect();
     let warning = |name: &String| {
         let rest = name.strip_prefix(PREFIX)?;
-        let known = listeners.iter().map(String::as_str).chain([HTTP]);
+        let known =
+            listeners.iter().map(String::as_str).chain([HTTP]).chain(crate::HttpApi::ALL.map(|it| it.name()));
         let keys = known.filter_map(|listener| rest.strip_prefix(listener)?.strip_prefix('.'));
         let Some(key) = keys.min_by_key(|key| key.len()) else {
             return Some(format!(

@@ -64,6 +64,7 @@ impl TopicConfig {
         crate::resource_config::validate_rows(TOPIC, &live, Invalid::UnknownTopicConfig)?;
         let topic = Self::resolve(&live, broker);
         topic.check_compaction_lag()?;
+        topic.check_schema_rules()?;
         topic.check_tiered_storage(broker)
     }
 

@@ -101,6 +101,8 @@ async fn route(visit: &Visit<'_>) -> PageResult<HttpResponse> {
         "broker" => pages::brokers::one(visit).boxed_local(),
         "broker/settings" => pages::settings::of_broker(visit).boxed_local(),
         "load" => pages::load::page(visit).boxed_local(),
+        "schemas" => pages::schemas::subjects(visit).boxed_local(),
+        "subject" => pages::schemas::subject(visit).boxed_local(),
         "storage" => pages::tiers::page(visit).boxed_local(),
         "mirrors" => pages::mirrors::page(visit).boxed_local(),
         "events" => pages::events::page(visit).boxed_local(),

@@ -11,7 +11,7 @@ use milena_cluster::{ChangeError, Committed, Controller, Members};
 use milena_config::BrokerConfig;
 use milena_levels::{FEATURE, Level};
 use milena_metadata::decide::features::{self, FeatureUpdate, UpgradeType};
-use milena_metadata::decide::upgrade;
+use milena_metadata::decide::{registry, upgrade};
 use milena_metadata::{BrokerId, Image, Refusal};
 use milena_peer::Identity;
 use milena_quorum::GroupStatus;
@@ -34,9 +34,19 @@ pub async fn format(
     cluster_id: &str,
 ) -> Result<(), ChangeError<Refusal>> {
     let level = of_new_cluster(members, &controller.image()).await;
-    controller.change(|image| Ok(features::format(image, cluster_id, level))).await?;
+    let founding = |image: &Image| {
+        let mut decision = features::format(image, cluster_id, level);
+        if !decision.records.is_empty() {
+            decision
+                .records
+                .extend(registry::open_ports(&image.with(image.index(), &decision.records)).records);
+        }
+        Ok(decision)
+    };
+    controller.change(founding).await?;
     if upgrade::awaits_founder(&controller.image()) && config.upgrade_finalize() == "auto" {
         raise(members, controller, Duration::ZERO).await;
+        controller.change(|image| Ok(registry::open_ports(image))).await?;
     }
     Ok(())
 }

@@ -129,6 +129,12 @@ fn configs(
             configs.insert((resource.code(), resource.name().to_owned()), known);
         }
     }
+    if image.registry().is_formed {
+        notes.push(
+            "left out: the schema registry, unless `milena schema export --to-topic` has run before"
+                .to_owned(),
+        );
+    }
     if !unknown.is_empty() {
         notes.push(format!(
             "left out: settings that Apache Kafka {release} does not have: {}",

@@ -61,7 +61,7 @@ impl Release {
     pub fn knows_setting(self, resource: &Resource, name: &str) -> bool {
         let is_level = name.starts_with("compression.") && name.ends_with(".level");
         match resource {
-            _ if name.starts_with("milena.") => false,
+            _ if name.starts_with("milena.") || milena_config::SchemaRules::has_setting(name) => false,
             _ if name.starts_with("errors.deadletterqueue.") || name.contains("remote.copy.lag.") => {
                 self >= Self::V4_4
             }

@@ -75,7 +75,7 @@ fn with_characters(text: &str, is_wanted: impl Fn(char) -> bool) -> Cow<'_, str>
 }
 
 /// The character and the length of the escape with which `text` begins.
-fn escape(text: &str) -> Option<(char, usize)> {
+pub(crate) fn escape(text: &str) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix("\\u").filter(|it| !it.starts_with('+'))?;
         u16::from_str_radix(digits, 16).ok()

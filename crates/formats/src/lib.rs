@@ -3,19 +3,25 @@
 //! It only reads, and only with the writer's schema. The libraries for these formats do much more, and are slow to build.
 
 mod avro;
+mod budget;
+mod comparison;
 mod decimal;
 mod framing;
 mod input;
 pub mod json;
-mod known_files;
-mod proto_file;
+mod json_schema;
 mod protobuf;
+mod schema;
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;
+pub mod tree;
 
 pub use avro::AvroSchema;
-pub use framing::{SchemaId, framed};
+pub use framing::{Framed, RecordPart, SchemaId, frame_prefix, framed};
 pub use protobuf::ProtobufSchema;
+pub use schema::{Finding, Form, Format, Invalid, Schema, SchemaSource, Unions};
 
 /// Deepest nesting of a schema or a value.
 const MAX_DEPTH: usize = 64;
@@ -42,14 +48,5 @@ fn check_limits(depth: usize, json: &str) -> Result {
         () if depth > MAX_DEPTH => Err(Undecodable("it is nested too deeply")),
         () if json.len() > MAX_JSON_BYTES => Err(Undecodable("it is too long as JSON")),
         () => Ok(()),
-    }
-}
-
-/// A name in a namespace. Every type holds a copy of its namespace, so the length is limited.
-fn qualified(namespace: &str, name: &str) -> Result<String> {
-    match namespace.len() {
-        0 => Ok(name.to_owned()),
-        1..=1024 => Ok(format!("{namespace}.{name}")),
-        _ => Err(Undecodable("a name in the schema is too long")),
     }
 }

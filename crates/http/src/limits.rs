@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// Limits the requests that one set of pages works on, so that other pages keep some of the port's connections. Clones
 /// share the limit.
@@ -43,6 +43,40 @@ pub enum BodyError {
 pub async fn read_body(body: Incoming, max_bytes: usize, max_wait: Duration) -> Result<Bytes, BodyError> {
     let read = tokio::time::timeout(max_wait, Limited::new(body, max_bytes).collect()).await;
     Ok(read.map_err(|_| BodyError::TimedOut)?.map_err(|_| BodyError::TooLarge)?.to_bytes())
+}
+
+/// Limits the bytes of all bodies that a port holds. They count as they arrive, so a slow sender holds up no other.
+pub struct BodyMemory(Semaphore);
+
+impl BodyMemory {
+    /// Allows so many bytes.
+    pub const fn new(bytes: usize) -> Self {
+        Self(Semaphore::const_new(bytes))
+    }
+
+    /// Like [`read_body`]. The body counts until the permit is dropped; `None` if it does not fit now.
+    pub async fn read(
+        &self,
+        body: Incoming,
+        max_bytes: usize,
+        max_wait: Duration,
+    ) -> Result<Option<(Vec<u8>, SemaphorePermit<'_>)>, BodyError> {
+        let reading = async {
+            let (mut body, mut held) =
+                (Limited::new(body, max_bytes), self.0.try_acquire_many(0).ok().map(|it| (Vec::new(), it)));
+            // The rest of a body that does not fit is read too, or its sender might not see the answer.
+            while let Some(frame) = body.frame().await {
+                let data = frame.map_err(|_| BodyError::TooLarge)?.into_data().unwrap_or_default();
+                held = held.and_then(|(mut bytes, mut permit)| {
+                    permit.merge(self.0.try_acquire_many(data.len() as u32).ok()?);
+                    bytes.extend_from_slice(&data);
+                    Some((bytes, permit))
+                });
+            }
+            Ok(held)
+        };
+        tokio::time::timeout(max_wait, reading).await.map_err(|_| BodyError::TimedOut)?
+    }
 }
 
 #[cfg(test)]

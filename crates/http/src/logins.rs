@@ -32,6 +32,12 @@ pub fn basic_credentials(headers: &HeaderMap) -> Option<(Vec<u8>, Vec<u8>)> {
     Some((credentials[..colon].to_vec(), credentials[colon + 1..].to_vec()))
 }
 
+/// The token of a request (RFC 6750).
+pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
 /// The open sessions by their ids, each with a value `S`. They exist only in the memory of this process.
 pub struct Sessions<S>(Mutex<HashMap<String, Session<S>>>);
 

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tracing::debug;
 
 use crate::connections::{Activity, Connections};
-use crate::{HttpPeer, HttpRequest, Routes};
+use crate::{HttpPeer, HttpRequest, Routes, streams};
 
 /// Longest time in which a replaced connection may finish its response.
 const FINISHING: Duration = Duration::from_secs(2);
@@ -65,6 +65,14 @@ pub fn is_local(request: &HttpRequest) -> bool {
     request.extensions().get::<Local>().is_some()
 }
 
+#[derive(Clone)]
+struct ClientCertificate(Arc<[u8]>);
+
+/// The certificate that the handshake of a request's connection has accepted, as DER.
+pub fn client_certificate(request: &HttpRequest) -> Option<&[u8]> {
+    request.extensions().get().map(|it: &ClientCertificate| &*it.0)
+}
+
 impl HttpServer {
     /// Serves one socket for as long as the future is polled. Its connections end with it.
     pub fn serve(self: Arc<Self>, socket: Listener) -> BoxFuture<'static, ()> {
@@ -98,7 +106,11 @@ impl HttpServer {
                 None => return,
             };
         let peer = HttpPeer { address, is_encrypted };
+        let certificate = stream.peer_certificate().map(|it| ClientCertificate(it[..].into()));
         let answering = service_fn(|mut request: HttpRequest| {
+            if let Some(certificate) = &certificate {
+                request.extensions_mut().insert(certificate.clone());
+            }
             if is_local {
                 request.extensions_mut().insert(Local);
             }
@@ -106,8 +118,7 @@ impl HttpServer {
             async move {
                 activity.set_busy(true);
                 let response = pages.answer(request, peer).await;
-                activity.set_busy(false);
-                Ok::<_, Infallible>(response)
+                Ok::<_, Infallible>(streams::with_body(response, activity))
             }
         });
         let serving = http1::Builder::new()

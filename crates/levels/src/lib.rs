@@ -46,6 +46,8 @@ pub enum Ability {
     Import,
     /// Tiered storage and backups: their settings, records and objects, and the refusal that sends a follower there.
     TieredStorage,
+    /// The schema registry: its Raft group, and the settings by which topics check their records.
+    Schemas,
 }
 
 /// What a level is made of.
@@ -114,13 +116,21 @@ pub static LEVELS: &[Row] = &[
             "tiered storage and backups, whose records an earlier release could not read",
         )],
     },
+    Row {
+        level: Level(8),
+        release: "0.8.0",
+        unlocks: &[(
+            Ability::Schemas,
+            "the schema registry, and the validation of records, which an earlier leader would not enforce",
+        )],
+    },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(7);
+    pub const NEWEST: Level = Level(8);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -207,9 +217,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(8), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(9), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 8, this release ({RELEASE}) knows levels up to 7: start a later release here, \
+            "the cluster writes at level 9, this release ({RELEASE}) knows levels up to 8: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);

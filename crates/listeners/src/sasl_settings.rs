@@ -84,6 +84,14 @@ impl SaslSettings {
         }
     }
 
+    /// The same with the passwords that these listeners have in their settings, and the tokens of the first that takes any.
+    pub fn of_all_users<'a>(config: &BrokerConfig, listeners: impl Iterator<Item = &'a Self>) -> Self {
+        listeners.fold(Self::of_cluster_users(config), |mut all, it| {
+            all.users.extend(it.users.clone());
+            Self { tokens: all.tokens.or_else(|| it.tokens.clone()), ..all }
+        })
+    }
+
     /// The settings of `listener`; `None` if it has no logins.
     pub fn load(config: &BrokerConfig, listener: &Listener) -> Result<Option<Self>, SaslError> {
         if !listener.protocol.is_sasl() {

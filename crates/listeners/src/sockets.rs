@@ -65,6 +65,16 @@ pub enum ListenError {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The address of the schema registry, or of records over HTTP, is not available.
+    #[error("milena.{name}.listener: cannot listen on {address}: {source}; give another address, or none")]
+    Api {
+        /// Of the port in settings.
+        name: &'static str,
+        /// As configured.
+        address: String,
+        /// The error of the operating system.
+        source: io::Error,
+    },
     /// Nodes could not recognise each other.
     #[error(transparent)]
     Credentials(Box<CredentialsError>),

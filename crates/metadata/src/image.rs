@@ -36,6 +36,7 @@ pub struct Image {
     pub(crate) delegation_tokens: OrdMap<Arc<str>, Arc<DelegationToken>>,
     pub(crate) mirrors: Mirrors,
     pub(crate) tiers: Tiers,
+    pub(crate) registry: crate::registry::RegistryStage,
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
 }
 

@@ -21,6 +21,7 @@ pub mod names;
 mod partition;
 pub mod records;
 mod refusal;
+pub mod registry;
 mod resource;
 mod state;
 mod stored;

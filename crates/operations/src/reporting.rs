@@ -11,6 +11,7 @@ use milena_controller::conditions;
 use milena_metadata::Resource;
 use milena_reports::ReportQuery;
 use milena_reports::mirrors::MirrorRequest;
+use milena_reports::registry::MAX_BODY_BYTES;
 use milena_reports::tiers::TierRequest;
 use milena_requests::api::cluster::describe_cluster;
 use milena_requests::api::context::Context;
@@ -49,7 +50,8 @@ enum Permission {
     ClusterOrIgnored,
     /// ALTER on the cluster.
     AlterCluster,
-    /// Nothing. The report leaves out the topics and groups that the client may not describe.
+    /// Nothing. The report leaves out the topics and groups that the client may not describe; the registry checks
+    /// each subject.
     PerResource,
 }
 
@@ -59,20 +61,29 @@ impl Query {
         match &request.report_query {
             _ if request.include_balance => Some(Self::Balance),
             query if query.is_empty() => Some(Self::Upgrade),
-            query if query.len() > QUERY_BYTES => None,
+            query
+                if query.len()
+                    > if query.starts_with(br#"{"registry":"#) {
+                        2 * MAX_BODY_BYTES
+                    } else {
+                        QUERY_BYTES
+                    } =>
+            {
+                None
+            }
             query => serde_json::from_slice(query).ok().map(Self::Report),
         }
     }
 
     fn permission(&self) -> Permission {
         use ReportQuery::{
-            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Tier, TopicLags, Traffic,
+            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Registry, Tier, TopicLags, Traffic,
         };
         match self {
             // Like ListPartitionReassignments, which names the same partitions.
             Self::Balance => Permission::Cluster("this needs DESCRIBE on the cluster"),
             Self::Upgrade => Permission::ClusterOrIgnored,
-            Self::Report(Lag(_) | TopicLags | ConfiguredTopics) => Permission::PerResource,
+            Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_)) => Permission::PerResource,
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
             }
@@ -188,6 +199,9 @@ async fn report(
         }
         ReportQuery::Mirror(request) => return mirrors::answer(monitor, context, *request).await,
         ReportQuery::Tier(request) => return tiers::answer(monitor, context, request).await,
+        ReportQuery::Registry(request) => serde_json::to_vec(
+            &Arc::clone(&services.registry).answer(Some(context.session.client.clone()), request).await,
+        ),
         ReportQuery::Events(filter) => serde_json::to_vec(&monitor.timeline.read(filter).await),
         ReportQuery::Traffic => {
             serde_json::to_vec(&traffic::report(monitor, &|topic| describes(ResourceType::Topic, topic)))

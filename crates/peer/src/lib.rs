@@ -23,6 +23,7 @@ mod own_services;
 mod peer_stream;
 mod platform;
 mod purpose;
+pub mod registry;
 pub mod replica;
 mod routes;
 pub mod security;
@@ -47,6 +48,10 @@ mod generated {
         include!("generated/milena.balance.rs");
     }
 
+    /// `proto/registry.proto`.
+    pub(crate) mod registry {
+        include!("generated/milena.registry.rs");
+    }
     /// `proto/mirror.proto`.
     pub(crate) mod mirror {
         include!("generated/milena.mirror.rs");

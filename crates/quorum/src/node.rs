@@ -206,7 +206,7 @@ impl NodeInner {
                 Ok(Err(RestoreError::Io(error))) => return Err(failed(error.to_string())),
                 Err(panic) => std::panic::resume_unwind(panic.into_panic()),
             };
-            let state_writer = StateWriter::spawn(StateWriterSetup {
+            let state_writer = StateWriter::new(StateWriterSetup {
                 group,
                 disk: self.disk.clone(),
                 dir: self.raft_dir.clone(),
@@ -217,7 +217,7 @@ impl NodeInner {
                     entries: self.config.snapshot_entries,
                 },
             });
-            let state_writer = Arc::new(state_writer.map_err(|error| failed(error.to_string()))?);
+            let state_writer = Arc::new(state_writer);
             #[cfg(any(test, feature = "simulation"))]
             self.state_writers.lock().unwrap().push(state_writer.clone());
             self.keep_a_snapshot(group, &state_writer, last, in_snapshot)

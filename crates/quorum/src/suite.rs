@@ -45,7 +45,7 @@ impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
         let (state, _) =
             StateStore::open(disk.clone(), &dir.path().join("state"), wal.identity(), 1 << 20).unwrap();
         let (tree, applied) = state.group(group).unwrap();
-        let state_writer = StateWriter::spawn(StateWriterSetup {
+        let state_writer = StateWriter::new(StateWriterSetup {
             group,
             disk: disk.clone(),
             dir: dir.path().to_owned(),
@@ -56,7 +56,7 @@ impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
         let queue = Arc::new(Semaphore::new(QUEUED_KIB));
         let log = LogStore::new(Arc::new(wal), group, queue, NodeId(1), Candidacy::new());
         let (sender, _) = watch::channel(None);
-        let state_writer = Arc::new(state_writer.unwrap());
+        let state_writer = Arc::new(state_writer);
         Ok((
             dir,
             log,

@@ -97,7 +97,7 @@ impl BatchRecords {
     }
 
     /// The records as they are written, uncompressed.
-    pub(crate) fn body(&self) -> &[u8] {
+    pub fn body(&self) -> &[u8] {
         &self.body
     }
 

@@ -10,7 +10,7 @@ use crate::compression::Inflater;
 use crate::frame::only_batch;
 use crate::walk::{Shape, Stop, walk_slice, walk_stream};
 use crate::{
-    BatchFault, BatchHeader, Compression, Corruption, Invalid, LeaderEpoch, Offset, RecordError,
+    BatchFault, BatchHeader, Compression, Corruption, Invalid, LeaderEpoch, Offset, Prefixes, RecordError,
     RecordsError, Rejection, StoredBatch, TimestampType,
 };
 
@@ -91,17 +91,35 @@ impl Validated {
 /// # Errors
 /// The first [`Invalid`] found, in Kafka's order: framing, size, checksum, header, records.
 pub fn validate(sent: &Bytes, rules: &Rules) -> Result<Validated, Invalid> {
+    validate_in_one_walk::<false>(sent, rules, &mut Prefixes::default())
+}
+
+/// Like [`validate`], and notes how the keys and values begin.
+pub fn validate_noting(sent: &Bytes, rules: &Rules, prefixes: &mut Prefixes) -> Result<Validated, Invalid> {
+    validate_in_one_walk::<true>(sent, rules, prefixes)
+}
+
+fn validate_in_one_walk<const PREFIXES: bool>(
+    sent: &Bytes,
+    rules: &Rules,
+    prefixes: &mut Prefixes,
+) -> Result<Validated, Invalid> {
     let header = check_frame(sent, rules)?;
     let batch = sent.slice(..header.total_size());
     header.verify_crc(&batch).map_err(Corruption::Crc)?;
     check_header(&header)?;
     let body = batch.slice(BatchHeader::SIZE..);
     let mut check = RecordCheck::new(&header, rules);
-    let visit = |index, shape| check.record(index, shape);
+    let visit = |index, shape| {
+        check.record(index, shape);
+        if PREFIXES {
+            prefixes.note(shape);
+        }
+    };
     let walked = match header.compression() {
-        Compression::None => walk_slice(&body, header.record_count, visit),
+        Compression::None => walk_slice::<PREFIXES>(&body, header.record_count, visit),
         codec => match Inflater::new(codec, &body, rules.inflated_limit) {
-            Ok(inflater) => walk_stream(inflater, header.record_count, visit),
+            Ok(inflater) => walk_stream::<PREFIXES>(inflater, header.record_count, visit),
             Err(error) => Err((0, error)),
         },
     };
@@ -228,7 +246,7 @@ impl RecordCheck {
         if shape.offset_delta != index && self.wrong_delta.is_none() {
             self.wrong_delta = Some(BatchFault::OffsetDelta { index, delta: shape.offset_delta });
         }
-        if let Some(reason) = self.rejection(timestamp, shape.has_key) {
+        if let Some(reason) = self.rejection(timestamp, shape.key.is_some()) {
             self.reject(index, reason);
         }
     }

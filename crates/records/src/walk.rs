@@ -5,6 +5,7 @@
 
 use crate::RecordsError;
 use crate::compression::Inflater;
+use crate::prefixes::{Prefix, length_bit};
 use crate::source::{SliceSource, Source};
 
 /// What a broker needs of a record without its key and value.
@@ -12,54 +13,63 @@ use crate::source::{SliceSource, Source};
 pub(crate) struct Shape {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
-    pub(crate) has_key: bool,
+    /// `None` for a null. The prefixes are read only by a walk with `PREFIXES`.
+    pub(crate) key: Option<Prefix>,
+    pub(crate) value: Option<Prefix>,
+    pub(crate) header_lengths: u64,
 }
 
 impl Shape {
     /// Reads one record, its length prefix included, and checks the prefix against the size of the fields.
     #[inline]
-    fn read(source: &mut impl Source) -> Result<Self, RecordsError> {
+    fn read<const PREFIXES: bool>(source: &mut impl Source) -> Result<Self, RecordsError> {
         let declared = source.varint()?;
         let start = source.position();
         source.byte()?; // attributes of a record: none are defined
         let timestamp_delta = source.varlong()?;
         let offset_delta = source.varint()?;
-        let has_key = skip_nullable(source)?;
-        skip_nullable(source)?;
+        let (key, value) = (skip_nullable::<PREFIXES>(source)?, skip_nullable::<PREFIXES>(source)?);
         let headers = source.varint()?;
-        if headers != 0 {
-            skip_headers(source, headers)?;
-        }
+        let header_lengths = if headers != 0 { skip_headers(source, headers)? } else { 0 };
         let found = source.position() - start;
         if u64::try_from(declared) != Ok(found) {
             return Err(RecordsError::Length { declared, found });
         }
-        Ok(Self { timestamp_delta, offset_delta, has_key })
+        Ok(Self { timestamp_delta, offset_delta, key, value, header_lengths })
     }
 }
 
 #[inline]
-fn skip_nullable(source: &mut impl Source) -> Result<bool, RecordsError> {
-    let length = source.varint()?;
-    if length > 0 {
-        source.skip(length as usize)?;
+fn skip_nullable<const PREFIXES: bool>(source: &mut impl Source) -> Result<Option<Prefix>, RecordsError> {
+    let Ok(mut left) = usize::try_from(source.varint()?) else { return Ok(None) };
+    let mut prefix: Prefix = [0xff; 5];
+    if PREFIXES && left >= prefix.len() {
+        left -= prefix.len();
+        for byte in &mut prefix {
+            *byte = source.byte()?;
+        }
     }
-    Ok(length >= 0)
+    if left > 0 {
+        source.skip(left)?;
+    }
+    Ok(Some(prefix))
 }
 
-fn skip_headers(source: &mut impl Source, count: i32) -> Result<(), RecordsError> {
+fn skip_headers(source: &mut impl Source, count: i32) -> Result<u64, RecordsError> {
     if count < 0 {
         return Err(RecordsError::HeaderCount(count));
     }
+    let mut lengths = 0;
     for _ in 0..count {
         let key = source.varint()?;
         if key < 0 {
             return Err(RecordsError::HeaderKey(key));
         }
         source.skip(key as usize)?;
-        skip_nullable(source)?;
+        skip_nullable::<false>(source)?;
+        lengths |= length_bit(key as usize);
     }
-    Ok(())
+    Ok(lengths)
 }
 
 /// Why a walk stopped: at which record, counted from 0, and what was wrong there.
@@ -67,10 +77,14 @@ pub(crate) type Stop = (i32, RecordsError);
 
 /// Walks `count` uncompressed records that must fill `body`.
 /// Returns the bytes they take.
-pub(crate) fn walk_slice(body: &[u8], count: i32, mut visit: impl FnMut(i32, Shape)) -> Result<u64, Stop> {
+pub(crate) fn walk_slice<const PREFIXES: bool>(
+    body: &[u8],
+    count: i32,
+    mut visit: impl FnMut(i32, Shape),
+) -> Result<u64, Stop> {
     let mut source = SliceSource::new(body);
     for index in 0..count {
-        visit(index, Shape::read(&mut source).map_err(|error| (index, error))?);
+        visit(index, Shape::read::<PREFIXES>(&mut source).map_err(|error| (index, error))?);
     }
     match source.remaining() {
         0 => Ok(source.position()),
@@ -79,7 +93,7 @@ pub(crate) fn walk_slice(body: &[u8], count: i32, mut visit: impl FnMut(i32, Sha
 }
 
 /// Walks `count` records that must fill what `inflater` yields. Returns the bytes they take inflated.
-pub(crate) fn walk_stream(
+pub(crate) fn walk_stream<const PREFIXES: bool>(
     inflater: Inflater<'_>,
     count: i32,
     mut visit: impl FnMut(i32, Shape),
@@ -87,10 +101,10 @@ pub(crate) fn walk_stream(
     let mut source = StreamSource { inflater, position: 0 };
     let mut index = 0;
     while index < count {
-        let used = source.whole_records(&mut index, count, &mut visit)?;
+        let used = source.whole_records::<PREFIXES>(&mut index, count, &mut visit)?;
         if used == 0 && index < count {
             // The next record begins in this piece and ends in another one.
-            visit(index, Shape::read(&mut source).map_err(|error| (index, error))?);
+            visit(index, Shape::read::<PREFIXES>(&mut source).map_err(|error| (index, error))?);
             index += 1;
         }
     }
@@ -108,7 +122,7 @@ struct StreamSource<'a> {
 
 impl StreamSource<'_> {
     /// Visits the records that lie within the current piece, up to `count` in all; returns the bytes they take.
-    fn whole_records(
+    fn whole_records<const PREFIXES: bool>(
         &mut self,
         index: &mut i32,
         count: i32,
@@ -117,7 +131,7 @@ impl StreamSource<'_> {
         let mut slice = SliceSource::new(self.inflater.piece().map_err(|error| (*index, error))?);
         let mut used = 0;
         while *index < count {
-            match Shape::read(&mut slice) {
+            match Shape::read::<PREFIXES>(&mut slice) {
                 Ok(shape) => visit(*index, shape),
                 Err(RecordsError::Truncated) => break,
                 Err(error) => return Err((*index, error)),

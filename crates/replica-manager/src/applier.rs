@@ -379,7 +379,11 @@ impl Applier {
 
     fn topic_config(&self, image: &Image, topic: &str) -> TopicConfig {
         let overrides = image.overrides(&Resource::Topic(topic.to_owned()));
-        TopicConfig::resolve(&overrides, &self.settings.broker())
+        let config = TopicConfig::resolve(&overrides, &self.settings.broker());
+        if config.schema_rules().is_some() {
+            self.partitions.has_schema_rules.get_or_init(|| ());
+        }
+        config
     }
 }
 

@@ -49,6 +49,7 @@ pub struct Partitions {
     retried: Mutex<VecDeque<RetriedBatch>>,
     /// Bytes and records of all partitions since the start, including removed ones.
     pub traffic: Traffic,
+    pub(crate) has_schema_rules: std::sync::OnceLock<()>,
     /// Counts leader elections of partitions that this broker leads.
     pub changes: Changes,
     /// Limits the copies that the balancer makes of them.
@@ -105,6 +106,7 @@ impl Partitions {
             lease,
             retried: Mutex::default(),
             traffic: Traffic::default(),
+            has_schema_rules: Default::default(),
             changes: Changes::default(),
             copies: CopyQuotas::default(),
             follower_latency: RequestLatency::default(),
@@ -167,6 +169,11 @@ impl Partitions {
             }
             (None, _) => ErrorCode::UnknownTopicOrPartition,
         })
+    }
+
+    /// Whether any topic here has had schema rules since the start. Until then producers pay nothing for them.
+    pub fn has_schema_rules(&self) -> bool {
+        self.has_schema_rules.get().is_some()
     }
 
     fn replica(&self, topic: &TopicRef, index: i32) -> Option<Arc<Replica>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_config::{CompressionType, TopicConfig};
-use milena_records::{Compression, CompressionLevel, Rules, TimestampType, Validated};
+use milena_records::{Compression, CompressionLevel, Prefixes, Rules, TimestampType, Validated};
 
 use crate::{Acks, ProduceRefusal};
 
@@ -27,6 +27,15 @@ pub struct ValidBatch {
 impl Admitted {
     /// Checks the records, and compresses them as the topic requires.
     pub fn validate(self, zstd_allowed: bool) -> Result<ValidBatch, ProduceRefusal> {
+        self.validate_noting(zstd_allowed, None)
+    }
+
+    /// The same; it can also note how keys and values begin.
+    pub fn validate_noting(
+        self,
+        zstd_allowed: bool,
+        prefixes: Option<&mut Prefixes>,
+    ) -> Result<ValidBatch, ProduceRefusal> {
         let topic = &*self.config;
         let rules = Rules {
             now: self.unix_ms,
@@ -41,7 +50,10 @@ impl Admitted {
             zstd_allowed,
             ..Rules::default()
         };
-        let mut validated = milena_records::validate(&self.batch, &rules)?;
+        let mut validated = match prefixes {
+            Some(prefixes) => milena_records::validate_noting(&self.batch, &rules, prefixes)?,
+            None => milena_records::validate(&self.batch, &rules)?,
+        };
         let limit = topic.segment_bytes() as usize;
         if validated.header.total_size() > limit {
             return Err(ProduceRefusal::LargerThanSegment { size: validated.header.total_size(), limit });

@@ -4,6 +4,7 @@
 
 mod brokers;
 pub mod mirrors;
+pub mod registry;
 pub mod tiers;
 pub mod words;
 
@@ -37,6 +38,8 @@ pub enum ReportQuery {
     Mirror(Box<mirrors::MirrorRequest>),
     /// A question about tiered storage, or a restore.
     Tier(tiers::TierRequest),
+    /// A request of the schema registry.
+    Registry(registry::RegistryRequest),
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use milena_metadata::Record;
+use milena_reports::registry::RegistryRequest;
 use milena_security::{Client, Operation, ResourceType, Rule};
 use tracing::{debug, info};
 
@@ -76,12 +77,36 @@ pub struct Change<'a> {
 
 impl Drop for Change<'_> {
     fn drop(&mut self) {
-        let (principal, host) = (self.client.principal.as_str(), self.client.host.to_canonical());
-        let outcome = if self.is_confirmed { "" } else { "requested, but not confirmed: " };
-        for change in self.records.iter().filter_map(change) {
-            info!(target: TARGET, principal, %host, "{outcome}{}", on_one_line(&change));
-        }
+        self.records
+            .iter()
+            .filter_map(change)
+            .for_each(|it| write_change(self.client, self.is_confirmed, &it));
     }
+}
+
+/// The same for a change of the schema registry.
+pub struct RegistryChange<'a> {
+    /// Nothing is written without one.
+    pub client: Option<&'a Client>,
+    /// What it has asked for.
+    pub request: &'a RegistryRequest,
+    /// A change that is not confirmed may still take effect.
+    pub is_confirmed: bool,
+}
+
+impl Drop for RegistryChange<'_> {
+    fn drop(&mut self) {
+        let RegistryRequest { method, target, .. } = self.request;
+        self.client.inspect(|it| {
+            write_change(it, self.is_confirmed, &format!("schema registry: {method} {target:.4096}"))
+        });
+    }
+}
+
+fn write_change(client: &Client, is_confirmed: bool, change: &str) {
+    let (principal, host) = (client.principal.as_str(), client.host.to_canonical());
+    let outcome = if is_confirmed { "" } else { "requested, but not confirmed: " };
+    info!(target: TARGET, principal, %host, "{outcome}{}", on_one_line(change));
 }
 
 /// In Apache Kafka's words: other programs read these lines.

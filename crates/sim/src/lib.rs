@@ -46,6 +46,8 @@ pub mod random;
 mod records;
 mod replica_oracle;
 pub mod report;
+#[cfg(feature = "openraft")]
+pub mod schemas;
 mod second_mode;
 pub mod shares;
 mod shrink;

@@ -31,6 +31,8 @@ impl GroupId {
     pub const COORDINATION: GroupId = GroupId(1);
     /// How far share groups have come in their partitions.
     pub const SHARE: GroupId = GroupId(2);
+    /// The schema registry.
+    pub const SCHEMAS: GroupId = GroupId(3);
 
     /// The name used in files, logs and metrics.
     pub fn name(self) -> String {
@@ -38,6 +40,7 @@ impl GroupId {
             GroupId::CLUSTER => "cluster".to_owned(),
             GroupId::COORDINATION => "coordination".to_owned(),
             GroupId::SHARE => "share".to_owned(),
+            GroupId::SCHEMAS => "schemas".to_owned(),
             GroupId(n) => format!("group-{n}"),
         }
     }

@@ -25,7 +25,7 @@ const DELETED_AT_ONCE: usize = 1_000;
 
 impl TierManager {
     pub(crate) async fn back_up(self: Arc<Self>) {
-        let (mut written, mut named) = (None, Vec::new());
+        let (mut written, mut named, mut revision) = (None, Vec::new(), 0);
         loop {
             let interval = Duration::from_millis(self.cluster.settings().tier_backup_interval_ms() as u64);
             sleep(INTERVAL.min(interval)).await;
@@ -37,11 +37,13 @@ impl TierManager {
             };
             let (began, places) = (Instant::now(), backup::places(&self.image()));
             let is_current = places == named
+                && (revision > 0 || self.registry.state().revision() == 0)
                 && self.downloads.observed().backed_up_at.is_some_and(|at| began - at < interval);
             if is_current || !self.downloads.is_verified() {
                 continue;
             }
-            let result = self.write_backup(store_id, &mut written).await;
+            let of_schemas = self.back_up_schemas(store_id, &mut revision).await;
+            let result = self.write_backup(store_id, &mut written).await.and(of_schemas);
             let mut observed = self.downloads.observed();
             if result.is_ok() {
                 (observed.backed_up_at, named) = (Some(began), places);

@@ -9,6 +9,7 @@ mod downloads;
 mod manager;
 mod observed;
 mod restore;
+mod schemas;
 mod status;
 mod tier_ends;
 mod uploads;

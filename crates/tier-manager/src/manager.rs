@@ -9,6 +9,7 @@ use milena_group::Groups;
 use milena_metadata::Image;
 use milena_metadata::decide::Decision;
 use milena_quorum::Proposer;
+use milena_registry_manager::RegistryManager;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::task;
@@ -41,6 +42,7 @@ impl Drop for OwnThreads {
 pub struct TierManager {
     pub(crate) downloads: Arc<Downloads>,
     pub(crate) cluster: Arc<Cluster>,
+    pub(crate) registry: Arc<RegistryManager>,
     /// With a queue of its own, so that the changes of clients do not wait for pointers.
     controller: Controller,
     pub(crate) partitions: Arc<Partitions>,
@@ -59,7 +61,7 @@ pub struct TierManager {
 impl TierManager {
     /// `coordination` and `groups` are the Raft group of that name and its state.
     pub fn new(
-        (downloads, cluster): (Arc<Downloads>, Arc<Cluster>),
+        (downloads, cluster, registry): (Arc<Downloads>, Arc<Cluster>, Arc<RegistryManager>),
         (partitions, data_dirs): (Arc<Partitions>, Arc<DataDirs>),
         (coordination, groups): (Proposer<Applied>, Arc<RwLock<Groups>>),
         has_authorizer: bool,
@@ -70,6 +72,7 @@ impl TierManager {
             downloads,
             cluster,
             controller,
+            registry,
             partitions,
             data_dirs,
             coordination,

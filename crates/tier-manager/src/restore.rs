@@ -71,6 +71,10 @@ impl TierManager {
         }
         self.locate_partitions(&mut restore).await?;
         let mut report = self.report_of(&restore);
+        let is_first = !restore.has_reached_topics(&self.image());
+        if is_first {
+            self.restore_schemas(restore.source, true).await?;
+        }
         if is_dry_run {
             return Ok(report);
         }
@@ -83,6 +87,9 @@ impl TierManager {
         };
         while let records @ [_, ..] = &self.change(&mut next_records).await?[..] {
             audited.extend_from_slice(records);
+        }
+        if is_first {
+            self.restore_schemas(restore.source, false).await?;
         }
         self.create_topics(&restore).await?;
         report.missing.extend(self.store_offsets(&restore).await?);

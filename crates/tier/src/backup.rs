@@ -68,7 +68,8 @@ impl Backup {
         time_ms: i64,
         random: u64,
     ) -> Result<(), TierError> {
-        let (folder, names) = (keys::backups(store_id), names(store, store_id).await?);
+        let folder = keys::backups(store_id);
+        let names = names(store, &folder).await?;
         // The order of the names holds even after a coordinator whose clock was ahead.
         let order =
             names.first().and_then(|it| order_of(it)).map_or(time_ms, |it| time_ms.max(it.saturating_add(1)));
@@ -81,7 +82,7 @@ impl Backup {
     /// The newest backup of a cluster that can be read, with the metadata in it.
     pub async fn newest(store: &dyn Store, store_id: Uuid) -> Result<Option<(Self, Image)>, TierError> {
         let mut damaged = Vec::new();
-        for name in names(store, store_id).await? {
+        for name in names(store, &keys::backups(store_id)).await? {
             let key = format!("{}/{name}", keys::backups(store_id));
             match Self::decode(store.get(key.clone(), None).await?) {
                 Some((mut backup, image)) => {
@@ -114,8 +115,8 @@ pub fn places(image: &Image) -> Vec<(Uuid, Uuid, usize)> {
 }
 
 /// The newest first.
-async fn names(store: &dyn Store, store_id: Uuid) -> Result<Vec<String>, TierError> {
-    let mut names = store.list(keys::backups(store_id)).await?;
+pub(crate) async fn names(store: &dyn Store, folder: &str) -> Result<Vec<String>, TierError> {
+    let mut names = store.list(folder.to_owned()).await?;
     names.retain(|name| order_of(name).is_some());
     names.sort_unstable_by(|one, other| other.cmp(one));
     Ok(names)

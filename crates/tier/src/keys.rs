@@ -3,6 +3,7 @@
 //! ```text
 //! STORE-ID/owner                                               shows a broker that it has the cluster's store
 //! STORE-ID/backups/TIME-RANDOM                                 topics, settings, ACLs, offsets
+//! STORE-ID/schemas/REVISION-RANDOM                             the schema registry
 //! STORE-ID/FOLDER-ID/PARTITION/d/OFFSET-RANDOM                 batches
 //! STORE-ID/FOLDER-ID/PARTITION/p/OFFSET-RANDOM                 a page of older entries
 //! STORE-ID/FOLDER-ID/PARTITION/m/SEQUENCE-RANDOM               a manifest
@@ -38,12 +39,18 @@ pub fn owner(store_id: Uuid) -> String {
 pub fn owner_of(key: &str) -> Option<String> {
     let mut parts = key.split('/');
     let (store_id, folder) = (id(parts.next()?)?, parts.next()?);
-    (id(folder).is_some() || key.starts_with(&backups(store_id))).then(|| owner(store_id))
+    (id(folder).is_some() || [backups(store_id), schemas(store_id)].iter().any(|it| key.starts_with(it)))
+        .then(|| owner(store_id))
 }
 
 /// The folder of a cluster's backups.
 pub fn backups(store_id: Uuid) -> String {
     format!("{}/backups", text(store_id))
+}
+
+/// The folder of the backups of its schemas.
+pub(crate) fn schemas(store_id: Uuid) -> String {
+    format!("{}/schemas", text(store_id))
 }
 
 /// The folder of a topic.

@@ -15,6 +15,7 @@ mod read;
 pub mod restore;
 mod round;
 mod schedule;
+pub mod schemas;
 pub mod store;
 #[cfg(test)]
 mod tests;

@@ -137,10 +137,15 @@ impl Restore {
         &self.backup.0.left_out
     }
 
+    /// Whether an earlier restore into this cluster has finished all that comes before the topics.
+    pub fn has_reached_topics(&self, image: &Image) -> bool {
+        self.old.topics().any(|it| image.topic_by_id(it.id).is_some())
+    }
+
     /// ACLs, quotas, users and settings. They come first, so that no topic is ever unprotected. What the new cluster has
     /// set itself stays, and so does what it has removed since an earlier restore.
     pub fn cluster_records(&self, image: &Image, secret: &str) -> Vec<Record> {
-        if self.old.topics().any(|it| image.topic_by_id(it.id).is_some()) {
+        if self.has_reached_topics(image) {
             return Vec::new();
         }
         let mut records = backup::of_cluster(&self.old, true);

@@ -22,6 +22,7 @@ use milena_tool_common::record::reading::{self, Limits, SharedSource, Sink, Sour
 use milena_tool_common::record::template::RecordFormat;
 
 use crate::candidates;
+use crate::decoding::RecordWriter;
 
 /// Read records.
 #[derive(Debug, Args)]
@@ -66,6 +67,9 @@ pub struct ConsumeArgs {
     #[arg(short, long, value_name = "FORMAT", default_value = "text", value_parser = RecordFormat::parse,
           long_help = FORMAT_HELP)]
     format: RecordFormat,
+    /// Print keys and values that name a schema of the cluster's registry as JSON.
+    #[arg(long)]
+    decode: bool,
     /// Leave out records of aborted transactions, and wait for open ones.
     #[arg(long)]
     read_committed: bool,
@@ -101,6 +105,10 @@ impl ConsumeArgs {
         }
     }
 
+    fn writer(&self, client: &Client) -> RecordWriter {
+        RecordWriter::new(self.format.clone(), self.decode.then_some(client))
+    }
+
     fn begin(&self) -> OffsetSpec {
         if self.from_beginning { OffsetSpec::Start } else { self.offset }
     }
@@ -129,7 +137,7 @@ impl ConsumeArgs {
         if starts.is_empty() {
             return Ok(());
         }
-        self.read(Consumer::assign(client, self.consumer_options(), starts), ends).await
+        self.read(client, Consumer::assign(client, self.consumer_options(), starts), ends).await
     }
 
     async fn read_in_group(&self, client: &Client, group: &str) -> Outcome {
@@ -152,7 +160,7 @@ impl ConsumeArgs {
         }
         let options = GroupOptions::new(group);
         let consumer = Consumer::subscribe(client, self.consumer_options(), options, topics);
-        self.read(consumer, ends).await
+        self.read(client, consumer, ends).await
     }
 
     async fn read_in_share_group(&self, client: &Client, group: &str) -> Outcome {
@@ -164,7 +172,7 @@ impl ConsumeArgs {
         self.selected(client).await?;
         let topics = self.topics.iter().map(|it| it.topic.clone());
         let consumer = ShareConsumer::subscribe(client, ShareOptions::new(group), topics);
-        self.read(SharedSource { consumer, acknowledgement: Acknowledgement::Accept }, None).await
+        self.read(client, SharedSource { consumer, acknowledgement: Acknowledgement::Accept }, None).await
     }
 
     /// Ends of the partitions in which the group has something left to read.
@@ -185,10 +193,10 @@ impl ConsumeArgs {
         Ok(left.collect())
     }
 
-    async fn read(&self, consumer: impl Source, ends: Option<Ends>) -> Outcome {
+    async fn read(&self, client: &Client, consumer: impl Source, ends: Option<Ends>) -> Outcome {
         let limits = Limits { records: self.count, idle: self.idle, ends };
         let mut printer = Printer {
-            format: self.format.clone(),
+            format: self.writer(client),
             out: output::stdout(),
             progress: Progress::start("records read", !io::stdout().is_terminal()),
         };
@@ -209,7 +217,7 @@ impl ConsumeArgs {
         }
         let consumer = Consumer::assign(client, self.consumer_options(), starts);
         let mut last =
-            LastRecords { format: self.format.clone(), count: count as usize, records: VecDeque::new() };
+            LastRecords { format: self.writer(client), count: count as usize, records: VecDeque::new() };
         let limits = Limits { records: None, idle: self.idle, ends };
         let (_, stopped) = reading::read(consumer, &limits, &mut last).await;
         let mut out = output::stdout();
@@ -261,12 +269,16 @@ fn conclude(stopped: Stopped) -> Outcome {
 
 /// Prints records as they come.
 struct Printer {
-    format: RecordFormat,
+    format: RecordWriter,
     out: BufWriter<StdoutLock<'static>>,
     progress: Progress,
 }
 
 impl Sink for Printer {
+    async fn prepare(&mut self, consumed: &Consumed<'_>) -> io::Result<()> {
+        self.format.prepare(consumed).await
+    }
+
     fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()> {
         self.progress.count();
         self.format.write(&mut self.out, consumed)
@@ -279,12 +291,16 @@ impl Sink for Printer {
 
 /// Keeps the last records, printed already, in the order of their timestamps.
 struct LastRecords {
-    format: RecordFormat,
+    format: RecordWriter,
     count: usize,
     records: VecDeque<((i64, i32, i64), Vec<u8>)>,
 }
 
 impl Sink for LastRecords {
+    async fn prepare(&mut self, consumed: &Consumed<'_>) -> io::Result<()> {
+        self.format.prepare(consumed).await
+    }
+
     fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()> {
         let record = &consumed.record;
         let place = (record.timestamp, consumed.partition, record.offset.0);

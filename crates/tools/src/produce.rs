@@ -8,12 +8,14 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{counted, time};
 use milena_client::{Acks, ProducerOptions};
 use milena_records::Compression;
+use milena_schemas::Choice;
+use milena_schemas::lines::{self, Encoding};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::complain;
 use milena_tool_common::progress::Progress;
+use milena_tool_common::record::NewRecord;
 use milena_tool_common::record::lines::Lines;
 use milena_tool_common::record::sending::{Sending, Settled};
-use milena_tool_common::record::{NewRecord, json};
 
 use crate::arguments::key_value;
 use crate::candidates;
@@ -49,6 +51,15 @@ pub struct ProduceArgs {
     /// Let keys decide even if JSON lines name partitions.
     #[arg(long, conflicts_with = "partition")]
     ignore_partitions: bool,
+    /// Encode each value, which is JSON, with the latest schema of TOPIC-value or the one with this id.
+    #[arg(long, value_name = "latest|ID", num_args = 0..=1, default_missing_value = "latest")]
+    schema: Option<Choice>,
+    /// The same for keys and TOPIC-key.
+    #[arg(long, value_name = "latest|ID", num_args = 0..=1, default_missing_value = "latest")]
+    key_schema: Option<Choice>,
+    /// Full name of the values' Protobuf message, unless it is the first of its file.
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
     /// Codec of the batches.
     #[arg(short = 'z', long, value_enum, default_value_t)]
     compression: Codec,
@@ -140,6 +151,7 @@ impl ProduceArgs {
         let client = self.connection.open().await?;
         let mut work = Work {
             sending: Sending::start(&client, self.options()).await?,
+            codec: milena_schemas::Codec::new(&client),
             each: Each::new(),
             sent: 0,
             failed: 0,
@@ -187,28 +199,36 @@ impl ProduceArgs {
     }
 
     async fn send_line(&self, work: &mut Work, line: Vec<u8>, number: usize) -> Outcome {
-        let record = self.record(line, number)?;
-        let topic = self.topic.as_deref().or(record.topic.as_deref()).ok_or_else(|| {
+        let Some((mut record, encodings)) = self.record(line, number)? else { return Ok(()) };
+        let named = record.topic.take();
+        let topic = self.topic.as_deref().or(named.as_deref()).ok_or_else(|| {
             Failure::new(format!("line {number} names no topic"))
                 .hint("name it: milena produce TOPIC -f json")
         })?;
+        work.codec
+            .encode(topic, &mut record, &encodings)
+            .await
+            .map_err(|it| Failure::from(it).at(&format!("line {number}")))?;
         work.sending.send(topic, &record, number).await?;
         work.settle();
         Ok(())
     }
 
-    fn record(&self, line: Vec<u8>, number: usize) -> Outcome<NewRecord> {
-        let mut record = match self.format {
-            LineFormat::Text => self.text_record(line, number)?,
+    fn record(&self, line: Vec<u8>, number: usize) -> Outcome<Option<(NewRecord, [Encoding; 2])>> {
+        let encodings = [(self.key_schema, None), (self.schema, self.message.clone())]
+            .map(|(choice, message)| Encoding { choice: choice.unwrap_or(Choice::None), message });
+        let read = match self.format {
+            LineFormat::Text => Some((self.text_record(line, number)?, encodings)),
             LineFormat::Json => {
                 let line = String::from_utf8(line)
                     .map_err(|_| Failure::new(format!("line {number} is not UTF-8, so it is not JSON")))?;
-                json::from_line(&line).map_err(|error| {
+                lines::read(&line, encodings).map_err(|error| {
                     Failure::new(format!("line {number}: {error}"))
                         .hint("a line looks like {\"key\":\"k\",\"value\":\"v\",\"headers\":[{\"key\":\"h\",\"value\":\"x\"}]}")
                 })?
             }
         };
+        let Some((mut record, encodings)) = read else { return Ok(None) };
         if record.key.is_none() {
             record.key = self.key.clone().map(String::into_bytes);
         }
@@ -218,7 +238,7 @@ impl ProduceArgs {
             record.partition = None;
         }
         record.partition = self.partition.or(record.partition);
-        Ok(record)
+        Ok(Some((record, encodings)))
     }
 
     fn text_record(&self, line: Vec<u8>, number: usize) -> Outcome<NewRecord> {
@@ -242,6 +262,7 @@ impl ProduceArgs {
 /// The unacknowledged records, and the results of the earlier ones.
 struct Work {
     sending: Sending,
+    codec: milena_schemas::Codec,
     each: Each,
     sent: usize,
     failed: usize,

@@ -102,7 +102,12 @@ impl Broker {
             controller: &cluster.controller,
             committed: &cluster.committed,
             everywhere: &cluster.everywhere,
-            groups: [&cluster.cluster_raft, &cluster.coordination_raft, &cluster.members.share],
+            groups: [
+                &cluster.cluster_raft,
+                &cluster.coordination_raft,
+                &cluster.members.share,
+                &cluster.members.schemas,
+            ],
             coordination: &self.services.coordination,
         };
         controlled_shutdown.await_rebalances().await;

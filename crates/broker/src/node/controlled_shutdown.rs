@@ -35,7 +35,7 @@ pub(crate) struct ControlledShutdown<'a> {
     pub(crate) controller: &'a Controller,
     pub(crate) committed: &'a Committed,
     pub(crate) everywhere: &'a AppliedEverywhere,
-    pub(crate) groups: [&'a GroupHandle; 3],
+    pub(crate) groups: [&'a GroupHandle; 4],
     pub(crate) coordination: &'a Coordination,
 }
 

@@ -54,7 +54,7 @@ impl DiskStall {
     pub(crate) fn follow(
         &self,
         liveness: &Liveness,
-        groups: [GroupHandle; 3],
+        groups: [GroupHandle; 4],
         shutdown: &CancellationToken,
         control: &Handle,
     ) {

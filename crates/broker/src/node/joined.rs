@@ -104,6 +104,8 @@ impl Joined {
         let members = Members {
             groups: [quorum.cluster.handle(), quorum.coordination.handle()],
             share: quorum.shares.raft.handle(),
+            schemas: quorum.schemas.raft.handle(),
+            metadata: quorum.committed.clone(),
             coordinated: Arc::clone(&quorum.coordinated.groups),
             addresses: peering.as_ref().map(|it| it.join_service.addresses.clone()).unwrap_or_default(),
             peers: quorum.peers.clone(),

@@ -157,6 +157,10 @@ impl Member {
             members: self.members.clone(),
         };
         control.spawn(task::until(shutdown, keeper.run()));
+        control.spawn(task::until(
+            shutdown,
+            milena_registry_manager::form(self.members.clone(), self.controller.with_own_queue()),
+        ));
         // A single node has no other one to which it could transfer anything.
         let Some(liveness) = &self.liveness else { return Ok(DiskWatches { space, stall: None }) };
         let settings = Arc::clone(&self.settings);
@@ -181,6 +185,7 @@ impl Member {
             reason = self.quorum.cluster.stopped() => reason,
             reason = self.quorum.coordination.stopped() => reason,
             reason = self.quorum.shares.raft.stopped() => reason,
+            reason = self.quorum.schemas.raft.stopped() => reason,
         }
     }
 

@@ -9,6 +9,7 @@ use milena_coordinators::groups::{Applied, CoordinationMachine, CoordinationStat
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
 use milena_quorum::{GroupHandle, GroupId, Network, Node, NodeConfig, NodeId, Proposer, Timers};
+use milena_registry_manager::{SchemaMachine, SchemaStore, StoredSchemas};
 use milena_replica_manager::data_dir::DataDir;
 use milena_share_manager::machine::{ShareMachine, StoredShares};
 use milena_share_manager::store::ShareStore;
@@ -29,14 +30,21 @@ pub(crate) struct Quorum {
     pub(crate) coordinated: CoordinationState,
     /// The group `share`, which is formed for the first share group.
     pub(crate) shares: ShareStore,
+    /// The group `schemas`, which is formed for the first change of the registry.
+    pub(crate) schemas: Arc<SchemaStore>,
     /// Connections to other nodes; `None` on a node without peers.
     pub(crate) peers: Option<Peers>,
 }
 
 impl Quorum {
     /// All groups.
-    pub(crate) fn groups(&self) -> [GroupHandle; 3] {
-        [self.cluster.handle(), self.coordination.handle(), self.shares.raft.handle()]
+    pub(crate) fn groups(&self) -> [GroupHandle; 4] {
+        [
+            self.cluster.handle(),
+            self.coordination.handle(),
+            self.shares.raft.handle(),
+            self.schemas.raft.handle(),
+        ]
     }
 
     /// Starts the groups on the control runtime. With a single voter those that are formed have a leader when this returns.
@@ -65,8 +73,8 @@ impl Quorum {
             let node = Node::open(node_config).await?;
             let committed = Committed::new();
             let coordinated = CoordinationState::default();
-            let states = StoredShares::default();
-            let (cluster, coordination, raft) = tokio::try_join!(
+            let (states, registry) = (StoredShares::default(), StoredSchemas::default());
+            let (cluster, coordination, raft, schemas) = tokio::try_join!(
                 node.start(GroupId::CLUSTER, ClusterMachine::new(committed.clone())),
                 node.start(
                     GroupId::COORDINATION,
@@ -76,6 +84,10 @@ impl Quorum {
                     GroupId::SHARE,
                     ShareMachine { states: Arc::clone(&states), metadata: committed.clone() }
                 ),
+                node.start_unformed(
+                    GroupId::SCHEMAS,
+                    SchemaMachine::new(Arc::clone(&registry), committed.clone())
+                ),
             )?;
             Ok::<_, milena_quorum::OpenError>(Self {
                 node,
@@ -84,6 +96,7 @@ impl Quorum {
                 coordination,
                 coordinated,
                 shares: ShareStore { raft, states, peers: peers.clone() },
+                schemas: SchemaStore::new(schemas, registry, peers.clone()),
                 peers,
             })
         });
@@ -97,12 +110,15 @@ impl Quorum {
             }
             peering.serve_raft(quorum.node.inbound());
             if let Some(identity) = peering.identity() {
+                peering
+                    .routes
+                    .add_schemas(identity.clone(), Arc::clone(&quorum.schemas).service(Handle::current()));
                 peering.routes.add_share_state(identity, Arc::new(quorum.shares.clone()));
             }
             peering.join_service.open(Groups {
                 cluster: quorum.cluster.clone(),
                 coordination: quorum.coordination.clone(),
-                share: quorum.shares.raft.handle(),
+                later: [quorum.shares.raft.handle(), quorum.schemas.raft.handle()],
                 committed: quorum.committed.clone(),
                 peers: quorum.peers.clone(),
             });

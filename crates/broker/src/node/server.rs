@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
+use milena_config::HttpApi;
 use milena_config::load::Loaded;
 use milena_http::HttpPages;
 use milena_listeners::sockets;
 use milena_metadata::Endpoint;
+use milena_operations::http::ApiPort;
+use milena_registry_manager::RegistryPages;
 use milena_server_common::task;
 use tokio::runtime::Handle;
 use tracing::{debug, info};
@@ -25,6 +28,8 @@ use crate::node::start::StartError;
 pub struct Server {
     member: Member,
     role: Role,
+    /// The ports that have no pages yet.
+    ports: Vec<ApiPort>,
 }
 
 /// The role of a node besides being a voter or observer of the quorums.
@@ -50,6 +55,7 @@ impl Server {
         let is_broker = loaded.broker.roles().broker;
         // Bound first, so that a port that is in use is reported at once.
         let bound = if is_broker { sockets::bind(&loaded.broker)? } else { Vec::new() };
+        let ports = ApiPort::bind_all(&loaded.broker, &bound)?;
         let mut member = Member::join(&loaded, control).await?;
         import::take_over(&member).await?;
         let users = FirstUsers { administrator: loaded.first_user, others: loaded.other_users };
@@ -75,7 +81,11 @@ impl Server {
         };
         debug!(event = "node", release = env!("CARGO_PKG_VERSION"), "node started");
         member.tasks.spawn(task::until(&member.shutdown, member.timeline.clone().start()));
-        Ok(Self { member, role })
+        let mut server = Self { member, role, ports };
+        if let Role::Broker(broker) = &server.role {
+            server.serve(HttpApi::Registry, Arc::new(RegistryPages(Arc::clone(&broker.services.registry))));
+        }
+        Ok(server)
     }
 
     /// Whether the node is a broker.
@@ -100,6 +110,17 @@ impl Server {
     pub fn add_pages(&self, pages: Box<dyn HttpPages>) {
         if let Some(port) = &self.member.http {
             port.routes.add("", pages.into());
+        }
+    }
+
+    /// Gives a broker's port for programs its pages. Their requests have a [`milena_security::Client`] as an extension.
+    pub fn serve(&mut self, api: HttpApi, pages: Arc<dyn HttpPages>) {
+        if let (Role::Broker(broker), Some(port)) =
+            (&self.role, self.ports.extract_if(.., |it| it.api == api).next())
+        {
+            self.member
+                .tasks
+                .spawn(task::until(&self.member.shutdown, port.serve(Arc::clone(&broker.services), pages)));
         }
     }
 

@@ -7,6 +7,7 @@ use milena_listeners::sockets::Bound;
 use milena_mirror_manager::MirrorManager;
 use milena_operations::monitor::BrokerMonitor;
 use milena_operations::traffic;
+use milena_registry_manager::RegistryManager;
 use milena_replica_manager::partitions::Partitions;
 use milena_requests::api::services::{FetchSessions, Services};
 use milena_requests::quotas::ClientQuotas;
@@ -48,6 +49,11 @@ pub(crate) fn start(
 ) -> Arc<Services> {
     let cluster = Arc::new(cluster(member, everywhere));
     let services = Arc::new(Services {
+        registry: Arc::new(RegistryManager::new(
+            Arc::clone(&member.quorum.schemas),
+            Arc::clone(&cluster),
+            Arc::clone(&access),
+        )),
         access,
         quotas: Arc::new(ClientQuotas::new(&member.config, Arc::clone(&member.view))),
         shares: start_shares(member, &cluster, partitions),
@@ -124,7 +130,7 @@ fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Pa
 /// Starts the uploads, downloads and backups of tiered storage.
 fn start_tiers(member: &mut Member, services: &Services, store: Arc<Downloads>) -> Arc<TierManager> {
     let tiers = Arc::new(TierManager::new(
-        (store, Arc::clone(&services.cluster)),
+        (store, Arc::clone(&services.cluster), Arc::clone(&services.registry)),
         (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
         (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
         services.access.has_rules(),

@@ -11,8 +11,8 @@ use milena_admin::failure::Outcome;
 use milena_drill::{DrillArgs, check};
 use milena_tool_common::runtime::block_on;
 use milena_tools::{
-    cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, tier, topic,
-    txn,
+    cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, schema, tier,
+    topic, txn,
 };
 
 use crate::completion::CompletionsArgs;
@@ -39,6 +39,8 @@ pub enum Milena {
     Mirror(mirror::MirrorCommand),
     #[command(subcommand)]
     Tier(tier::TierCommand),
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     #[command(subcommand)]
     Security(security::SecurityCommand),
     #[command(subcommand)]
@@ -93,6 +95,7 @@ impl Milena {
             Milena::Cluster(it) => it.run().await,
             Milena::Config(it) => it.run().await,
             Milena::Mirror(it) => it.run().await,
+            Milena::Schema(it) => it.run().await,
             Milena::Tier(it) => it.run().await,
             Milena::Security(it) => it.run().await,
             Milena::Explain(it) => it.run().await,

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use milena_broker::{NodePort, NodeProof};
-use milena_config::BrokerConfig;
 use milena_config::listeners::{Listener, SecurityProtocol, is_any};
 use milena_config::quorum::{join_address, split_address};
+use milena_config::{BrokerConfig, HttpApi};
 use milena_security::{Principal, super_users};
 use serde::Serialize;
 
@@ -47,7 +47,7 @@ impl AnonymousAccess {
 /// A port of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Port {
-    /// Name of the listener; `nodes` and `http` for the other two.
+    /// Name of the listener; `nodes`, `http`, `registry` and `rest` for the other ports.
     pub name: String,
     /// Where it listens, as host:port; `*` for every interface.
     pub address: String,
@@ -63,11 +63,12 @@ pub struct Port {
 }
 
 impl Port {
-    /// The ports for clients, for other nodes, and for probes and metrics.
+    /// The ports for clients, for other nodes, and those of HTTP.
     pub fn all(config: &BrokerConfig, node_port: Option<NodePort>) -> Vec<Self> {
         let mut ports = Self::for_clients(config);
         ports.extend(Self::for_nodes(config, node_port));
         ports.extend(Self::for_http(config));
+        ports.extend(HttpApi::ALL.into_iter().filter_map(|api| Self::for_api(config, api)));
         ports
     }
 
@@ -114,7 +115,7 @@ impl Port {
 
     fn for_http(config: &BrokerConfig) -> Option<Self> {
         let (host, port) = split_address(config.http_listener())?;
-        let is_console_open = config.console_trust() == "all" && !crate::console::needs_login(config);
+        let is_console_open = config.console_trust() == "all" && !config.needs_login();
         let (admits, anonymous_access) = match config.http_auth() {
             Some("basic") => ("users who may describe the cluster", AnonymousAccess::Probe),
             None if has_authorizer(config) => ("programs on this machine", AnonymousAccess::Probe),
@@ -124,6 +125,18 @@ impl Port {
         };
         let encrypted = config.http_security().eq_ignore_ascii_case("SSL");
         Some(Self::new("http", &host, port, encrypted, admits, anonymous_access))
+    }
+
+    /// A port that is not set is opened only if it is free and the cluster allows it.
+    fn for_api(config: &BrokerConfig, api: HttpApi) -> Option<Self> {
+        let (host, port) = split_address(&api.address(config)?)?;
+        let (admits, anonymous_access) = match (config.needs_login(), api.is_set(config)) {
+            (true, true) => ("users who log in, by their names", AnonymousAccess::Nothing),
+            (true, false) => ("users who log in, if opened", AnonymousAccess::Nothing),
+            (false, true) => ("everyone", AnonymousAccess::Everything),
+            (false, false) => ("everyone, if opened", AnonymousAccess::Everything),
+        };
+        Some(Self::new(api.name(), &host, port, api.tls_listener(config).is_some(), admits, anonymous_access))
     }
 
     fn new(

@@ -56,6 +56,10 @@ impl Fetched {
         self.records.header()
     }
 
+    pub(crate) fn inflated_bytes(&self) -> usize {
+        self.records.body().len()
+    }
+
     fn unreadable(&self, error: &RecordsError) -> Error {
         unreadable(&self.topic, self.partition, self.header().base_offset, error)
     }
@@ -78,7 +82,7 @@ pub(crate) fn take_apart(
     let mut position = Offset(position);
     let mut fetched = Vec::new();
     let mut transactions = Transactions::new(aborted);
-    let mut complete = 0;
+    let (mut complete, mut inflated) = (0, 0);
     for batch in batches(bytes) {
         let (header, batch) = batch.map_err(|error| unreadable(topic, partition, position, &error))?;
         complete += 1;
@@ -98,6 +102,7 @@ pub(crate) fn take_apart(
             && !(options.read_committed && transactions.is_aborted(&header))
         {
             let (topic, offsets, records) = (topic.clone(), position.0..i64::MAX, open()?);
+            inflated += records.body().len();
             fetched.push(Fetched {
                 topic,
                 partition,
@@ -108,6 +113,9 @@ pub(crate) fn take_apart(
             });
         }
         position = position.max(header.next_offset());
+        if inflated >= options.inflated_at_once() {
+            break;
+        }
     }
     if complete == 0 && !bytes.is_empty() {
         return Err(unreadable(

@@ -57,6 +57,14 @@ impl Fetcher {
         self.positions = partitions.into_iter().map(|(it, spec)| (it, Position::Wanted(spec))).collect();
     }
 
+    /// The same, but partitions that stay keep their positions.
+    pub(crate) fn reassign(&mut self, partitions: BTreeMap<TopicPartition, OffsetSpec>) {
+        self.positions.retain(|it, _| partitions.contains_key(it));
+        partitions
+            .into_iter()
+            .for_each(|(it, spec)| _ = self.positions.entry(it).or_insert(Position::Wanted(spec)));
+    }
+
     /// Moves a partition's position. Returns whether the partition is assigned.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> bool {
         let wanted = match spec {
@@ -160,7 +168,7 @@ impl Fetcher {
             }
             Err(error) => return Err(error),
         };
-        let mut fetched = Vec::new();
+        let (mut fetched, mut inflated) = (Vec::new(), 0);
         for topic in answer.responses {
             let name: Arc<str> = topic.topic.as_str().into();
             for data in topic.partitions {
@@ -168,8 +176,16 @@ impl Fetcher {
                 let asked = asked.get(&partition).copied();
                 // Discard data that was requested before a seek or a new assignment.
                 match self.positions.get(&partition) {
-                    Some(Position::At(offset)) if Some(*offset) == asked => {
-                        fetched.extend(self.take_partition(broker, &name, *offset, data)?);
+                    Some(Position::At(offset))
+                        if Some(*offset) == asked && inflated < self.options.inflated_at_once() =>
+                    {
+                        let batches = match self.take_partition(broker, &name, *offset, data) {
+                            // Their positions have moved. The error comes again when this partition is first.
+                            Err(_) if !fetched.is_empty() => return Ok(fetched),
+                            taken => taken?,
+                        };
+                        inflated += batches.iter().map(Fetched::inflated_bytes).sum::<usize>();
+                        fetched.extend(batches);
                     }
                     _ => {}
                 }

@@ -31,7 +31,7 @@ const JOIN_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Membership {
     client: Client,
     pub(super) options: GroupOptions,
-    topics: Subscription,
+    pub(super) topics: Subscription,
     pub(super) member_id: String,
     pub(super) generation: i32,
     signal: Arc<Signal>,
@@ -48,7 +48,7 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    fn raise(&self, lost: bool) {
+    pub(super) fn raise(&self, lost: bool) {
         self.lost.fetch_or(lost, Ordering::Relaxed);
         self.due.store(true, Ordering::Relaxed);
         self.notify.notify_one();

@@ -72,8 +72,19 @@ impl Consumer {
         every: Duration,
     ) -> Self {
         let mut consumer = Self::subscribe(client, options, group, []);
-        consumer.following = Some(Following::new(matches, every));
+        consumer.following = Some(Following::new(Some(matches), every));
         consumer
+    }
+
+    /// Lets a member look at this interval whether its topics have been created, or have more partitions.
+    pub fn watching_topics(mut self, every: Duration) -> Self {
+        self.following.get_or_insert_with(|| Following::new(None, every));
+        self
+    }
+
+    /// Reads these partitions from now on, outside of a group. Those that it reads already keep their positions.
+    pub fn reassign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, OffsetSpec)>) {
+        self.fetcher.reassign(partitions.into_iter().collect());
     }
 
     fn new(client: &Client, options: ConsumerOptions, membership: Option<Membership>) -> Self {
@@ -111,6 +122,17 @@ impl Consumer {
         }
     }
 
+    /// Further records of the present assignment. Unlike [`Consumer::poll`], it neither commits nor joins.
+    pub async fn poll_more(&mut self, timeout: Duration) -> Result<Vec<Fetched>, Error> {
+        self.fetcher.next(Instant::now() + timeout).await
+    }
+
+    /// Joins the group, or takes part in a rebalance if there is one, without reading.
+    pub async fn join(&mut self) -> Result<(), Error> {
+        self.refresh_topics().await?;
+        self.rejoin_if_due().await.map(drop)
+    }
+
     /// The partitions that are read now: the given ones, or the member's assignment.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.fetcher.partitions().cloned().collect()
@@ -137,9 +159,14 @@ impl Consumer {
 
     /// Commits the positions: everything returned so far counts as done. Nothing to do outside of a group.
     pub async fn commit(&mut self) -> Result<(), Error> {
+        self.commit_offsets(&self.fetcher.positions()).await
+    }
+
+    /// Commits these offsets instead.
+    pub async fn commit_offsets(&mut self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         self.committed_at = Instant::now();
         match &self.membership {
-            Some(membership) => membership.commit(&self.client, &self.fetcher.positions()).await,
+            Some(membership) => membership.commit(&self.client, offsets).await,
             None => Ok(()),
         }
     }
@@ -172,10 +199,8 @@ impl Consumer {
 
     /// Rejoins if the set of matching topics has changed.
     async fn refresh_topics(&mut self) -> Result<(), Error> {
-        if let (Some(following), Some(membership)) = (&mut self.following, &mut self.membership)
-            && let Some(topics) = following.refresh_if_due(&self.client).await?
-        {
-            membership.subscribe(topics);
+        if let (Some(following), Some(membership)) = (&mut self.following, &mut self.membership) {
+            following.refresh_if_due(&self.client, membership).await?;
         }
         Ok(())
     }

@@ -25,6 +25,24 @@ impl OffsetSpec {
     }
 }
 
+impl Client {
+    /// The offset that a spec means in each of these partitions. With `read_committed` they end at an open transaction.
+    pub async fn offsets(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        spec: OffsetSpec,
+        read_committed: bool,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        let wanted = partitions.iter().map(|it| ((topic.to_owned(), *it), spec)).collect();
+        Ok(resolve(self, &wanted, read_committed)
+            .await?
+            .into_iter()
+            .map(|(it, offset)| (it.1, offset))
+            .collect())
+    }
+}
+
 /// The offset that each spec means. Tries again until the client's deadline while leaders move.
 pub(crate) async fn resolve(
     client: &Client,

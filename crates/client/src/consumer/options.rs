@@ -67,6 +67,13 @@ pub struct ConsumerOptions {
     pub inflated_limit: usize,
 }
 
+impl ConsumerOptions {
+    /// Once an answer has inflated to so many bytes, the rest of it is fetched again later.
+    pub(crate) fn inflated_at_once(&self) -> usize {
+        self.max_bytes.saturating_mul(16).max(1)
+    }
+}
+
 impl Default for ConsumerOptions {
     fn default() -> Self {
         Self {

@@ -34,6 +34,7 @@ pub(crate) async fn log_in(
     let (user, secret) = match &login.proof {
         Proof::Password { user, password } => (&**user, password.clone()),
         Proof::DelegationToken { id, hmac } => (&**id, hmac.clone()),
+        Proof::GivenToken(token) => ("", token.clone()),
         Proof::Token(source) => {
             ("", source.token().await.map_err(|reason| failed(LoginFault::NoToken(reason)))?)
         }
@@ -44,6 +45,7 @@ pub(crate) async fn log_in(
         (Proof::DelegationToken { .. }, Mechanism::Scram(hash)) => {
             ClientLogin::by_delegation_token(hash, user, secret, random)
         }
+        (Proof::GivenToken(_), _) => ClientLogin::by_token(&secret, &[]),
         (Proof::Token(source), _) => ClientLogin::by_token(&secret, &source.extensions),
         _ => ClientLogin::new(mechanism, user, secret, random),
     };

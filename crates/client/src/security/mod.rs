@@ -51,12 +51,19 @@ enum Proof {
     },
     /// A token names the user.
     Token(TokenSource),
+    /// A token that the caller already has.
+    GivenToken(Secret),
 }
 
 impl Login {
     /// A login by one mechanism that has passwords.
     pub fn new(mechanism: Mechanism, user: String, password: Secret) -> Self {
         Self::by(Proof::Password { user, password }, vec![mechanism])
+    }
+
+    /// A login by OAUTHBEARER, for as long as this token is valid.
+    pub fn by_token(token: Secret) -> Self {
+        Self::by(Proof::GivenToken(token), vec![Mechanism::OAuthBearer])
     }
 
     fn by(proof: Proof, mechanisms: Vec<Mechanism>) -> Self {

@@ -5,6 +5,7 @@ pub mod groups;
 pub mod identity;
 pub mod logs;
 pub mod milena;
+pub mod registry;
 pub mod replication;
 pub mod resources;
 pub mod sasl;
@@ -18,7 +19,7 @@ use crate::Setting;
 
 /// The broker's pages, with their titles in the documentation. The position of a page is the part number its rows
 /// are declared with.
-pub static BROKER: [(&str, &[Setting]); 11] = [
+pub static BROKER: [(&str, &[Setting]); 12] = [
     ("Identity and quorum", identity::IDENTITY),
     ("Listeners and sockets", sockets::SOCKETS),
     ("Topics and logs", logs::LOGS),
@@ -30,6 +31,7 @@ pub static BROKER: [(&str, &[Setting]); 11] = [
     ("Quotas", clients::CLIENTS),
     ("Milena's own", milena::MILENA),
     ("Tiered storage", tier::TIER),
+    ("Schemas and HTTP", registry::REGISTRY),
 ];
 
 /// The broker's setting called `name`, with its position in [`BROKER`].
@@ -49,7 +51,7 @@ pub fn is_double(name: &str) -> bool {
     topic(name).or(broker(name).map(|(.., row)| row)).is_some_and(|row| row.kind == crate::ConfigType::Double)
 }
 
-/// Whether DescribeConfigs lists a setting that is not set. Those of tiered storage that Kafka 4.3 lacks are not.
+/// Whether DescribeConfigs lists a setting that is not set. Those of tiers and schemas that Kafka 4.3 lacks are not.
 pub fn is_always_shown(name: &str) -> bool {
     let of_tiers = [
         "milena.tier.backup",
@@ -58,7 +60,9 @@ pub fn is_always_shown(name: &str) -> bool {
         "log.remote.copy.lag.",
         crate::tier::PLUG_IN,
     ];
-    !SHOWN_WHEN_SET.contains(&name) && !of_tiers.iter().any(|it| name.starts_with(it))
+    !SHOWN_WHEN_SET.contains(&name)
+        && !crate::SchemaRules::has_setting(name)
+        && !of_tiers.iter().any(|it| name.starts_with(it))
 }
 
 /// Settings that DescribeConfigs lists only if they are set. They are Kafka's internal ones, those of its authorizer

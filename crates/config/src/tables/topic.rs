@@ -90,6 +90,27 @@ settings! { TopicConfig part 0 TOPIC:
     /// Longest that a record waits for its upload while its segment is active; -1 waits until that is closed.
     tier_max_delay_ms: "milena.tier.max.delay.ms", Long = 600_000, AtLeast(-1),
         Resource(&[same("milena.tier.max.delay.ms")]), Now;
+    /// Each key must name a schema of its subject.
+    confluent_key_validation: "confluent.key.schema.validation", Boolean = false, Any, Resource(&[]), Now;
+    /// The subject of a key: `TopicNameStrategy` (if unset), `RecordNameStrategy` or `TopicRecordNameStrategy`.
+    confluent_key_strategy: "confluent.key.subject.name.strategy", MaybeText = null, Any, Resource(&[]), Now;
+    /// Like `confluent.key.schema.validation`.
+    redpanda_key_validation: "redpanda.key.schema.id.validation", Boolean = false, Any, Resource(&[]), Now;
+    /// Like `confluent.key.subject.name.strategy`.
+    redpanda_key_strategy: "redpanda.key.subject.name.strategy", MaybeText = null, Any, Resource(&[]), Now;
+    /// Each value must name a schema of its subject.
+    confluent_value_validation: "confluent.value.schema.validation", Boolean = false, Any, Resource(&[]), Now;
+    /// The subject of a value: `TopicNameStrategy` (if unset), `RecordNameStrategy` or `TopicRecordNameStrategy`.
+    confluent_value_strategy: "confluent.value.subject.name.strategy", MaybeText = null, Any, Resource(&[]), Now;
+    /// Like `confluent.value.schema.validation`.
+    redpanda_value_validation: "redpanda.value.schema.id.validation", Boolean = false, Any, Resource(&[]), Now;
+    /// Like `confluent.value.subject.name.strategy`.
+    redpanda_value_strategy: "redpanda.value.subject.name.strategy", MaybeText = null, Any, Resource(&[]), Now;
+    /// With `id` each value must name a schema of its subject. With `payload` it must also be a value of that schema, as
+    /// must keys if they are checked.
+    schema_validation: "milena.schema.validation", Text = "none", OneOf(&["none", "id", "payload"]), Resource(&[]), Now;
+    /// What happens to a record that fails these checks; `log` appends it, counts it and names its client.
+    schema_validation_action: "milena.schema.validation.action", Text = "refuse", OneOf(&["refuse", "log"]), Resource(&[]), Now;
     /// Bytes kept per partition before old segments are deleted; negative means no limit.
     retention_bytes: "retention.bytes", Long = "-1", Any, Resource(&[same("log.retention.bytes")]), Now;
     /// Time after which segments are deleted; -1 means never.

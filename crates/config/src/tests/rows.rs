@@ -115,6 +115,19 @@ fn topics_have_the_settings_of_kafka_4_3() {
         "remote.copy.lag.bytes",
         "milena.tier.backup",
         "milena.tier.max.delay.ms",
+        "milena.schema.validation",
+        "milena.schema.validation.action",
+    ]);
+    // Those of other brokers.
+    wanted.extend([
+        "confluent.key.schema.validation",
+        "confluent.key.subject.name.strategy",
+        "confluent.value.schema.validation",
+        "confluent.value.subject.name.strategy",
+        "redpanda.key.schema.id.validation",
+        "redpanda.key.subject.name.strategy",
+        "redpanda.value.schema.id.validation",
+        "redpanda.value.subject.name.strategy",
     ]);
     let mut names = names;
     names.sort_unstable();

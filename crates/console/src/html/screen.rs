@@ -10,10 +10,11 @@ use crate::sessions::SignedIn;
 use crate::visit::Site;
 
 /// Label, page, and the outline of an icon of 24 by 24.
-const SECTIONS: [[&str; 3]; 11] = [
+const SECTIONS: [[&str; 3]; 12] = [
     ["Overview", "", "M3 12h4l3-7 4 14 3-7h4"],
     ["Topics", "topics", "M4 6h16M4 12h11M4 18h14"],
     ["Groups", "groups", "M4 12h16M9 12l4-7h7M9 12l4 7h7"],
+    ["Schemas", "schemas", "M9 4H7v6l-3 2 3 2v6h2M15 4h2v6l3 2-3 2v6h-2"],
     ["Brokers", "brokers", "M4 4h16v7H4zM4 14h16v7H4zM8 7.5h1M8 17.5h1"],
     ["Load", "load", "M5 20v-7M12 20V4M19 20V9"],
     ["Mirrors", "mirrors", "M12 3v18M8 7v10H3zM16 7v10h5z"],

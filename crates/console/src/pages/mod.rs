@@ -11,6 +11,7 @@ pub(crate) mod mirrors;
 pub(crate) mod overview;
 pub(crate) mod partitions;
 pub(crate) mod record;
+pub(crate) mod schemas;
 pub(crate) mod settings;
 pub(crate) mod tiers;
 mod topic_frame;

@@ -107,7 +107,7 @@ impl<'a> RecordDecoder<'a> {
         visit.check_trusted()?;
         let (params, topic) = (visit.params, visit.params.text("topic"));
         Ok(Self {
-            schemas: Schemas::new(visit.site.options.registry.as_ref(), &visit.site.schemas),
+            schemas: Schemas::new(visit),
             key: Part {
                 format: params.text("key_as"),
                 subject: format!("{topic}-key"),

@@ -1,5 +1,7 @@
-//! Schemas from a registry with Confluent's API. Any producer chooses the ids, so lookups and the cache are bounded.
+//! Schemas from the cluster's registry, or from another one. Any producer chooses the ids, so
+//! lookups and the cache are bounded.
 
+mod built_in;
 mod cache;
 mod registry;
 
@@ -7,11 +9,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use milena_client::Client;
 use milena_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
 use serde_json::Value;
 
 pub use registry::SchemaRegistry;
 
+use crate::visit::Visit;
 use cache::Cache;
 use registry::LookupError;
 
@@ -55,7 +60,7 @@ type SchemaLookup = Result<Rc<Schema>, String>;
 /// What the registry has answered lately.
 #[derive(Default)]
 pub(crate) struct SchemaCache {
-    /// By id and subject.
+    /// By id and subject; in the cluster's own registry also by user.
     schemas: Cache<(SchemaId, String), SchemaLookup>,
     /// By path.
     references: Cache<String, Rc<Value>>,
@@ -66,20 +71,26 @@ pub(crate) struct Schemas<'a> {
     registry: Option<&'a SchemaRegistry>,
     cache: &'a SchemaCache,
     failures: Cell<usize>,
+    client: &'a Client,
+    user: &'a str,
 }
 
 impl<'a> Schemas<'a> {
-    pub fn new(registry: Option<&'a SchemaRegistry>, cache: &'a SchemaCache) -> Self {
-        Self { registry, cache, failures: Cell::new(0) }
+    pub fn new(visit: &Visit<'a>) -> Self {
+        let (registry, cache) = (visit.site.options.registry.as_ref(), &visit.site.schemas);
+        Self { registry, cache, client: visit.client, user: &visit.session.user, failures: Cell::new(0) }
     }
 
     /// Looks up a schema. The subject tells the registry in which of its contexts the id counts.
     pub async fn load(&self, id: SchemaId, subject: &str) {
-        let (Some(registry), key) = (self.registry, (id, subject.to_owned())) else { return };
+        let key = self.key(id, subject);
         if self.cache.schemas.fresh(&key).is_some() || self.failures.get() >= FAILURES {
             return;
         }
-        let lookup = Box::pin(registry.schema(id, subject, &self.cache.references));
+        let lookup = match self.registry {
+            Some(registry) => registry.schema(id, subject, &self.cache.references).boxed_local(),
+            None => built_in::schema(self.client, id, subject).boxed_local(),
+        };
         let (found, lasts, failures) = match tokio::time::timeout(TIMEOUT, lookup).await {
             Ok(Ok(schema)) => (Ok(Rc::new(schema)), FRESH, 0),
             Ok(Err(error @ LookupError::Silent)) => (Err(error.to_string()), RETRY, FAILURES),
@@ -96,10 +107,13 @@ impl<'a> Schemas<'a> {
 
     /// What [`Self::load`] has found.
     pub fn get(&self, id: SchemaId, subject: &str) -> SchemaLookup {
-        match (self.registry, self.cache.schemas.last(&(id, subject.to_owned()))) {
-            (None, _) => Err("no schema registry is configured".to_owned()),
-            (_, None) => Err("too many lookups have failed".to_owned()),
-            (_, Some(found)) => found,
-        }
+        self.cache
+            .schemas
+            .last(&self.key(id, subject))
+            .unwrap_or_else(|| Err("too many lookups have failed".to_owned()))
+    }
+
+    fn key(&self, id: SchemaId, subject: &str) -> (SchemaId, String) {
+        (id, format!("{subject}\0{}", if self.registry.is_none() { self.user } else { "" }))
     }
 }

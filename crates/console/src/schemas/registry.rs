@@ -22,6 +22,8 @@ const REFERENCES: usize = 64;
 /// References that are fetched at the same time.
 const AT_ONCE: usize = 6;
 
+pub(super) const ENCODED: &str = "a rule of the schema encrypts or encodes the payload";
+
 /// A schema registry.
 pub struct SchemaRegistry {
     folder: WebFolder,
@@ -80,7 +82,7 @@ impl SchemaRegistry {
         let refusal = |why: &str| LookupError::Other(why.to_owned());
         if root["ruleSet"]["encodingRules"].as_array().into_iter().flatten().any(|it| it["disabled"] != true)
         {
-            return Err(refusal("a rule of the schema encrypts or encodes the payload"));
+            return Err(refusal(ENCODED));
         }
         let kind = root["schemaType"].as_str().unwrap_or("AVRO");
         match kind {

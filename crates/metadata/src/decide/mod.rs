@@ -20,6 +20,7 @@ pub mod partitions;
 pub mod placement;
 pub mod quotas;
 pub mod reassign;
+pub mod registry;
 pub mod tiers;
 pub mod topics;
 pub mod upgrade;

@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 40, 41, 42, 43"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 40, 41, 42, 43, 44"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -82,6 +82,8 @@ pub mod record {
         TierFolderRemoved(::prost::alloc::vec::Vec<u8>),
         #[prost(message, tag = "43")]
         TierPointerSet(super::TierPointer),
+        #[prost(message, tag = "44")]
+        RegistryStageSet(super::RegistryStage),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -586,4 +588,14 @@ pub struct TierTransaction {
     pub first_offset: i64,
     #[prost(bool, tag = "4")]
     pub is_aborted: bool,
+}
+/// The schema registry's state itself is in the Raft group `schemas`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegistryStage {
+    #[prost(bool, tag = "1")]
+    pub opens_ports: bool,
+    #[prost(uint64, repeated, tag = "2")]
+    pub founders: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "3")]
+    pub is_formed: bool,
 }

@@ -43,6 +43,9 @@ impl Kind for ConfigSet {
             {
                 Some(Ability::TieredStorage)
             }
+            Resource::Topic(_) if milena_config::SchemaRules::has_setting(&self.name) => {
+                Some(Ability::Schemas)
+            }
             _ if self.name.starts_with("errors.deadletterqueue.") => Some(Ability::ShareGroups),
             _ => self.name.starts_with("milena.balance.").then_some(Ability::Balancing),
         }

@@ -17,6 +17,7 @@ mod import;
 mod mirror;
 mod partition;
 mod quota;
+mod registry;
 mod tier;
 mod topic;
 mod user;
@@ -130,6 +131,7 @@ records! {
     import b"i/": ImportNoteSet;
     mirror b"r/": MirrorSet, MirrorRemoved, MirroredTopicSet, MirroredPartitionSet, ProducerIdsMoved;
     quota b"q/": QuotaSet;
+    registry b"g/": RegistryStageSet;
     tier b"s/": TierStoreSet, TierFolderSet, TierFolderRemoved, TierPointerSet;
     topic b"t/": TopicCreated, TopicDeleted, PartitionSet;
     user b"u/": ScramCredentialSet;

@@ -58,6 +58,12 @@ fn one_of_each() -> Vec<Record> {
         MirroredTopicSet(mirrored(to_delete, MirrorState::Failed(MirrorFault::Replaced))).into(),
         notes(kept).into(),
         notes(to_delete).into(),
+        RegistryStageSet(crate::registry::RegistryStage {
+            opens_ports: true,
+            founders: vec![1, 2],
+            is_formed: true,
+        })
+        .into(),
         TierStoreSet(Uuid([3; 16])).into(),
         TierFolderSet(TierFolder { id: folder, topic: to_delete, deleted: None }).into(),
         TierPointerSet(TierPointer::empty(Uuid([3; 16]), folder, 0).into()).into(),

@@ -8,6 +8,7 @@
 mod connections;
 mod partitions;
 pub(super) mod quorum;
+mod schemas;
 
 use std::time::Instant;
 
@@ -56,6 +57,7 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     shares::render(&mut page, &services.shares);
     mirrors::render(&mut page, &monitor.mirrors, &image);
     tiers::render(&mut page, &crate::tiers::report(monitor));
+    schemas::render(&mut page, &services.registry);
     disks::render(&mut page, services);
     cleaner(&mut page, services);
     let cluster = &services.cluster;

@@ -6,6 +6,7 @@
 //! machine are common, and none should need an extra setting.
 
 mod answers;
+mod apis;
 mod disks;
 pub(super) mod exposition;
 mod groups;
@@ -41,6 +42,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+pub use apis::ApiPort;
 pub use probe::ControllerProbe;
 pub use startup::Startup;
 
@@ -81,7 +83,7 @@ pub fn open(
     let routes = Arc::new(Routes::new(Arc::new(NodePages { node: startup.clone(), viewers })));
     let server = Arc::new(HttpServer {
         routes: Arc::clone(&routes),
-        handshake: Box::new(HttpHandshake(tls)),
+        handshake: Box::new(HttpHandshake { tls, exempts_local: true }),
         limits: LIMITS,
     });
     for socket in sockets {
@@ -127,26 +129,33 @@ fn listen(address: &str) -> io::Result<Vec<std::net::TcpListener>> {
 
 /// The key of the listener, if it is encrypted.
 fn encryption(config: &BrokerConfig) -> Result<Option<Arc<ListenerTls>>, milena_tls::Error> {
-    if !config.http_security().eq_ignore_ascii_case("SSL") {
-        return Ok(None);
-    }
+    config.http_security().eq_ignore_ascii_case("SSL").then(|| tls_of(config, NAME)).transpose()
+}
+
+fn tls_of(config: &BrokerConfig, listener: &str) -> Result<Arc<ListenerTls>, milena_tls::Error> {
     let settings = Settings::collect(|key| {
-        let (name, value) = config.of_listener(NAME, key)?;
+        let (name, value) = config.of_listener(listener, key)?;
         // Clients of Kafka may need a certificate; probes have none.
         let is_own = name != key;
         (is_own || key != "ssl.client.auth").then(|| (name, value.to_owned()))
     });
-    ListenerTls::new(NAME, settings).map(Some)
+    ListenerTls::new(listener, settings)
 }
 
 /// Begins the connections of the listener: by TLS, if it has a key.
-struct HttpHandshake(Option<Arc<ListenerTls>>);
+struct HttpHandshake {
+    tls: Option<Arc<ListenerTls>>,
+    /// Whether clients on this machine may do without it.
+    exempts_local: bool,
+}
 
 impl Handshake for HttpHandshake {
     fn open(&self, accepted: Accepted) -> BoxFuture<'_, io::Result<(Stream, bool)>> {
         Box::pin(async move {
-            let tls = match &self.0 {
-                Some(_) if accepted.is_local() && is_unencrypted(&accepted).await => None,
+            let tls = match &self.tls {
+                Some(_) if self.exempts_local && accepted.is_local() && is_unencrypted(&accepted).await => {
+                    None
+                }
                 tls => tls.as_deref(),
             };
             Ok((handshake::open(accepted, tls).await.map_err(io::Error::other)?, tls.is_some()))

@@ -145,7 +145,7 @@ pub(super) fn is_from_proxy(address: IpAddr, headers: &HeaderMap) -> bool {
 }
 
 /// User and password of a request, as a token of PLAIN.
-fn token(headers: &HeaderMap) -> Option<Bytes> {
+pub(super) fn token(headers: &HeaderMap) -> Option<Bytes> {
     let (user, password) = basic_credentials(headers)?;
     Some([&b"\0"[..], &user, b"\0", &password].concat().into())
 }

@@ -56,6 +56,8 @@ enum Job {
 /// The handle of the thread. Jobs are done in the order in which they were given.
 pub(crate) struct StateWriter {
     jobs: Mutex<Sender<Job>>,
+    /// The first job starts the thread, so a group that is never formed has none.
+    unstarted: Mutex<Option<Worker>>,
     queue: Arc<Semaphore>,
     current: Arc<Mutex<Option<SnapshotFile>>>,
     snapshot_due: watch::Receiver<bool>,
@@ -79,7 +81,7 @@ pub(crate) struct StateWriterSetup {
 }
 
 impl StateWriter {
-    pub(crate) fn spawn(setup: StateWriterSetup) -> io::Result<StateWriter> {
+    pub(crate) fn new(setup: StateWriterSetup) -> StateWriter {
         let (jobs, received) = channel();
         let current = Arc::new(Mutex::new(setup.snapshot.clone()));
         let (sender, snapshot_due) = watch::channel(false);
@@ -97,6 +99,7 @@ impl StateWriter {
         };
         let state_writer = StateWriter {
             jobs: Mutex::new(jobs),
+            unstarted: Mutex::default(),
             queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             current,
             snapshot_due,
@@ -108,11 +111,10 @@ impl StateWriter {
         #[cfg(any(test, feature = "simulation"))]
         if !worker.setup.disk.has_threads() {
             *state_writer.by_hand.lock().unwrap() = Some(Worker { gathers_for: Duration::ZERO, ..worker });
-            return Ok(state_writer);
+            return state_writer;
         }
-        let name = format!("state-{}", worker.setup.group.0);
-        thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
-        Ok(state_writer)
+        *state_writer.unstarted.lock().unwrap() = Some(worker);
+        state_writer
     }
 
     /// Does the waiting jobs, on a disk without threads.
@@ -181,6 +183,10 @@ impl StateWriter {
     }
 
     fn give(&self, job: Job) -> io::Result<()> {
+        if let Some(worker) = self.unstarted.lock().unwrap().take() {
+            let name = format!("state-{}", worker.setup.group.0);
+            thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
+        }
         self.jobs.lock().unwrap().send(job).map_err(|_| self.gone())
     }
 

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use milena_partition::{Guard, Marker, MarkerAddress};
-use milena_records::BatchHeader;
-use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal};
+use milena_records::{BatchHeader, Prefixes};
+use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal, ValidBatch};
 use milena_wire::ErrorCode;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -26,10 +26,29 @@ impl Replica {
         zstd_allowed: bool,
         guard: Option<Guard>,
     ) -> Result<Appended, ProduceRefusal> {
+        self.append_valid(self.validate(batch, acks, zstd_allowed, None)?, guard)
+    }
+
+    /// The first step of [`Replica::append`].
+    pub fn validate(
+        &self,
+        batch: Bytes,
+        acks: Acks,
+        zstd_allowed: bool,
+        prefixes: Option<&mut Prefixes>,
+    ) -> Result<ValidBatch, ProduceRefusal> {
         let now = now();
         let admitted = self.with(|state| state.admit(batch, acks, now)).ok_or(ProduceRefusal::Closed)??;
-        let batch = admitted.validate(zstd_allowed)?;
-        self.write(|state| state.append(batch, guard, super::now())).ok_or(ProduceRefusal::Closed)?
+        admitted.validate_noting(zstd_allowed, prefixes)
+    }
+
+    /// Its second step, which must follow without a wait.
+    pub fn append_valid(
+        self: &Arc<Self>,
+        batch: ValidBatch,
+        guard: Option<Guard>,
+    ) -> Result<Appended, ProduceRefusal> {
+        self.write(|state| state.append(batch, guard, now())).ok_or(ProduceRefusal::Closed)?
     }
 
     /// Appends a marker. It takes effect once it is replicated: await [`Replica::settled`].

@@ -9,6 +9,7 @@ use milena_coordinators::transactions::{TransactionCoordinator, TxnVerifier};
 use milena_listeners::tls::ListenerTls;
 use milena_listeners::tokens::Tokens;
 use milena_metadata::BrokerEpoch;
+use milena_registry_manager::RegistryManager;
 use milena_replica_manager::cleaner::CleanerMeters;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::in_parallel::in_parallel;
@@ -41,6 +42,8 @@ pub struct Services {
     pub coordination: Coordination,
     /// Delivers records to share groups.
     pub shares: Arc<Shares>,
+    /// The schema registry.
+    pub registry: Arc<RegistryManager>,
     /// The transaction coordinator.
     pub transactions: TransactionCoordinator,
     /// Asks the coordinator of a transaction on behalf of partitions that this broker leads.
@@ -107,6 +110,7 @@ parts! {
     Arc<DataDirs>: data_dirs;
     Coordination: coordination;
     Arc<Shares>: shares;
+    Arc<RegistryManager>: registry;
     TransactionCoordinator: transactions;
     Arc<TxnVerifier>: verifier;
     ProducerIds: producer_ids;

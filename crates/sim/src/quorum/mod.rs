@@ -10,10 +10,9 @@ mod cluster;
 mod nodes;
 mod oracle;
 
-pub(crate) use nodes::Nodes;
+pub(crate) use nodes::{Nodes, Replica};
 
 use cluster::{Cluster, News};
-use nodes::Replica;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -93,3 +93,28 @@ fn a_read_without_a_quorum_is_noticed() {
     let found = milena_sim::hunt::hunt_in_groups(milena_bugs::Bug::ReadWithoutQuorum, Mode::Openraft, 80);
     assert!(found.as_ref().is_some_and(|(_, what)| what.contains("a read at")), "{found:?}");
 }
+
+#[test]
+fn an_id_means_one_schema_and_none_is_lost() {
+    let seeds = if std::env::var_os("MILENA_TEST_FULL").is_some() { 40 } else { 10 };
+    let acknowledged = (1..=seeds)
+        .map(|seed| milena_sim::schemas::run(seed).unwrap_or_else(|it| panic!("seed={seed}: {it}")));
+    assert!(acknowledged.sum::<usize>() > 20 * seeds as usize);
+}
+
+#[cfg(feature = "bugs")]
+#[test]
+fn each_rule_of_the_registry_that_is_taken_back_is_noticed() {
+    use milena_bugs::Bug;
+
+    for (bug, how) in [
+        (Bug::ApplyOutdatedSchemas, "two schemas"),
+        (Bug::ReuseSchemaIds, "two schemas"),
+        (Bug::MissSchemasLocally, "denies"),
+    ] {
+        let notices = |seed| {
+            milena_bugs::with(Some(bug), || milena_sim::schemas::run(seed)).is_err_and(|it| it.contains(how))
+        };
+        assert!((1..20).any(notices), "{bug:?}");
+    }
+}

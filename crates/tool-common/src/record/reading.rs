@@ -45,7 +45,12 @@ pub enum Stopped {
 }
 
 /// What takes the records.
+#[allow(async_fn_in_trait, reason = "tools run on one thread, so the futures need not be Send")]
 pub trait Sink {
+    /// Looks up what the next call of [`Sink::take`] needs.
+    async fn prepare(&mut self, _consumed: &Consumed<'_>) -> io::Result<()> {
+        Ok(())
+    }
     /// Takes one record.
     fn take(&mut self, consumed: &Consumed<'_>) -> io::Result<()>;
     /// Called when no more records are available right now.
@@ -126,7 +131,7 @@ async fn read_on(
         } else if limits.idle.is_some_and(|idle| quiet_since.elapsed() >= idle) {
             return Stopped::Idle;
         }
-        if let Err(stopped) = hand_on(consumer, limits, sink, &fetched, count) {
+        if let Err(stopped) = hand_on(consumer, limits, sink, &fetched, count).await {
             return stopped;
         }
     }
@@ -147,7 +152,7 @@ impl Limits {
     }
 }
 
-fn hand_on(
+async fn hand_on(
     consumer: &mut impl Source,
     limits: &Limits,
     sink: &mut impl Sink,
@@ -175,6 +180,10 @@ fn hand_on(
                 delivery_count,
                 record,
             };
+            if let Err(error) = sink.prepare(&consumed).await {
+                consumer.go_back(batch, record.offset.0, &fetched[at + 1..]);
+                return Err(Stopped::Output(error));
+            }
             sink.take(&consumed).map_err(Stopped::Output)?;
             *count += 1;
         }

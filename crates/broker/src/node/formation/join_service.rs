@@ -40,7 +40,8 @@ pub(crate) enum StartState {
 pub(crate) struct Groups {
     pub(crate) cluster: Proposer<milena_metadata::Outcome>,
     pub(crate) coordination: Proposer<milena_coordinators::groups::Applied>,
-    pub(crate) share: GroupHandle,
+    /// Those that are formed at their first use.
+    pub(crate) later: [GroupHandle; 2],
     pub(crate) committed: Committed,
     pub(crate) peers: Option<Peers>,
 }
@@ -115,8 +116,9 @@ impl JoinService {
 
     fn group(&self, group: u32) -> Option<&GroupHandle> {
         let groups = self.groups.get()?;
-        [&*groups.cluster, &*groups.coordination, &groups.share]
+        [&*groups.cluster, &*groups.coordination]
             .into_iter()
+            .chain(&groups.later)
             .find(|handle| u32::from(handle.id().0) == group)
     }
 
@@ -153,7 +155,7 @@ impl JoinService {
         // A voter of any group must not return without its log.
         let mut voters = groups.cluster.status().voters;
         voters.extend(groups.coordination.status().voters);
-        voters.extend(groups.share.status().voters);
+        voters.extend(groups.later.iter().flat_map(|it| it.status().voters));
         answer.voters = voters
             .into_iter()
             .map(|id| Peer { node: id.0, address: self.addresses.get(id).unwrap_or_default() })

@@ -35,9 +35,11 @@ pub struct Chosen {
     pub left_out: Vec<(String, String)>,
 }
 
-/// Whether the source decides about a setting of a mirrored topic.
+/// Whether the source decides about a setting of a mirrored topic. Rules for schemas need the registry of this cluster.
 pub fn is_copied(name: &str) -> bool {
-    tables::topic(name).is_some() && !LOCAL.iter().any(|local| name.starts_with(local))
+    tables::topic(name).is_some()
+        && !milena_config::SchemaRules::has_setting(name)
+        && !LOCAL.iter().any(|local| name.starts_with(local))
 }
 
 /// Those of the overrides about which the source decides.

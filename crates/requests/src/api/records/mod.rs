@@ -6,4 +6,5 @@ pub(crate) mod fetch;
 pub(crate) mod list_offsets;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
+mod schema_checks;
 mod txn_verification;

@@ -18,6 +18,7 @@ use milena_metadata::BrokerId;
 use milena_partition::Guard;
 use milena_quotas::QuotaKind;
 use milena_records::BatchHeader;
+use milena_registry_manager::{RegistryManager, Verdict};
 use milena_replica::{Acks, Appended, ProduceRefusal};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::{PendingAck, Replica, wait_for_acks};
@@ -30,11 +31,15 @@ use milena_wire::produce::{
 use milena_wire::{ErrorCode, Records};
 
 use crate::api::context::{Caller, Context};
+use crate::api::records::schema_checks::SchemaChecks;
 use crate::api::records::txn_verification::{self, Guards, Verification};
 use crate::api::response::{Outcome, Responder, Started};
 
 /// `TxnVerifier` asks the coordinator about transactions.
-type ProduceParts = (Arc<Partitions>, Arc<Settings>, Arc<TxnVerifier>);
+type ProduceParts = (Arc<Partitions>, Arc<Settings>, (Arc<TxnVerifier>, Arc<RegistryManager>));
+
+/// The first version that allows zstd.
+pub(super) const WITH_ZSTD: i16 = 7;
 
 /// Client id that may write to internal topics, as in Apache Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -42,6 +47,8 @@ const ADMIN_CLIENT: &str = "__admin_client";
 /// Error message for producers while the disk is full.
 const DISK_FULL: &str = "the disk of this broker is full (see milena.disk.reserve.bytes); records are refused until \
                          some are deleted or space is freed";
+/// Error message for a batch whose schemas this broker may not know yet.
+const SCHEMAS_UNKNOWN: &str = "the schemas of the batch cannot be checked at the moment";
 /// Throttle time for producers while the disk is nearly full (KIP-219).
 const THROTTLE_TIME: Duration = Duration::from_millis(100);
 
@@ -60,43 +67,47 @@ struct Appender<'a> {
     /// `None` if the request's value is invalid.
     acks: Option<Acks>,
     guards: &'a Guards,
+    schemas: SchemaChecks,
     parked: PendingAcks,
     /// Whether a disk that was written to is nearly full.
     is_scarce: bool,
 }
 
 /// Position of a partition in a response: index of its topic, and its index within the topic.
-type Place = (usize, usize);
+pub(super) type Place = (usize, usize);
 
-/// Appends at once, unless the transaction coordinator must be asked first; later requests of the connection then wait.
+/// Appends at once, unless the coordinator or the registry must be asked first; later requests of the connection then wait.
 /// Responds at once unless replicas must be waited for.
 pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> Started {
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
-    let (partitions, settings, _) = &context.parts;
-    let verification = match txn_verification::transaction(&request) {
-        Ok(None) => None,
+    let (partitions, settings, (_, registry)) = &context.parts;
+    let (guards, verification) = match txn_verification::transaction(&request) {
+        Ok(None) => (Guards::unasked(), None),
         Ok(Some(_)) if !may_write_transaction(&context, &request) => {
             return answer_all(context.respond, request, ErrorCode::TransactionalIdAuthorizationFailed);
         }
-        Ok(Some(_)) if is_trusted(settings, context.version) => {
-            return append(&context, request, &Guards::waived(), deadline);
-        }
-        Ok(Some(producer)) => Verification::of(partitions, &request, &producer, context.version, |topic| {
-            may_enlist(&context, topic)
-        }),
+        Ok(Some(_)) if is_trusted(settings, context.version) => (Guards::waived(), None),
+        Ok(Some(producer)) => (
+            Guards::unasked(),
+            Verification::of(partitions, &request, &producer, context.version, |topic| {
+                may_enlist(&context, topic)
+            }),
+        ),
         Err(code) => return answer_all(context.respond, request, code),
     };
-    if verification.is_none() && partitions.may_lead() {
-        return append(&context, request, &Guards::unasked(), deadline);
+    let mut schemas = SchemaChecks::begin(registry, partitions, &context, &request);
+    if verification.is_none() && schemas.is_done() && partitions.may_lead() {
+        return append(&context, request, (&guards, schemas), deadline);
     }
     Started::BlocksLater(Box::pin(async move {
-        let (partitions, _, verifier) = &context.parts;
+        let (partitions, _, (verifier, registry)) = &context.parts;
+        schemas.finish(registry, &context).await;
         let guards = match verification {
             Some(verification) => verification.ask(verifier).await,
-            None => Guards::unasked(),
+            None => guards,
         };
         partitions.may_lead_again().await;
-        append(&context, request, &guards, deadline)
+        append(&context, request, (&guards, schemas), deadline)
     }))
 }
 
@@ -142,7 +153,7 @@ fn answer_all(respond: Responder, request: ProduceRequest, code: ErrorCode) -> S
 fn append(
     context: &Context<ProduceParts>,
     request: ProduceRequest,
-    guards: &Guards,
+    (guards, schemas): (&Guards, SchemaChecks),
     deadline: Instant,
 ) -> Started {
     let ((partitions, ..), respond) = (&context.parts, context.respond);
@@ -154,6 +165,7 @@ fn append(
         caller: context,
         acks,
         guards,
+        schemas,
         parked: PendingAcks::default(),
         is_scarce: false,
     };
@@ -300,10 +312,17 @@ impl Appender<'_> {
             }
             Err(code) if is_retried(code) => failed(index, code, None),
             Err(code) => return failed(index, code, None),
-            Ok(guard) => {
-                self.is_scarce |= space == SpaceLevel::Scarce;
-                return self.append_batch(replica, place, batch, acks, guard);
-            }
+            Ok(guard) => match self.schemas.verdict(place, partitions, &replica) {
+                Verdict::Refuse(records) if replica.is_leader() => return against_schema(&replica, records),
+                Verdict::Pass => {
+                    self.is_scarce |= space == SpaceLevel::Scarce;
+                    return self.append_batch(replica, place, batch, acks, guard);
+                }
+                _ if replica.is_leader() => {
+                    failed(index, ErrorCode::NotEnoughReplicas, Some(SCHEMAS_UNKNOWN.to_owned()))
+                }
+                _ => with_leader(partitions, topic, failed(index, ErrorCode::NotLeaderOrFollower, None)),
+            },
         };
         replica.will_be_retried(BatchHeader::parse(&batch).ok().as_ref());
         response
@@ -317,8 +336,12 @@ impl Appender<'_> {
         acks: Acks,
         guard: Guard,
     ) -> PartitionProduceResponse {
-        let (index, bytes, zstd_allowed) = (replica.index, batch.len() as u64, self.caller.version >= 7);
-        let outcome = replica.append(batch, acks, zstd_allowed, Some(guard));
+        let (index, bytes, zstd_allowed) =
+            (replica.index, batch.len() as u64, self.caller.version >= WITH_ZSTD);
+        let outcome = match self.schemas.validated.remove(&place) {
+            Some(valid) => replica.append_valid(valid, Some(guard)),
+            None => replica.append(batch, acks, zstd_allowed, Some(guard)),
+        };
         let counted = outcome.as_ref().ok().map(|it| (it.records(), bytes));
         self.partitions.traffic.produced(counted);
         replica.traffic.produced(counted);
@@ -383,6 +406,20 @@ fn failed(index: i32, code: ErrorCode, message: Option<String>) -> PartitionProd
         base_offset: -1,
         error_message: message.map(Into::into),
         ..Default::default()
+    }
+}
+
+fn against_schema(replica: &Replica, records: &[(i32, String)]) -> PartitionProduceResponse {
+    let first = records.first().map(|(index, reason)| format!("record {index} of the batch: {reason}"));
+    let record_errors = Vec::from_iter(records.iter().map(|(index, reason)| BatchIndexAndErrorMessage {
+        batch_index: *index,
+        batch_index_error_message: Some(reason.clone().into()),
+    }));
+    let log_start_offset = replica.log_start().0;
+    PartitionProduceResponse {
+        record_errors,
+        log_start_offset,
+        ..failed(replica.index, ErrorCode::InvalidRecord, first)
     }
 }
 

@@ -1,0 +1,18 @@
+//! Runs the schema registry on the Raft group `schemas`. `milena-registry` decides.
+//!
+//! Every node has a [`SchemaStore`]. A broker's [`RegistryManager`] answers from its own copy of the state, and passes a
+//! request that changes something to the leader, which decides it again in turn with all others.
+
+mod batches;
+mod formation;
+mod machine;
+mod manager;
+mod pages;
+mod store;
+
+pub use batches::{Batch, Verdict};
+pub use formation::form;
+pub use machine::{SchemaMachine, StoredSchemas};
+pub use manager::RegistryManager;
+pub use pages::RegistryPages;
+pub use store::SchemaStore;

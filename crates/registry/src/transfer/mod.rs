@@ -1,0 +1,116 @@
+//! The whole state as a list of items, which is the form of an export and of a backup.
+
+mod topic;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::entry::{Entry, to_json};
+use crate::settings::Config;
+use crate::{Registry, subject};
+pub use topic::{TOPIC, TopicReplay};
+
+/// A page ends with the item that brings it to this size.
+const PAGE_BYTES: usize = 512 << 10;
+
+/// A part of the state.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Item {
+    /// A context. These come first, so that no id is given out which an import still brings.
+    Context {
+        /// With its dot.
+        name: String,
+        /// The highest id that it has had.
+        last_id: i32,
+    },
+    /// A version of a subject.
+    Schema(Box<Entry>),
+    /// The config of a subject or context.
+    Config {
+        /// Empty for the default context.
+        subject: String,
+        /// As `GET /config` has it.
+        config: Map<String, Value>,
+    },
+    /// Its mode.
+    Mode {
+        /// Empty for the default context.
+        subject: String,
+        /// The name of the mode.
+        mode: String,
+    },
+}
+
+/// As many items as fit one request.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Page {
+    /// In an export, the revision of the state.
+    #[serde(default)]
+    pub revision: u64,
+    /// The items.
+    pub items: Vec<Item>,
+}
+
+/// The result of importing a page.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Imported {
+    /// The versions that the registry did not have in this form.
+    pub versions: usize,
+    /// Why the page was not imported.
+    pub conflicts: Vec<String>,
+}
+
+impl Page {
+    /// The next page of `items`, if there are any.
+    pub fn take(items: &mut dyn Iterator<Item = Item>) -> Option<Self> {
+        let (mut page, mut bytes) = (Self::default(), 0);
+        while bytes < PAGE_BYTES
+            && let Some(item) = items.next()
+        {
+            bytes += to_json(&item).len();
+            page.items.push(item);
+        }
+        (bytes > 0).then_some(page)
+    }
+}
+
+impl Registry {
+    /// The state without its first `skipped` items.
+    pub fn items_from(&self, skipped: usize) -> impl Iterator<Item = Item> {
+        let contexts =
+            self.contexts.values().map(|it| Item::Context { name: it.name.clone(), last_id: it.last_id });
+        let configs = self.configs.iter().map(|(it, json)| Item::Config {
+            subject: it.clone(),
+            config: Config::stored(Some(json)).fields(),
+        });
+        let modes =
+            self.modes.iter().map(|(it, mode)| Item::Mode { subject: it.clone(), mode: mode.to_string() });
+        let after_contexts = skipped.saturating_sub(self.contexts.len());
+        let versions = self.all().skip(after_contexts).map(|it| Item::Schema(Box::new(it.into())));
+        contexts
+            .skip(skipped)
+            .chain(versions)
+            .chain(configs.chain(modes).skip(after_contexts.saturating_sub(self.version_count())))
+    }
+}
+
+impl Item {
+    /// Moves an item of the default context into another one. Returns false for other items.
+    pub fn move_into(&mut self, context: &str) -> bool {
+        let subject = match self {
+            Self::Context { name, .. } => {
+                return std::mem::replace(name, context.to_owned()) == subject::DEFAULT;
+            }
+            Self::Schema(entry) if entry.references.iter().any(|it| it.subject.starts_with(":.")) => {
+                return false;
+            }
+            Self::Schema(entry) => entry.subject.get_or_insert_default(),
+            Self::Config { subject, .. } | Self::Mode { subject, .. } => subject,
+        };
+        let (own, name) = subject::split(subject);
+        let is_default = own == subject::DEFAULT;
+        *subject = subject::within(context, name);
+        is_default
+    }
+}

@@ -1,0 +1,67 @@
+//! `GET /topics/TOPIC/records` streams committed records, and `POST /groups/GROUP/offsets` commits a cursor.
+
+mod range;
+mod stream;
+
+use hyper::header::HeaderValue;
+use milena_admin::{TopicPartition, group_offsets};
+use milena_client::{Client, ConsumerOptions, OffsetReset};
+use milena_http::BodyWriter;
+use milena_http::api::response;
+use serde_json::{Value, json};
+
+use crate::asked::Asked;
+use crate::cursor::Cursor;
+use crate::problem::{Answer, JSON, LINES, Problem};
+use crate::routes::Proxy;
+use range::Range;
+pub(crate) use range::check_partitions;
+use stream::Stream;
+
+const EVENTS: &str = "text/event-stream";
+
+/// Everything that can fail is tried before the status is sent.
+pub(crate) async fn stream(proxy: &Proxy, asked: &Asked, topic: &str) -> Answer {
+    asked.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode"])?;
+    let (permit, session) = (proxy.admit_reader()?, proxy.sessions.open(asked).await?);
+    let (range, has_events) =
+        (Range::of(&session.client, asked, topic).await?, asked.header("accept").contains(EVENTS));
+    range.check_readable(&session.client).await?;
+    let mut answer = response(200, if has_events { EVENTS } else { LINES }, "");
+    // Proxies must neither keep nor gather it.
+    for (name, value) in [("cache-control", "no-store"), ("x-accel-buffering", "no")] {
+        answer.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    let (decodes, out) = (asked.parameter("decode")?.unwrap_or(true), BodyWriter::of(&mut answer));
+    tokio::task::spawn_local(async move {
+        tokio::select! {
+            () = out.closed() => {}
+            () = Stream { session, range, has_events, decodes, out: &out, text: String::new() }.run() => {}
+        }
+        drop(permit);
+    });
+    Ok(answer)
+}
+
+/// The body is a cursor, or a line of a stream.
+pub(crate) async fn commit(client: &Client, asked: &Asked, group: &str) -> Answer {
+    let line = asked.json::<Value>().unwrap_or_default();
+    let text = line["cursor"].as_str().or(line.as_str()).unwrap_or(asked.text()?.trim());
+    let cursor: Cursor = text.parse().map_err(|it| Problem::new(400, it))?;
+    let offsets =
+        cursor.next.iter().map(|(index, offset)| (TopicPartition::new(&*cursor.topic, *index), *offset));
+    check_partitions(client, &cursor.topic, cursor.next.keys().copied()).await?;
+    group_offsets::commit(client, group, &offsets.collect()).await?;
+    Ok(response(200, JSON, format!("{}\n", json!({ "cursor": text }))))
+}
+
+/// Small fetches, so that a reader which stalls holds little memory.
+pub(crate) fn consumer_options(reset: OffsetReset) -> ConsumerOptions {
+    ConsumerOptions {
+        max_bytes: 256 << 10,
+        inflated_limit: 32 << 20,
+        read_committed: true,
+        reset,
+        ..ConsumerOptions::default()
+    }
+}

@@ -1,0 +1,144 @@
+//! Writes records as lines or as server-sent events. It fetches only as fast as its caller reads.
+
+use std::time::{Duration, Instant};
+
+use milena_admin::record::{Consumed, json};
+use milena_client::{Consumer, Fetched, OffsetReset, OffsetSpec};
+use milena_http::BodyWriter;
+
+use super::consumer_options;
+use super::range::Range;
+use crate::problem::{Answer, Problem};
+use crate::sessions::Session;
+
+/// Longest wait for records. Markers and aborted records move the position without any.
+const POLL: Duration = Duration::from_millis(200);
+/// Interval of heartbeats, and of the search for new partitions.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// About so much is sent at once.
+const PIECE_BYTES: usize = 64 << 10;
+
+pub(super) struct Stream<'a> {
+    pub session: Session,
+    pub range: Range,
+    pub has_events: bool,
+    pub decodes: bool,
+    pub out: &'a BodyWriter,
+    /// What is not sent yet.
+    pub text: String,
+}
+
+impl Stream<'_> {
+    /// After an error the body is left unfinished.
+    pub async fn run(mut self) {
+        let result = self.read().await;
+        match &result {
+            Ok(()) => self.push("event: end\n", "{}"),
+            Err(problem) => self.push("event: error\n", &problem.to_json().to_string()),
+        }
+        self.flush().await;
+        if result.is_ok() {
+            self.out.finish().await;
+        }
+    }
+
+    async fn read(&mut self) -> Answer<()> {
+        let (mut consumer, mut checked_at) = (self.consumer(), Instant::now());
+        let id = self.session.client.topic(&self.range.cursor.topic, false).await?.id;
+        if self.has_events {
+            self.heartbeat();
+        }
+        while !self.range.is_done() {
+            self.flush().await;
+            let (batches, is_due) = (consumer.poll(POLL).await?, checked_at.elapsed() >= HEARTBEAT);
+            let count = self.partition_count(id, is_due).await?;
+            for batch in &batches {
+                self.take(batch).await?;
+            }
+            for ((_, index), position) in consumer.positions().into_iter().filter(|_| self.range.left > 0) {
+                let reached = position.min(self.range.end(index));
+                self.range.cursor.next.entry(index).and_modify(|it| *it = reached.max(*it));
+            }
+            if self.range.grows && count > self.range.cursor.next.len() {
+                let next = &mut self.range.cursor.next;
+                next.extend((next.len()..count).map(|index| (index as i32, 0)));
+                consumer = self.consumer();
+            }
+            if is_due {
+                checked_at = Instant::now();
+                self.heartbeat();
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the topic is no longer the one with this id.
+    async fn partition_count(&self, id: milena_wire::Uuid, asks: bool) -> Answer<usize> {
+        let (client, name) = (&self.session.client, &self.range.cursor.topic);
+        if asks {
+            client.forget_topic(name);
+        }
+        let topic = Some(client.topic(name, false).await?).filter(|it| it.id == id);
+        Ok(topic.ok_or_else(|| Problem::new(410, "the topic was deleted and created anew"))?.partitions.len())
+    }
+
+    fn consumer(&self) -> Consumer {
+        let cursor = &self.range.cursor;
+        let open = cursor.next.iter().filter(|(index, next)| **next < self.range.end(**index));
+        let starts = open.map(|(index, next)| ((cursor.topic.clone(), *index), OffsetSpec::At(*next)));
+        Consumer::assign(&self.session.client, consumer_options(OffsetReset::None), starts)
+    }
+
+    async fn take(&mut self, batch: &Fetched) -> Answer<()> {
+        let (topic, partition) = (&*batch.topic, batch.partition);
+        let (leader_epoch, timestamp_type) =
+            (batch.header().partition_leader_epoch.0, batch.header().timestamp_type());
+        for record in batch.iter() {
+            let consumed = Consumed {
+                topic,
+                partition,
+                leader_epoch,
+                timestamp_type,
+                delivery_count: None,
+                record: record?,
+            };
+            if self.range.left == 0 || consumed.record.offset.0 >= self.range.end(partition) {
+                break;
+            }
+            let line = if self.decodes {
+                self.session.codec.line(&consumed).await?
+            } else {
+                json::to_line(&consumed)
+            };
+            self.range.cursor.next.insert(partition, consumed.record.offset.0 + 1);
+            self.range.left -= 1;
+            self.push("", &line);
+            if self.text.len() >= PIECE_BYTES {
+                self.flush().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a JSON object with the cursor after it.
+    fn push(&mut self, event: &str, object: &str) {
+        let (cursor, fields) = (self.range.cursor.to_string(), &object[..object.len() - 1]);
+        let line = format!("{fields}{}\"cursor\":\"{cursor}\"}}\n", if fields.len() > 1 { "," } else { "" });
+        self.text += &if self.has_events { format!("{event}id: {cursor}\ndata: {line}\n") } else { line };
+    }
+
+    /// An event without data only sets the id with which a browser reconnects.
+    fn heartbeat(&mut self) {
+        match self.has_events {
+            true => self.text += &format!("id: {}\n\n", self.range.cursor),
+            false if self.text.is_empty() => self.text.push('\n'),
+            false => {}
+        }
+    }
+
+    async fn flush(&mut self) {
+        if !self.text.is_empty() {
+            self.out.write(std::mem::take(&mut self.text).into()).await;
+        }
+    }
+}
