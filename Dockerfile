@@ -26,7 +26,7 @@ RUN apt-get update -q && apt-get install -y -q --no-install-recommends busybox-s
 
 FROM scratch
 # A label cannot be read from a file; a test compares this version with the binary's.
-ARG VERSION=0.7.0
+ARG VERSION=0.8.0
 ARG REVISION=
 LABEL org.opencontainers.image.title="Milena" \
       org.opencontainers.image.description="A Kafka broker in one binary" \
@@ -39,8 +39,8 @@ WORKDIR /opt/kafka
 # Group 0 may write wherever the user may, so that any user id will do (OpenShift, bitnami's 1001).
 USER 1000:0
 VOLUME ["/var/lib/kafka/data", "/etc/kafka/secrets", "/mnt/shared/config"]
-# Clients, other brokers, /livez /readyz /metrics.
-EXPOSE 9092 9093 9644
+# Clients, other brokers, /livez /readyz /metrics, the schema registry, records over HTTP.
+EXPOSE 9092 9093 9644 8081 8082
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=3s --timeout=5s --start-period=60s --retries=3 CMD ["/opt/kafka/bin/milena", "health", "--ready", "--quiet"]
 CMD ["/etc/kafka/docker/run"]

@@ -3,6 +3,7 @@
 # Clients on this machine: localhost:19092,localhost:29092,localhost:39092
 # Clients in containers:   kafka-1:9092,kafka-2:9092,kafka-3:9092
 # Console:                 http://localhost:19644
+# Schema registry:         localhost:18081, 28081, 38081; records over HTTP: 18082, 28082, 38082
 # Metrics and readiness:   localhost:19644, 29644, 39644 (/metrics, /readyz, /livez)
 
 x-broker: &broker
@@ -31,7 +32,7 @@ services:
       <<: *environment
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-1:9092,OUTSIDE://localhost:19092
-    ports: ["19092:19092", "19644:9644"]
+    ports: ["19092:19092", "19644:9644", "18081:8081", "18082:8082"]
     volumes: ["kafka-1:/var/lib/kafka/data"]
 
   kafka-2:
@@ -41,7 +42,7 @@ services:
       <<: *environment
       KAFKA_NODE_ID: 2
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-2:9092,OUTSIDE://localhost:29092
-    ports: ["29092:19092", "29644:9644"]
+    ports: ["29092:19092", "29644:9644", "28081:8081", "28082:8082"]
     volumes: ["kafka-2:/var/lib/kafka/data"]
 
   kafka-3:
@@ -51,7 +52,7 @@ services:
       <<: *environment
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-3:9092,OUTSIDE://localhost:39092
-    ports: ["39092:19092", "39644:9644"]
+    ports: ["39092:19092", "39644:9644", "38081:8081", "38082:8082"]
     volumes: ["kafka-3:/var/lib/kafka/data"]
 
 volumes:

@@ -168,6 +168,25 @@ def tiered_brokers_share_their_store(engine):
         until("all records are uploaded", is_uploaded)
 
 
+def broker_registry_and_proxy_are_one_service(engine):
+    service = Cluster(engine, REPO / "deploy/schemas.yml")
+    try:
+        service.compose("up", "-d")
+        name = service.compose("ps", "-q", "broker").split()[0]
+        until("it is healthy", lambda: engine.inspect(name, ".State.Health.Status") == "healthy", 90)
+
+        def ask(url, *body):
+            words = ["wget", "-qO-", "-Y", "off", "--header", "Content-Type: application/json", *body, url]
+            return json.loads(engine.docker("exec", name, "busybox", *words).splitlines()[0])
+
+        ask("http://schema-registry:8081/subjects/t-value/versions", "--post-data", json.dumps({"schema": '"int"'}))
+        ask("http://rest-proxy:8082/topics/t/records", "--post-data", "7")
+        found = ask("http://rest-proxy:8082/topics/t/records?follow=false")
+        assert (found["value"], found["value_schema_id"]) == (7, 1), found
+    finally:
+        service.compose("down", "-v")
+
+
 TESTS = [
     nothing_acknowledged_is_lost_when_a_broker_is_killed,
     each_broker_stops_in_turn_without_a_failed_record,
@@ -175,4 +194,5 @@ TESTS = [
     apache_s_example_of_roles_apart_runs_too,
     protected_brokers_are_for_their_users_alone,
     tiered_brokers_share_their_store,
+    broker_registry_and_proxy_are_one_service,
 ]

@@ -11,6 +11,8 @@ spec:
   selector: {{- include "milena.selector" . | nindent 4 }}
   ports:
     - {name: inside, port: 9092}
+    - {name: registry, port: 8081}
+    - {name: rest, port: 8082}
 ---
 # The addresses of single brokers. They must find each other before they are ready.
 apiVersion: v1

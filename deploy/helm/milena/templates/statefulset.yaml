@@ -5,6 +5,7 @@
 {{- /* `--reuse-values` gives no value that an earlier chart lacked. */}}
 {{- $stopWait := hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 600 | int }}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- $_ := set $settings "milena.api.hosts" (list (get $settings "milena.api.hosts") (print $name "." .Release.Namespace) | compact | join ",") }}
 {{- with (.Values.console | default dict).host }}
 {{- $_ := set $settings "milena.console.hosts" (list (get $settings "milena.console.hosts") . | compact | join ",") }}
 {{- end }}
