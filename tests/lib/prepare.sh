@@ -79,6 +79,23 @@ prepare_java() {
         stamped java "$repo"/tests/clients/java/*.java -- build_java
 }
 
+# Confluent's client of the registry is not on Maven Central, but this jar of Apache Flink holds its version 7.5.3.
+registry_jars=(org.apache.flink:flink-sql-avro-confluent-registry:2.1.0 org.slf4j:slf4j-api:1.7.36)
+
+build_java_registry() {
+    local folder=$cache/java-registry jar
+    rm -rf "$folder"
+    for jar in "${registry_jars[@]}"; do
+        mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy -Dartifact="$jar" -DoutputDirectory="$folder" >&2 || return 1
+    done
+    javac -cp "$folder/*" -d "$folder" "$repo"/tests/clients/java-registry/*.java
+}
+
+prepare_java_registry() {
+    hash javac mvn || { echo "javac or mvn is not installed"; return 2; }
+    stamped java-registry <(echo "${registry_jars[@]}") "$repo"/tests/clients/java-registry/*.java -- build_java_registry
+}
+
 fetch_ecosystem() {
     local folder=$cache/ecosystem-4.3.1
     rm -rf "$folder/libs"

@@ -46,6 +46,7 @@ PAGES = [
         "load",
         "mirrors",
         "storage",
+        "schemas",
         "events",
         "settings",
         "connect",

@@ -33,6 +33,7 @@ LISTS = [
     "load",
     "mirrors",
     "storage",
+    "schemas",
     "events",
     "settings",
     "broker/elect",

@@ -166,7 +166,9 @@ def test_check_takes_the_settings_that_a_start_script_gave(tmp_path):
             done = subprocess.run(command, env={"KAFKA_NODE_ID": "7"}, capture_output=True, timeout=60, check=False)
         finally:
             broker.kill()
-    assert [it["address"] for it in json.loads(done.stdout)["ports"]] == [f"127.0.0.1:{port}"]
+    assert [it["address"] for it in json.loads(done.stdout)["ports"]] == [
+        f"127.0.0.1:{it}" for it in (port, 8081, 8082)
+    ]
 
 
 def test_cluster_that_runs_with_an_open_port_goes_on_and_is_unhealthy_until_it_is_mended(tmp_path):

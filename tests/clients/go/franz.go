@@ -11,6 +11,8 @@ import (
 )
 
 var franz = commands{
+	"encode":    franzEncode,
+	"manage":    franzManage,
 	"subscribe": franzSubscribe,
 	"share":     franzShare,
 	"transform": franzTransform,
