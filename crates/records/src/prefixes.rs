@@ -1,9 +1,14 @@
 //! What validation can note on its way about the schema ids of a batch, so that its records are inflated only once.
 
+use std::num::NonZeroU64;
+
 use crate::walk::Shape;
 
 /// A zero and the four bytes of an id. A shorter key or value has `[0xff; 5]`.
 pub type Prefix = [u8; 5];
+
+/// A prefix in the low bytes, under bytes of 0xff. Unlike an array it stays in a register.
+pub(crate) type Packed = NonZeroU64;
 
 /// Most different prefixes that are noted of keys, and of values.
 const MOST: usize = 16;
@@ -14,6 +19,8 @@ pub struct Prefixes {
     keys: Vec<Prefix>,
     values: Vec<Prefix>,
     header_lengths: u64,
+    /// The key and value of the last record.
+    last: (Option<Packed>, Option<Packed>),
 }
 
 impl Prefixes {
@@ -35,7 +42,15 @@ impl Prefixes {
     #[inline]
     pub(crate) fn note(&mut self, shape: Shape) {
         self.header_lengths |= shape.header_lengths;
-        for (all, found) in [(&mut self.keys, shape.key), (&mut self.values, shape.value)] {
+        if self.last != (shape.key, shape.value) {
+            self.last = (shape.key, shape.value);
+            self.add_last();
+        }
+    }
+
+    fn add_last(&mut self) {
+        for (all, found) in [(&mut self.keys, self.last.0), (&mut self.values, self.last.1)] {
+            let found = found.map(|it| it.get().to_be_bytes()).map(|[_, _, _, prefix @ ..]| prefix);
             if let Some(new) = found.filter(|it| all.len() <= MOST && !all.contains(it)) {
                 all.push(new);
             }

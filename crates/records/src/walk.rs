@@ -5,7 +5,7 @@
 
 use crate::RecordsError;
 use crate::compression::Inflater;
-use crate::prefixes::{Prefix, length_bit};
+use crate::prefixes::{Packed, Prefix, length_bit};
 use crate::source::{SliceSource, Source};
 
 /// What a broker needs of a record without its key and value.
@@ -14,8 +14,8 @@ pub(crate) struct Shape {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
     /// `None` for a null. The prefixes are read only by a walk with `PREFIXES`.
-    pub(crate) key: Option<Prefix>,
-    pub(crate) value: Option<Prefix>,
+    pub(crate) key: Option<Packed>,
+    pub(crate) value: Option<Packed>,
     pub(crate) header_lengths: u64,
 }
 
@@ -40,19 +40,19 @@ impl Shape {
 }
 
 #[inline]
-fn skip_nullable<const PREFIXES: bool>(source: &mut impl Source) -> Result<Option<Prefix>, RecordsError> {
+fn skip_nullable<const PREFIXES: bool>(source: &mut impl Source) -> Result<Option<Packed>, RecordsError> {
     let Ok(mut left) = usize::try_from(source.varint()?) else { return Ok(None) };
-    let mut prefix: Prefix = [0xff; 5];
-    if PREFIXES && left >= prefix.len() {
-        left -= prefix.len();
-        for byte in &mut prefix {
-            *byte = source.byte()?;
+    let mut prefix = u64::MAX;
+    if PREFIXES && left >= size_of::<Prefix>() {
+        left -= size_of::<Prefix>();
+        for _ in 0..size_of::<Prefix>() {
+            prefix = prefix << 8 | u64::from(source.byte()?);
         }
     }
     if left > 0 {
         source.skip(left)?;
     }
-    Ok(Some(prefix))
+    Ok(Packed::new(prefix))
 }
 
 fn skip_headers(source: &mut impl Source, count: i32) -> Result<u64, RecordsError> {
