@@ -14,7 +14,7 @@ use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::replica::{RemoteReader, Replica};
 use milena_server_common::settings::Settings;
 use milena_store::{LimitedStore, Pace};
-use milena_tier::{Answer, Content, FetchLimits, Part, Parts, RemoteBatches, TierError};
+use milena_tier::{Answer, Content, FetchLimits, Part, Parts, RemoteBatches, Sizes, TierError};
 use milena_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -62,7 +62,7 @@ impl Downloads {
             settings,
             is_verified: AtomicBool::new(false),
             observed: Mutex::default(),
-            cache: Mutex::new(Cache::new(eighth * 2, eighth)),
+            cache: Mutex::new(Cache::new((eighth * 3 / 2).max(2 * Sizes::default().chunk_bytes), eighth)),
             on_disk: DiskCache::new(dir.root().into(), on_disk as u64),
             disk: dir.health(),
             writes: (Semaphore::new(DISK_WRITES), Mutex::default()),
@@ -72,9 +72,9 @@ impl Downloads {
         }
     }
 
-    /// The part of `milena.tier.memory.bytes` for uploads. The rest is for the cache and for connections.
+    /// The part of `milena.tier.memory.bytes` for uploads. The rest is for the cache, connections and the allocator.
     pub(crate) fn upload_bytes(&self) -> usize {
-        self.settings.broker().tier_memory_bytes() as usize / 5
+        self.settings.broker().tier_memory_bytes() as usize * 3 / 20
     }
 
     pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {
