@@ -79,10 +79,13 @@ impl World {
         match self.random.below(1_000) {
             0..8 => self.heal(),
             _ if !self.raft.runs(node) => {}
-            8..11 => self.raft.stop(node, self.random.per_mille(500)),
+            8..11 => {
+                let power_lost = self.random.per_mille(500);
+                self.stop(node, power_lost);
+            }
             11 => Vec::from_iter((0..NODES).filter(|it| self.raft.runs(*it)))
                 .into_iter()
-                .for_each(|it| self.raft.stop(it, true)),
+                .for_each(|it| self.stop(it, true)),
             12..14 => self.raft.pause(node, 60 * STEP_US),
             14..18 => (0..NODES)
                 .flat_map(|it| [(node, it), (it, node)])
@@ -94,11 +97,15 @@ impl World {
         self.take_news()
     }
 
+    fn stop(&mut self, node: usize, power_lost: bool) {
+        self.raft.stop(node, power_lost);
+        self.states[node] = Default::default();
+    }
+
     fn heal(&mut self) {
         for node in 0..NODES {
             (0..NODES).for_each(|other| self.raft.connect(node, other, true));
             if !self.raft.runs(node) {
-                self.states[node] = Default::default();
                 self.raft.start(node);
             }
         }
