@@ -2,7 +2,7 @@
 
 use milena_bugs::{Bug, is_on};
 use milena_partition::{EpochCache, EpochEntry};
-use milena_records::LeaderEpoch;
+use milena_records::{BatchHeader, LeaderEpoch, Offset};
 
 use crate::checkpoint::{decode_lines, encode_lines, parse_offset};
 use crate::error::Error;
@@ -44,6 +44,18 @@ impl Log {
     }
 }
 
+/// Adds the epoch of a batch that may be newer than the file; returns whether anything changed. The batch before it ends at
+/// `begins`.
+pub(crate) fn recover(cache: &mut EpochCache, header: &BatchHeader, begins: Offset) -> bool {
+    let epoch = header.partition_leader_epoch;
+    if epoch > cache.latest() {
+        return cache.assign(epoch, begins);
+    }
+    // The file may end with an epoch in which this broker led and wrote nothing, before it copied older batches.
+    let starts_here = |last: &EpochEntry| (begins..=header.base_offset).contains(&last.start_offset);
+    cache.entries().last().is_some_and(starts_here) && cache.appended(epoch, begins)
+}
+
 /// Kafka's text.
 pub(crate) fn encode(cache: &EpochCache) -> String {
     encode_lines(cache.entries(), |text, entry| {
@@ -63,8 +75,6 @@ pub(crate) fn decode(text: &str) -> Result<EpochCache, String> {
 
 #[cfg(test)]
 mod tests {
-    use milena_records::Offset;
-
     use super::*;
 
     #[test]

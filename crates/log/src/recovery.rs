@@ -9,6 +9,7 @@ use crate::aborted;
 use crate::checkpoint::Durability;
 use crate::cut::Cut;
 use crate::entries::Entries;
+use crate::epochs;
 use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
@@ -214,11 +215,8 @@ impl Recovery<'_> {
                             segment.write_entries(place)?;
                         }
                     }
-                    if header.partition_leader_epoch > self.log.epochs.latest() {
-                        let begins = previous_end.unwrap_or(header.base_offset);
-                        self.log.epochs_changed |=
-                            self.log.epochs.assign(header.partition_leader_epoch, begins);
-                    }
+                    let begins = previous_end.unwrap_or(header.base_offset);
+                    self.log.epochs_changed |= epochs::recover(&mut self.log.epochs, &header, begins);
                     previous_end = Some(header.next_offset());
                     if header.base_offset >= transactions_from {
                         let control = aborted::read_control(&*file, &header, position)

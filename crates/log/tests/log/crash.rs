@@ -432,6 +432,23 @@ fn epochs_that_the_power_took_are_those_of_which_no_batch_is_left() {
     }
 }
 
+#[test]
+fn saved_epoch_without_records_gives_way_to_the_batches_that_were_copied_there() {
+    for (copied, want) in [(4, &[(3, 0), (4, 1), (7, 2)][..]), (3, &[(3, 0), (7, 2)])] {
+        let rig = Rig::new(small());
+        let mut log = rig.create().unwrap();
+        log.append(&[batch_in(3, 0)], 0).unwrap();
+        log.assign_epoch(LeaderEpoch(5));
+        log.flush().unwrap();
+        log.append(&[batch_in(copied, 1), batch_in(7, 2)], 0).unwrap();
+        drop(log);
+        let (log, _) = rig.open(&options(LastShutdown::ProcessCrash, 1)).unwrap();
+        let epochs: Vec<_> =
+            log.epochs().entries().iter().map(|it| (it.epoch.0, it.start_offset.0)).collect();
+        assert_eq!(epochs, want, "epoch {copied} was copied");
+    }
+}
+
 /// The epoch file is written with the index entries. Recovery finds newer epochs in the batches that it scans.
 #[test]
 fn epochs_are_known_after_the_process_died_whenever_that_was() {
