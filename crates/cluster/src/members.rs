@@ -293,6 +293,7 @@ impl Members {
         let mut last = "no leader is known".to_owned();
         while Instant::now() < deadline {
             // Without a known leader, the nodes are asked in turn; each returns the leader that it follows.
+            let is_guess = leader.is_none();
             let asked = leader.take().or_else(|| candidates.next());
             let outcome = match asked {
                 Some(node) if node == group.node_id() => {
@@ -307,6 +308,10 @@ impl Members {
                 },
                 None => led_by(None),
             };
+            // Many nodes that join at once would otherwise stay connected to each other.
+            if let (true, Some(node), Some(peers)) = (is_guess, asked, &self.peers) {
+                peers.close_control(node);
+            }
             match outcome {
                 Outcome::Changed(_) => return Ok(()),
                 Outcome::Refused(reason) => return Err(MembersError::Refused(reason)),

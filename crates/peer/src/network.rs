@@ -96,6 +96,11 @@ impl Peers {
         self.shared.lines.lock().unwrap().retain(|(id, _), _| *id != node);
     }
 
+    /// Closes the control connection to a node after the calls that use it.
+    pub fn close_control(&self, node: NodeId) {
+        self.call(node, Purpose::Control).line.renew();
+    }
+
     /// How connections are protected.
     pub fn security(&self) -> &PeerSecurity {
         self.shared.identity.security()
