@@ -111,6 +111,8 @@ class Apache(Broker):
             role = {"broker.id": "1", "zookeeper.connect": f"127.0.0.1:{self.zookeeper_port}", "listeners": clients}
             # A broker that was killed can register again only when its session has expired.
             role["zookeeper.session.timeout.ms"] = "6000"
+            # This follows the session by default, and limits steps of the start.
+            role["zookeeper.connection.timeout.ms"] = "60000"
         else:
             role = {
                 "node.id": "1",
