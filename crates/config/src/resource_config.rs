@@ -71,6 +71,7 @@ impl GroupConfig {
                     | "rack.aware.assignment.tags"
                     | "task.offset.interval.ms"
                     | "acceptable.recovery.lag"
+                    | "num.warmup.replicas"
             )
         )
     }
@@ -136,7 +137,7 @@ impl GroupConfig {
 }
 
 /// The group settings that the broker limits, each with its lowest and highest value.
-fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 14] {
+fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 15] {
     [
         (
             "consumer.heartbeat.interval.ms",
@@ -199,6 +200,7 @@ fn bounds(broker: &BrokerConfig) -> [(&'static str, i32, i32); 14] {
             broker.group_streams_max_assignment_interval_ms(),
         ),
         ("streams.num.standby.replicas", 0, broker.group_streams_max_standby_replicas()),
+        ("streams.num.warmup.replicas", 0, broker.group_streams_max_warmup_replicas()),
         ("streams.task.offset.interval.ms", broker.group_streams_min_task_offset_interval_ms(), i32::MAX),
     ]
 }
@@ -255,6 +257,9 @@ mod tests {
             (AUTO_OFFSET_RESET, "by_duration:P1M", Some("ISO 8601")),
             (AUTO_OFFSET_RESET, "none", Some("expected earliest, latest")),
             ("streams.num.standby.replicas", "3", Some("range 0 to 2 ")),
+            ("streams.num.warmup.replicas", "20", None),
+            ("streams.num.warmup.replicas", "21", Some("range 0 to 20 ")),
+            ("streams.assignor.offload.enable", "false", None),
             ("share.delivery.count.limit", "10", None),
             ("share.delivery.count.limit", "11", Some("range 2 to 10 ")),
             ("share.record.lock.duration.ms", "1000", Some("range 15000 to 60000 ")),

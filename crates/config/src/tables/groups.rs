@@ -170,6 +170,12 @@ settings! { BrokerConfig part 4 GROUPS:
     group_streams_min_task_offset_interval_ms: "group.streams.min.task.offset.interval.ms", Int = 15_000, AtLeast(1), ReadOnly, Now;
     /// Lag in records up to which a member of a streams group counts a state store as caught up.
     group_streams_acceptable_recovery_lag: "group.streams.acceptable.recovery.lag", Long = 10_000, AtLeast(0), ReadOnly, Now;
+    /// Warm-up tasks that a streams group may have at a time.
+    group_streams_num_warmup_replicas: "group.streams.num.warmup.replicas", Int = 2, AtLeast(0), ReadOnly, Accepted("the assignor gives no warm-up tasks");
+    /// Largest number of warm-up tasks that a streams group may be given.
+    group_streams_max_warmup_replicas: "group.streams.max.warmup.replicas", Int = 20, AtLeast(0), ReadOnly, Accepted("the assignor gives no warm-up tasks");
+    /// Whether the assignments of a streams group are computed on another thread.
+    group_streams_assignor_offload_enable: "group.streams.assignor.offload.enable", Boolean = true, Any, ClusterWide, Accepted("the coordinator computes them");
     /// The Java class that stores descriptions of topologies.
     group_streams_topology_description_plugin_class: "group.streams.topology.description.plugin.class", Class = null, Any, ReadOnly,
         Accepted("the coordinator stores the descriptions itself");

@@ -56,6 +56,7 @@ pub fn is_always_shown(name: &str) -> bool {
     let of_tiers = ["milena.tier.backup", "milena.tier.max.", crate::tier::PLUG_IN];
     !SHOWN_WHEN_SET.contains(&name)
         && !name.ends_with(".assignor.offload.enable")
+        && !name.ends_with(".warmup.replicas")
         && !crate::SchemaRules::has_setting(name)
         && !name.starts_with("milena.share.")
         && !of_tiers.iter().any(|it| name.starts_with(it))

@@ -89,6 +89,12 @@ pub mod group {
         /// Lag in records up to which a member of a streams group counts a state store as caught up.
         streams_acceptable_recovery_lag: "streams.acceptable.recovery.lag", Long = 10_000, AtLeast(0),
             Resource(&[same("group.streams.acceptable.recovery.lag")]), Now;
+        /// Warm-up tasks that a streams group may have at a time.
+        streams_num_warmup_replicas: "streams.num.warmup.replicas", Int = 2, AtLeast(0),
+            Resource(&[same("group.streams.num.warmup.replicas")]), Accepted("the assignor gives no warm-up tasks");
+        /// Whether the assignments of a streams group are computed on another thread.
+        streams_assignor_offload_enable: "streams.assignor.offload.enable", Boolean = true, Any,
+            Resource(&[same("group.streams.assignor.offload.enable")]), Accepted("the coordinator computes them");
     }
 }
 
