@@ -42,6 +42,10 @@ impl Window {
             let offsets = record.offset..record.offset + 1;
             self.version += 1;
             queue.schedule.remove(offsets.clone(), self.version);
+            // The records of a key leave one by one, or they would take the room of other keys.
+            if let Some(key) = record.key {
+                queue.schedule.set_first_behind(key, true);
+            }
             if record.offset < self.start {
                 self.runs.insert(record.offset, Run { end: self.start, state: State::Finished });
                 self.finished += self.start - record.offset;

@@ -47,8 +47,8 @@ impl Keys {
         }
     }
 
-    /// Returns the offsets that have become the first of their keys.
-    pub fn stored(&mut self, version: u64) -> Vec<i64> {
+    /// Returns the keys that have become free, each with the offset of its next record in the window.
+    pub fn stored(&mut self, version: u64) -> Vec<(KeyHash, Option<i64>)> {
         let mut next = Vec::new();
         while let Some(&(_, key, offset)) = self.unstored.front().filter(|it| it.0 <= version) {
             self.unstored.pop_front();
@@ -56,7 +56,7 @@ impl Keys {
             if !self.by_offset.contains_key(&offset) {
                 self.by_key.remove(&(key, offset));
             }
-            next.extend(self.first(key));
+            next.push((key, self.first(key)));
         }
         next
     }

@@ -284,7 +284,12 @@ impl Window {
     }
 
     fn free_keys(&mut self, version: u64) {
-        self.queue_mut().keys.stored(version).into_iter().for_each(|it| self.unblock(it..it + 1));
+        for (key, next) in self.queue_mut().keys.stored(version) {
+            self.queue_mut().schedule.set_first_behind(key, false);
+            if let Some(offset) = next {
+                self.unblock(offset..offset + 1);
+            }
+        }
     }
 
     /// Blocks the available records among these offsets that are not the first of their keys.

@@ -19,7 +19,8 @@ pub(super) struct Delayed {
     pub offset: i64,
     pub due_ms: i64,
     pub key: Option<KeyHash>,
-    /// An earlier record of its key is delayed too, so it is not due whatever its time. It is not stored.
+    /// An earlier record of its key is delayed too, or was and is still unfinished, so it is not due whatever its time.
+    /// It is not stored.
     pub is_behind: bool,
 }
 
@@ -117,13 +118,13 @@ impl Schedule {
         let (before, is_removed) = (self.len, |it: &Delayed| offsets.contains(&it.offset));
         let from = self.base_for(offsets.start);
         let touched = self.pages.range(from..offsets.end).filter(|it| it.1.iter().any(is_removed));
-        let mut freed = Vec::new();
+        let mut freed = BTreeSet::new();
         for base in touched.map(|it| *it.0).collect::<Vec<_>>() {
             let mut page = self.take(base, version);
             for record in page.extract_if(.., |it| is_removed(it)) {
                 if let (Some(keys), Some(key)) = (&mut self.by_key, record.key) {
                     keys.remove(&(key, record.offset));
-                    freed.extend((!record.is_behind).then_some(key));
+                    freed.insert(key);
                 }
             }
             self.put_shrunk(base, page, version);
@@ -145,7 +146,8 @@ impl Schedule {
         self.by_key.as_ref()?.range((key, i64::MIN)..=(key, i64::MAX)).next().map(|it| it.1)
     }
 
-    fn set_first_behind(&mut self, key: KeyHash, is_behind: bool) {
+    /// Says whether the first delayed record of the key waits for another record.
+    pub fn set_first_behind(&mut self, key: KeyHash, is_behind: bool) {
         let Some(offset) = self.first_of(key) else { return };
         let base = self.base_for(offset);
         let mut page = self.remove_page(base);

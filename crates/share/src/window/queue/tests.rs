@@ -156,6 +156,24 @@ fn delayed_records_and_those_of_their_keys_take_no_room() {
 }
 
 #[test]
+fn records_behind_a_due_one_leave_room_for_other_keys() {
+    let mut lab = Lab::new(ORDERED, &[vec![("a", 50)], vec![("a", 0); 99], vec![("b", 60)]].concat());
+    assert_eq!(lab.fetch(), NONE);
+    assert_eq!([50, 60].map(|it| lab.fetch_at(it)), [[0], [100]]);
+    lab.acknowledge(0..1, Accept);
+    assert_eq!(lab.fetch(), [1]);
+    lab.acknowledge(1..2, Release);
+    lab.leader.window.discard_below(7);
+    assert_eq!(lab.fetch(), [7]);
+    lab.fail_over();
+    assert_eq!(lab.fetch(), [7, 100]);
+    for offset in 7..99 {
+        lab.acknowledge(offset..offset + 1, Accept);
+        assert_eq!(lab.fetch(), [offset + 1]);
+    }
+}
+
+#[test]
 fn full_schedule_waits_and_deleted_records_are_counted() {
     let mut lab =
         Lab::new(QueueRules { max_delayed: 2, ..DELAYED }, &[("", 90), ("", 80), ("", 70), ("", 0)]);
