@@ -37,5 +37,5 @@ pub use ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 pub use invalid::{BatchFault, Corruption, Invalid, RecordError, Rejection};
 pub use prefixes::{Prefix, Prefixes};
 pub use recompress::recompress;
-pub use records::{BatchRecords, Headers, OpenError, Record, RecordHeader, RecordIter};
+pub use records::{BatchRecords, Headers, OpenError, Record, RecordHeader, RecordIter, visit_records};
 pub use validate::{MAX_RECORD_ERRORS, Rules, Validated, validate, validate_noting, validate_within};

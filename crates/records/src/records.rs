@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
+use crate::compression::Inflater;
 use crate::source::{SliceSource, Source};
+use crate::walk::StreamSource;
 use crate::{BatchHeader, Compression, HeaderError, Offset, RecordsError, TimestampType, decompress};
 
 /// A batch whose records can be read: inflated once, then borrowed from.
@@ -130,9 +132,15 @@ pub struct RecordIter<'a> {
 
 impl<'a> RecordIter<'a> {
     fn read(&mut self) -> Result<Record<'a>, RecordsError> {
-        let declared = self.source.varint()?;
-        let length = usize::try_from(declared).map_err(|_| RecordsError::Length { declared, found: 0 })?;
-        let mut fields = SliceSource::new(self.source.take(length)?);
+        let length = read_length(&mut self.source)?;
+        Record::parse(self.header, self.source.take(length)?)
+    }
+}
+
+impl<'a> Record<'a> {
+    /// `bytes` are those after the length prefix.
+    fn parse(header: &BatchHeader, bytes: &'a [u8]) -> Result<Self, RecordsError> {
+        let mut fields = SliceSource::new(bytes);
         fields.byte()?;
         let timestamp_delta = fields.varlong()?;
         let offset_delta = fields.varint()?;
@@ -146,22 +154,18 @@ impl<'a> RecordIter<'a> {
             read_header(&mut fields)?;
         }
         if fields.remaining() > 0 {
-            return Err(RecordsError::Length { declared, found: fields.position() });
+            return Err(RecordsError::Length { declared: bytes.len() as i32, found: fields.position() });
         }
         Ok(Record {
-            offset: Offset(self.header.base_offset.0.wrapping_add(i64::from(offset_delta))),
-            timestamp: self.timestamp(timestamp_delta),
+            offset: Offset(header.base_offset.0.wrapping_add(i64::from(offset_delta))),
+            timestamp: match header.timestamp_type() {
+                TimestampType::CreateTime => header.base_timestamp.wrapping_add(timestamp_delta),
+                TimestampType::LogAppendTime => header.max_timestamp,
+            },
             key,
             value,
             headers,
         })
-    }
-
-    fn timestamp(&self, delta: i64) -> i64 {
-        match self.header.timestamp_type() {
-            TimestampType::CreateTime => self.header.base_timestamp.wrapping_add(delta),
-            TimestampType::LogAppendTime => self.header.max_timestamp,
-        }
     }
 }
 
@@ -176,6 +180,38 @@ impl<'a> Iterator for RecordIter<'a> {
         self.left = if record.is_ok() { self.left - 1 } else { 0 };
         Some(record)
     }
+}
+
+/// Visits the records of a batch while `visit` returns true. Only one record at a time is in memory, inflated.
+///
+/// # Errors
+/// Those of [`BatchRecords::open`], and a record that cannot be read.
+pub fn visit_records(
+    batch: &[u8],
+    limit: usize,
+    mut visit: impl FnMut(Record<'_>) -> bool,
+) -> Result<(), OpenError> {
+    let header = BatchHeader::parse(batch)?;
+    let body = batch.get(BatchHeader::SIZE..header.total_size()).ok_or(RecordsError::Truncated)?;
+    if header.record_count == 0 {
+        return Ok(());
+    }
+    let mut source = StreamSource::new(Inflater::new(header.compression(), body, limit)?);
+    let mut bytes = Vec::new();
+    for _ in 0..header.record_count {
+        let length = read_length(&mut source)?;
+        bytes.clear();
+        source.read(length, |piece| bytes.extend_from_slice(piece))?;
+        if !visit(Record::parse(&header, &bytes)?) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn read_length(source: &mut impl Source) -> Result<usize, RecordsError> {
+    let declared = source.varint()?;
+    usize::try_from(declared).map_err(|_| RecordsError::Length { declared, found: 0 })
 }
 
 fn read_header<'a>(fields: &mut SliceSource<'a>) -> Result<RecordHeader<'a>, RecordsError> {

@@ -100,7 +100,7 @@ pub(crate) fn walk_stream<const PREFIXES: bool>(
     count: i32,
     mut visit: impl FnMut(i32, Shape),
 ) -> Result<u64, Stop> {
-    let mut source = StreamSource { inflater, position: 0 };
+    let mut source = StreamSource::new(inflater);
     let mut index = 0;
     while index < count {
         let used = source.whole_records::<PREFIXES>(&mut index, count, &mut visit)?;
@@ -117,12 +117,33 @@ pub(crate) fn walk_stream<const PREFIXES: bool>(
     }
 }
 
-struct StreamSource<'a> {
+pub(crate) struct StreamSource<'a> {
     inflater: Inflater<'a>,
     position: u64,
 }
 
-impl StreamSource<'_> {
+impl<'a> StreamSource<'a> {
+    pub(crate) fn new(inflater: Inflater<'a>) -> Self {
+        Self { inflater, position: 0 }
+    }
+
+    /// Hands the next `count` bytes to `take`, piece by piece.
+    #[inline]
+    pub(crate) fn read(&mut self, count: usize, mut take: impl FnMut(&[u8])) -> Result<(), RecordsError> {
+        let mut left = count;
+        while left > 0 {
+            let piece = self.inflater.piece()?;
+            let length = piece.len().min(left);
+            if length == 0 {
+                return Err(RecordsError::Truncated);
+            }
+            take(&piece[..length]);
+            self.advance(length);
+            left -= length;
+        }
+        Ok(())
+    }
+
     /// Visits the records that lie within the current piece, up to `count` in all; returns the bytes they take.
     fn whole_records<const PREFIXES: bool>(
         &mut self,
@@ -159,16 +180,7 @@ impl Source for StreamSource<'_> {
     }
 
     fn skip(&mut self, count: usize) -> Result<(), RecordsError> {
-        let mut left = count;
-        while left > 0 {
-            let piece = self.inflater.piece()?.len().min(left);
-            if piece == 0 {
-                return Err(RecordsError::Truncated);
-            }
-            self.advance(piece);
-            left -= piece;
-        }
-        Ok(())
+        self.read(count, |_| {})
     }
 
     fn position(&self) -> u64 {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use milena_records::{
     BatchBuilder, BatchHeader, BatchRecords, Compression, RecordHeader, Rules, TimestampType, batches,
-    decompress, validate,
+    decompress, validate, visit_records,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -39,6 +39,14 @@ fn exercise(bytes: &Bytes) {
     for (_, batch) in batches(bytes).flatten() {
         if let Ok(records) = BatchRecords::open(&batch, LIMIT) {
             let _ = records.iter().flatten().map(|record| record.headers.count()).sum::<usize>();
+            let mut whole = records.iter();
+            let visited = visit_records(&batch, LIMIT, |record| {
+                assert_eq!(whole.next(), Some(Ok(record)));
+                true
+            });
+            assert_eq!(visited.is_ok(), whole.next().is_none());
+        } else {
+            let _ = visit_records(&batch, LIMIT, |_| true);
         }
     }
     if let Ok(validated) = validate(bytes, &rules()) {
