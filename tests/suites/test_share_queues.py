@@ -11,12 +11,14 @@ import subprocess
 import time
 
 import pytest
+import zstandard
 from confluent_kafka import Producer
-from harness import wire
+from harness import tiers, wire
 from harness.broker import KIND, MILENA, REPO, SHORT
 from harness.cluster import Cluster
 from harness.drivers import until
 from harness.monitoring import PATIENT, milena, milena_json, scrape, values, with_http
+from harness.object_stores import FaultyS3
 from harness.share_groups import ShareGroup
 from harness.share_sessions import ACCEPT, acquired, partitions_of
 from harness.subscribers import PATIENCE
@@ -77,6 +79,10 @@ def random_jobs(count):
 
 def leader(group):
     return group.cluster.brokers[group.cluster.leader(group.topic)]
+
+
+def offsets_in(ranges):
+    return [it for first, last, _ in ranges for it in range(first, last + 1)]
 
 
 def faults(jobs, deliveries, outages=()):
@@ -199,6 +205,49 @@ def test_delayed_records_outlast_restarts_and_their_deletion_is_an_event(cluster
     (partition,) = partitions_of(session.ask("ShareFetch", max_wait_ms=20_000))
     assert acquired(partition) == [(count - 3, count - 1, 1)]
     session.disconnect()
+
+
+def test_batch_that_inflates_to_300_mib_does_not_stop_the_group(cluster, group):
+    group.configure(ORDERED)
+    packer = zstandard.ZstdCompressor(1).compressobj()
+    packed = b"".join(packer.compress(wire.record(it, b"%d" % (it % 299), bytes(1 << 20))) for it in range(300))
+    cluster.produce(group.topic, wire.batch(codec="zstd", payload=packed + packer.flush(), count=300))
+    session, ranges = group.acquire()
+    assert offsets_in(ranges) == list(range(299))
+    session.disconnect()
+
+
+def test_due_records_in_a_store_that_is_away_hold_up_only_their_keys(tmp_path):
+    with FaultyS3() as store, Cluster(tmp_path, tiers.EAGER | store.settings, count=1) as single:
+        node, group = single.brokers[1], ShareGroup(single, "tiered", "tiered")
+        single.create(group.topic, 1, 1, **tiers.TIERED | {"local.retention.ms": str(DAY_MS)})
+        group.start_at(0)
+        group.configure(ORDERED | DELAYED)
+        due_ms = now_us() // 1000 + 10_000
+        write(group, [*(Job(str(it), at_ms=due_ms) for it in range(20)), Job("now")])
+        session, ranges = group.acquire()
+        assert ranges == [(20, 20, 1)]
+        session.ask("ShareAcknowledge", (20, 20, ACCEPT))
+        milena(node, "topic", "alter", group.topic, "--set", "local.retention.ms=0")
+        tiers.wait_remote(node, group.topic)
+        store.go_away()
+
+        def fetch(count):
+            offsets = []
+            while len(offsets) < count:
+                (partition,) = partitions_of(session.ask("ShareFetch", max_wait_ms=20_000))
+                assert partition["error_code"] == 0
+                offsets += offsets_in(acquired(partition))
+            return offsets
+
+        time.sleep(max(due_ms / 1000 - time.time(), 0))
+        write(group, [Job("0"), Job("other")])
+        assert fetch(1) == [22]
+        store.refusals = {}
+        assert fetch(20) == list(range(20))
+        session.ask("ShareAcknowledge", (0, 19, ACCEPT))
+        assert fetch(1) == [21]
+        session.disconnect()
 
 
 @pytest.mark.parametrize(

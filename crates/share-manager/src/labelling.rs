@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_records::{BatchRecords, OpenError, batches};
+use milena_records::{BatchRecords, Compression, OpenError, Rules, batches, visit_records};
 use milena_replica::Fetched;
+use milena_replica_manager::replica::ReadPattern;
 use milena_share::{Acquired, Label, MAX_DECOMPRESSED};
 use milena_wire::ErrorCode;
 
@@ -28,13 +29,18 @@ impl SharePartition {
             window.next_unlabelled()
         });
         let Some(from) = next.flatten() else { return Ok(()) };
-        let fetched = match self.read(from, READ_BYTES, settings.read_committed).await {
+        let pattern = self.passed_remote_end().map_or(ReadPattern::Sequential, |_| ReadPattern::Scattered);
+        let fetched = match self.read_as(pattern, from, READ_BYTES, settings.read_committed).await {
             Ok(fetched) if fetched.records.is_empty() => return Ok(()),
             Ok(fetched) => fetched,
             Err(refusal) => return self.handle_refused_read(&refusal),
         };
+        let is_small = fetched.records.len() <= SMALL_BYTES
+            && batches(&fetched.records)
+                .map_while(Result::ok)
+                .all(|it| it.0.compression() == Compression::None);
         let (offsets, labels) =
-            compute(fetched.records.len(), move || labels(from, &fetched)).await?.map_err(|error| {
+            compute(is_small, move || labels(from, &fetched)).await?.map_err(|error| {
                 self.warn_of_unreadable_batch(from, &error);
                 ErrorCode::CorruptMessage
             })?;
@@ -67,14 +73,14 @@ pub(crate) async fn cut(batch: Bytes, acquired: &[Acquired]) -> Bytes {
         let selection = selection.ok().filter(|it| (1..=half).contains(&it.kept()))?;
         Some(records.rewrite(&selection, None).to_bytes())
     };
-    compute(whole.len(), cutting).await.ok().flatten().unwrap_or(whole)
+    tokio::task::spawn_blocking(cutting).await.ok().flatten().unwrap_or(whole)
 }
 
 async fn compute<T: Send + 'static>(
-    bytes: usize,
+    is_small: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
-    match bytes <= SMALL_BYTES {
+    match is_small {
         true => Ok(work()),
         false => tokio::task::spawn_blocking(work).await.map_err(|_| ErrorCode::UnknownServerError),
     }
@@ -101,7 +107,11 @@ fn labels(from: i64, fetched: &Fetched) -> Result<(Range<i64>, Vec<Label>), Open
 }
 
 fn labels_of_batch(from: i64, batch: &Bytes) -> Result<Vec<Label>, OpenError> {
-    let records = BatchRecords::open(batch, MAX_DECOMPRESSED)?;
-    let wanted = records.iter().skip_while(|it| it.as_ref().is_ok_and(|it| it.offset.0 < from));
-    wanted.take(MAX_LABELS + 1).map(|record| Ok(Label::of(&record?))).collect()
+    let mut labels = Vec::new();
+    // With a limit below that of Produce, an accepted batch could stop the group.
+    visit_records(batch, Rules::default().inflated_limit, |record| {
+        labels.extend((record.offset.0 >= from).then(|| Label::of(&record)));
+        labels.len() <= MAX_LABELS
+    })?;
+    Ok(labels)
 }

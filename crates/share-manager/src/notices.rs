@@ -96,7 +96,8 @@ impl SharePartition {
             let (group, topic, partition) = names(self);
             error!(
                 event = "group", group, topic, partition, offset, %error,
-                "the share group stops at a batch whose keys and times cannot be read; move its offset past the batch"
+                "the share group stops at a batch whose keys and times cannot be read; move its offset past the batch, \
+                 which also drops the unfinished and delayed records before it"
             );
         }
     }

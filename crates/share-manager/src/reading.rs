@@ -7,6 +7,7 @@ use bytes::Bytes;
 use milena_log::AbortedTransaction;
 use milena_records::{BatchHeader, batches};
 use milena_replica::{FetchFrom, FetchRefusal, Fetched};
+use milena_replica_manager::replica::ReadPattern;
 use milena_share::{Acquisition, Batch, Limits, Window};
 use milena_wire::ErrorCode;
 
@@ -22,6 +23,8 @@ const MAX_READS: u32 = 10;
 const MAX_SCATTERED_READS: u32 = 500;
 /// Most bytes of such a read, unless its first batch has more.
 const MAX_SCATTERED_BYTES: usize = 64 << 10;
+/// Most such reads that start a download, before the fetch turns to the records on the local disk.
+const MAX_DOWNLOADS: u32 = 8;
 /// Most bytes of a read that only measures.
 const MAX_MEASURED_BYTES: usize = 1 << 20;
 
@@ -76,11 +79,15 @@ impl SharePartition {
         self.note_fetch(&taken.acquisition, settings);
         let mut record_bytes = self.reading.lock().await;
         let is_labelled = settings.rules.needs_labels();
-        let admitted = if is_labelled { self.admit(settings).await } else { Ok(()) };
-        let mut before = None;
+        let mut result = if is_labelled { self.admit(settings).await } else { Ok(()) };
+        let remote_end = is_labelled.then(|| self.passed_remote_end()).flatten();
+        let pattern = remote_end.map_or(ReadPattern::Sequential, |_| ReadPattern::Scattered);
+        let (mut before, mut from, mut downloads) = (None, i64::MIN, 0);
         for round in 0..if is_labelled { MAX_SCATTERED_READS } else { MAX_READS } {
-            let next = self.look(|window| window.next_offset(&taken.acquisition, &settings.limits)).flatten();
-            let Some(offset) = next.filter(|_| !budget.is_spent() && next != before) else { return admitted };
+            let next = self
+                .look(|window| window.next_offset_from(from, &taken.acquisition, &settings.limits))
+                .flatten();
+            let Some(offset) = next.filter(|_| !budget.is_spent() && next != before) else { return result };
             before = next;
             let expected = record_bytes.saturating_mul(budget.records.min(settings.limits.window) as usize);
             let max_bytes = match is_labelled {
@@ -88,9 +95,20 @@ impl SharePartition {
                 false => expected.max(MIN_READ_BYTES << round),
             };
             let (max_bytes, earlier) = (max_bytes.min(budget.max_bytes), taken.batches.len());
-            let fetched = match self.read(offset, max_bytes, settings.read_committed).await {
-                Ok(fetched) => fetched,
-                Err(refusal) => {
+            let read = self.read_as(pattern, offset, max_bytes, settings.read_committed).await;
+            // Records that the store has not served yet do not hold up the others.
+            let fetched = match (read, remote_end.filter(|end| offset < *end)) {
+                (Ok(fetched), Some(end)) if fetched.remote.is_some() => {
+                    downloads += 1;
+                    from = if downloads < MAX_DOWNLOADS { offset + 1 } else { end };
+                    continue;
+                }
+                (Err(refusal @ FetchRefusal::Storage), Some(end)) => {
+                    (from, result) = (end, Err(refusal.code()));
+                    continue;
+                }
+                (Ok(fetched), _) => fetched,
+                (Err(refusal), _) => {
                     self.handle_refused_read(&refusal)?;
                     continue;
                 }
@@ -107,6 +125,13 @@ impl SharePartition {
         self.waiters.wake();
         tokio::task::yield_now().await;
         Ok(())
+    }
+
+    /// The end of the offsets that are only in tiered storage, if the group has read that far and only returns for
+    /// records that have waited.
+    pub(crate) fn passed_remote_end(&self) -> Option<i64> {
+        let end = self.replica().remote_end()?.0;
+        (self.look(Window::end)? >= end).then_some(end)
     }
 
     /// Brings `supply` up to date without acquiring anything. Reads only what is new, and stops at so many bytes or
@@ -172,6 +197,16 @@ impl SharePartition {
         max_bytes: usize,
         read_committed: bool,
     ) -> Result<Fetched, FetchRefusal> {
+        self.read_as(ReadPattern::Sequential, offset, max_bytes, read_committed).await
+    }
+
+    pub(crate) async fn read_as(
+        &self,
+        pattern: ReadPattern,
+        offset: i64,
+        max_bytes: usize,
+        read_committed: bool,
+    ) -> Result<Fetched, FetchRefusal> {
         let current_leader_epoch = self.tenure.leader_epoch;
         let from = FetchFrom {
             offset,
@@ -180,7 +215,7 @@ impl SharePartition {
             last_fetched_epoch: -1,
             from_follower: false,
         };
-        self.replica().fetch(from, read_committed, true).await
+        self.replica().fetch_as(pattern, from, read_committed, true).await
     }
 }
 

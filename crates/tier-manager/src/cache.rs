@@ -114,7 +114,7 @@ impl<W> Cache<W> {
         }
     }
 
-    /// Notes that a consumer has got the end of a chunk.
+    /// Notes that a consumer has got the end of a chunk, or all that it needs of it.
     pub fn mark_read(&mut self, part: &Part) {
         if let Some(Slot { state: State::Ready { is_read, .. }, .. }) = self.slots.get_mut(part) {
             *is_read = true;

@@ -11,7 +11,7 @@ use milena_disk::{Health, SpaceLevel};
 use milena_log::RecordTime;
 use milena_replica::{FetchRefusal, FoundOffset, RemoteRange};
 use milena_replica_manager::data_dir::DataDir;
-use milena_replica_manager::replica::{RemoteReader, Replica};
+use milena_replica_manager::replica::{ReadPattern, RemoteReader, Replica};
 use milena_server_common::settings::Settings;
 use milena_store::{LimitedStore, Pace};
 use milena_tier::{Answer, Content, FetchLimits, Part, Parts, RemoteBatches, Sizes, TierError};
@@ -185,6 +185,7 @@ impl RemoteReader for Downloads {
         replica: &Arc<Replica>,
         range: &RemoteRange,
         limits: FetchLimits,
+        pattern: ReadPattern,
     ) -> Result<Option<RemoteBatches>, FetchRefusal> {
         let parts = AtHand(self, Some(Arc::downgrade(replica)));
         let found = match milena_tier::fetch(&parts, range, limits).now_or_never() {
@@ -195,7 +196,10 @@ impl RemoteReader for Downloads {
                 return Err(FetchRefusal::Storage);
             }
         };
-        if found.ends_chunk {
+        if pattern == ReadPattern::Scattered {
+            self.cache().mark_read(&found.chunk);
+            self.changed.notify_one();
+        } else if found.ends_chunk {
             let following =
                 milena_tier::following(&parts, range, READ_AHEAD, limits.read_committed).now_or_never();
             let mut cache = self.cache();

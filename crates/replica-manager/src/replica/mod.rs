@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 
 pub use copy::LeaderOffsets;
 pub use pending_acks::{PendingAck, wait_for_acks};
-pub use tier::RemoteReader;
+pub use tier::{ReadPattern, RemoteReader};
 
 use moving::Moving;
 

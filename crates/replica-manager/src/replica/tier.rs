@@ -15,6 +15,15 @@ use milena_wire::ErrorCode;
 
 use super::{Replica, State, now};
 
+/// How a reader goes through tiered storage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadPattern {
+    /// It reads on where it has stopped, so its chunk is kept and the following ones are downloaded.
+    Sequential,
+    /// It needs a few records here and there.
+    Scattered,
+}
+
 /// Reads from tiered storage.
 pub trait RemoteReader: Send + Sync {
     /// The first batches of `range`. `None` while they are being downloaded; the replica's waiters are woken then.
@@ -23,6 +32,7 @@ pub trait RemoteReader: Send + Sync {
         replica: &Arc<Replica>,
         range: &RemoteRange,
         limits: FetchLimits,
+        pattern: ReadPattern,
     ) -> Result<Option<RemoteBatches>, FetchRefusal>;
 
     /// Searches `range` for a record.
@@ -47,10 +57,21 @@ impl Replica {
         read_committed: bool,
         at_least_one: bool,
     ) -> Result<Fetched, FetchRefusal> {
+        self.fetch_as(ReadPattern::Sequential, from, read_committed, at_least_one).await
+    }
+
+    /// The same for a reader of either pattern.
+    pub async fn fetch_as(
+        self: &Arc<Self>,
+        pattern: ReadPattern,
+        from: FetchFrom,
+        read_committed: bool,
+        at_least_one: bool,
+    ) -> Result<Fetched, FetchRefusal> {
         let fetched = self.read(FetchRead::new(from, read_committed, at_least_one)).await?;
         let Some(range) = &fetched.remote else { return Ok(fetched) };
         let limits = FetchLimits { max_bytes: from.max_bytes, at_least_one, read_committed };
-        Ok(match self.remote.as_ref().ok_or(FetchRefusal::Storage)?.fetch(self, range, limits)? {
+        Ok(match self.remote.as_ref().ok_or(FetchRefusal::Storage)?.fetch(self, range, limits, pattern)? {
             Some(RemoteBatches { records, aborted, .. }) => {
                 Fetched { records, aborted, remote: None, ..fetched }
             }
@@ -86,6 +107,12 @@ impl Replica {
         let mut range = self.remote_range().filter(|it| offset < it.offsets.end)?;
         range.offsets.start = range.offsets.start.max(offset);
         reader.first_time(&range)
+    }
+
+    /// The end of the offsets that are only in the tier, if there are any.
+    pub fn remote_end(&self) -> Option<Offset> {
+        self.remote.as_ref()?;
+        Some(self.remote_range()?.offsets.end)
     }
 
     /// Looks at the replica under its lock; `None` if it is closed.

@@ -82,12 +82,18 @@ impl Acquisition {
 impl Window {
     /// The offset from which to read the log for this fetch; `None` if the window has nothing for it.
     pub fn next_offset(&self, fetch: &Acquisition, limits: &Limits) -> Option<i64> {
+        self.next_offset_from(i64::MIN, fetch, limits)
+    }
+
+    /// The same for a fetch that passes over the offsets below `from`.
+    pub fn next_offset_from(&self, from: i64, fetch: &Acquisition, limits: &Limits) -> Option<i64> {
         if fetch.is_complete {
             return None;
         }
-        let mut runs = self.within(fetch.sent_until..self.admitted().unwrap_or(self.end()));
+        let from = from.max(fetch.sent_until);
+        let mut runs = self.within(from..self.admitted().unwrap_or(self.end()));
         let available = runs.find(|(_, state)| matches!(state, State::Available(_)));
-        let new = (self.admitted().is_none() && self.capacity(limits) > 0 && fetch.sent_until <= self.end())
+        let new = (self.admitted().is_none() && self.capacity(limits) > 0 && from <= self.end())
             .then(|| self.end());
         available.map(|(offsets, _)| offsets.start).or(new)
     }
