@@ -8,6 +8,7 @@ import pytest
 from harness.broker import KIND
 from harness.golden import consumer_group, enable_authorizer, security, share_group
 from harness.golden_archives import ARCHIVES, access, unpacked
+from harness.golden_queues import check_delayed_records, streams_group
 from harness.inventory import differences, inventory
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the directories are Milena's")
@@ -24,7 +25,12 @@ def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archi
         enable_authorizer(cluster)
     group = expected.pop("consumer_group", None)
     unfinished = expected.pop("share_group", None)
+    streams = expected.pop("streams_group", None)
+    has_delayed_records = expected.pop("delayed_records", False)
     with cluster:
+        # First, as its members leave after their session timeout.
+        if streams:
+            assert streams_group(cluster) == streams
         assert differences(expected, inventory(cluster.bootstrap)) == []
         if users:
             assert security(cluster) == users
@@ -34,3 +40,5 @@ def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archi
             assert consumer_group(cluster) == group
         if unfinished:
             assert share_group(cluster).take_unfinished() == unfinished
+        if has_delayed_records:
+            check_delayed_records(cluster)

@@ -8,8 +8,9 @@ from harness import wire
 from harness.broker import MILENA
 from harness.cluster import Cluster
 from harness.drivers import until
-from harness.golden import Writer, add_consumer_group, share_group, static_consumer
+from harness.golden import Writer, add_consumer_group, enable_authorizer, share_group, static_consumer, tool
 from harness.golden_archives import cluster_archive, unpacked
+from harness.golden_queues import add_delayed_records, add_streams_group, check_delayed_records
 from harness.inventory import differences, inventory
 from harness.releases import FIRST, LAST, released
 
@@ -29,6 +30,17 @@ def test_a_release_takes_its_directory_back(tmp_path, commit):
             broker.binary = release
         cluster.start()
         assert differences(expected, inventory(cluster.bootstrap)) == []
+
+
+def test_share_group_of_level_5_keeps_its_records_when_it_gets_order_and_delays(tmp_path):
+    cluster, expected = unpacked(cluster_archive("48e6955"), tmp_path)
+    enable_authorizer(cluster)
+    with cluster:
+        cluster.wait_all_alive()
+        tool(cluster, "cluster upgrade finalize")
+        group = share_group(cluster)
+        group.configure({"milena.share.order": "key", "milena.share.deliver.at.enable": "true"})
+        assert group.take_unfinished() == expected["share_group"]
 
 
 def test_stray_log_stays_until_its_leader_can_confirm_it(tmp_path):
@@ -106,3 +118,6 @@ def test_level_rises_once_no_node_is_of_the_first_release(tmp_path):
         add_consumer_group(cluster)
         unfinished = share_group(cluster).leave_unfinished()
         assert share_group(cluster).take_unfinished() == unfinished
+        add_delayed_records(cluster)
+        check_delayed_records(cluster)
+        add_streams_group(cluster)

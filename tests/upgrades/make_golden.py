@@ -27,6 +27,7 @@ from harness.golden import (
     security,
     share_group,
 )
+from harness.golden_queues import add_delayed_records, add_streams_group, streams_group
 from harness.inventory import inventory
 
 
@@ -38,6 +39,7 @@ def make(
     users: bool,
     consumers: bool,
     shares: bool,
+    queues: bool,
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
@@ -48,11 +50,17 @@ def make(
             Writer(cluster.bootstrap, nodes).fill()
             if consumers:
                 add_consumer_group(cluster)
+            if queues:
+                add_delayed_records(cluster)
+                add_streams_group(cluster)
             # Cleaning and the snapshots of producers run a moment later.
             time.sleep(3)
             expected = inventory(cluster.bootstrap)
             if consumers:
                 expected["consumer_group"] = consumer_group(cluster)
+            if queues:
+                expected["streams_group"] = streams_group(cluster)
+                expected["delayed_records"] = True
             if shares:
                 expected["share_group"] = share_group(cluster).leave_unfinished()
             if users:
@@ -94,6 +102,11 @@ if __name__ == "__main__":
         action="store_true",
         help="add a share group with accepted and released records",
     )
+    parser.add_argument(
+        "--queues",
+        action="store_true",
+        help="add a share group with order and delays, and a streams group",
+    )
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
@@ -103,4 +116,5 @@ if __name__ == "__main__":
         arguments.users,
         arguments.consumers,
         arguments.shares,
+        arguments.queues,
     )
