@@ -155,10 +155,15 @@ impl Replica {
                 Ok(CopyStep::NeedsNewEpoch)
             }
             SourceResponse::Batches { ref bytes, log_start } => {
+                let is_outdated = self.log_start() < end && end <= log_start;
                 let step = self.append_from_source(bytes, permits, now)?;
                 // A consumer or a follower may still need the records above the high watermark.
                 self.raise_log_start(log_start.min(self.high_watermark()));
-                Ok(step)
+                Ok(match step {
+                    // After an unclean election there, the source's first batch may overlap records that it has deleted.
+                    CopyStep::Unreadable(why) if is_outdated => CopyStep::Later(why),
+                    step => step,
+                })
             }
             SourceResponse::EmptyUpTo(source_end) => self.close_gap(source_end, now),
             SourceResponse::Rewritten(from) => self.cut(from, permits, now),

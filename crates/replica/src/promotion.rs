@@ -72,7 +72,10 @@ impl Replica {
             own.filter(|_| !is_on(Bug::KeepTxnOfSourceOpen)).map_or(Offset::ZERO, |it| it.start_offset);
         for entry in self.producers.entries() {
             let (producer_id, first_offset) = (entry.producer_id, entry.current_transaction_first_offset);
-            if !(Offset::ZERO..own_start).contains(&first_offset) {
+            // No own record is below a skip. The leaders before may have begun anew, and not known the transaction.
+            let is_skipped =
+                (Offset::ZERO..skipped_to).contains(&first_offset) && entry.last_offset < skipped_to;
+            if !is_skipped && !(Offset::ZERO..own_start).contains(&first_offset) {
                 continue;
             }
             let marker = Marker {

@@ -9,6 +9,16 @@ fn copy_follows_its_source_and_loses_nothing_of_its_own_producers() {
     }
 }
 
+#[test]
+fn transaction_that_only_a_later_leader_knows_is_aborted() {
+    assert_eq!(milena_sim::mirrors::run(1_798_518_773), Ok(()));
+}
+
+#[test]
+fn first_batch_of_the_source_may_overlap_deleted_records() {
+    assert_eq!(milena_sim::mirrors::run(1_798_518_782), Ok(()));
+}
+
 #[cfg(feature = "bugs")]
 #[test]
 fn each_rule_that_is_taken_back_is_noticed() {
