@@ -1,0 +1,75 @@
+# suite: disk, alone, 10 s
+"""The new disk of a moving replica stalls in the last round, while the partition waits for it."""
+
+import contextlib
+import fcntl
+import os
+import signal
+import subprocess
+import threading
+
+import pytest
+from harness.broker import KIND
+from harness.cluster import Cluster, Load, judged
+from harness.drivers import NEUTRAL, until
+from test_dir_moves import move, wait_only_in
+from test_disk_stall import held_still, run
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="it is about Milena's own detection of dead disks")
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """The second directory of broker 1 is on a disk of its own."""
+    cluster = Cluster(tmp_path, {"milena.disk.stall.timeout.ms": "4000"})
+    broker, image = cluster.brokers[1], tmp_path / "image"
+    second = broker.directory / "second"
+    broker.settings["log.dirs"] = f"{broker.data},{second}"
+    second.mkdir()
+    image.touch()
+    os.truncate(image, 1 << 30)
+    try:
+        run("mkfs.ext4", "-q", "-F", image)
+        run("mount", "-o", "loop", image, second)
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"no disk of its own: {getattr(error, 'stderr', error)}")
+    try:
+        with cluster:
+            yield cluster
+    finally:
+        run("umount", "--lazy", second)
+
+
+@contextlib.contextmanager
+def leased(path):
+    """Another process that opens `path` for writing waits until the file is closed here."""
+    path.touch()
+    with path.open() as file:
+        # The default signal of a lease would end this process.
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        yield file
+
+
+def test_another_broker_leads_until_the_new_disk_works_again(cluster, topic):
+    second = cluster.brokers[1].directory / "second"
+    cluster.create(topic, assignment=[[1, 2, 3]], min_insync_replicas=2)
+    load = Load(NEUTRAL, cluster, topic, 1, every_ms=5)
+    try:
+        load.wait_acked(20)
+        # The last round writes this checkpoint under the replica's lock.
+        with leased(second / "recovery-point-offset-checkpoint.tmp") as lease:
+            assert move(cluster, 1, topic, second) == 0
+            until(lambda: fcntl.fcntl(lease, fcntl.F_GETLEASE) == fcntl.F_UNLCK, 30, lambda: "no last round")
+            # The freeze stops new writes at once, but returns only when the broker has opened the file.
+            threading.Timer(1, lease.close).start()
+            with held_still([second]):
+                until(lambda: cluster.leader(topic, to=2) in (2, 3), 60, lambda: "broker 1 still leads")
+                load.wait_acked(20)
+                assert not (second / f"{topic}-0").exists()
+        cluster.wait_all_alive()
+        cluster.wait_whole(topic)
+        wait_only_in(cluster, 1, topic, str(second))
+        assert judged(cluster, load) == []
+    finally:
+        load.kill()
