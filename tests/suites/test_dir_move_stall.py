@@ -3,17 +3,15 @@
 
 import contextlib
 import fcntl
-import os
 import signal
-import subprocess
 import threading
 
 import pytest
 from harness.broker import KIND
 from harness.cluster import Cluster, Load, judged
+from harness.disks import ext4_disk, held_still
 from harness.drivers import NEUTRAL, until
 from test_dir_moves import move, wait_only_in
-from test_disk_stall import held_still, run
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="it is about Milena's own detection of dead disks")
 
@@ -22,22 +20,11 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="it is about Milena's o
 def cluster(tmp_path):
     """The second directory of broker 1 is on a disk of its own."""
     cluster = Cluster(tmp_path, {"milena.disk.stall.timeout.ms": "4000"})
-    broker, image = cluster.brokers[1], tmp_path / "image"
+    broker = cluster.brokers[1]
     second = broker.directory / "second"
     broker.settings["log.dirs"] = f"{broker.data},{second}"
-    second.mkdir()
-    image.touch()
-    os.truncate(image, 1 << 30)
-    try:
-        run("mkfs.ext4", "-q", "-F", image)
-        run("mount", "-o", "loop", image, second)
-    except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"no disk of its own: {getattr(error, 'stderr', error)}")
-    try:
-        with cluster:
-            yield cluster
-    finally:
-        run("umount", "--lazy", second)
+    with ext4_disk(tmp_path / "image", second, 1 << 30), cluster:
+        yield cluster
 
 
 @contextlib.contextmanager

@@ -19,6 +19,7 @@ import pytest
 from harness import wire
 from harness.broker import KIND, Broker, free_port
 from harness.cluster import Cluster, Load, judged
+from harness.disks import run
 from harness.drivers import BY_NAME, until
 from harness.wire import Peer
 
@@ -27,10 +28,6 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka ends on a
 FULL, FAILING, ROTTEN = 1, 2, 3
 REQUEST_TIMED_OUT, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, KAFKA_STORAGE_ERROR = 7, 14, 15, 56
 LEVEL = "milena_disk_level"
-
-
-def run(*words):
-    subprocess.run([str(word) for word in words], check=True, capture_output=True, text=True, timeout=60)
 
 
 def mounted(directory, *words):

@@ -6,8 +6,6 @@ would send a record twice if a connection broke.
 """
 
 import contextlib
-import os
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +20,7 @@ from confluent_kafka import (
 )
 from harness.broker import KIND
 from harness.cluster import Cluster
+from harness.disks import ext4_disk, held_still
 from harness.drivers import until
 from harness.wire import Peer
 
@@ -32,51 +31,15 @@ pytestmark = pytest.mark.skipif(
 RECORD = b"%010d" + b"x" * 20_000
 
 
-def run(*words):
-    subprocess.run(
-        [str(word) for word in words],
-        check=True,
-        capture_output=True,
-        text=True,
-        timeout=60,
-    )
-
-
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     root = tmp_path_factory.mktemp("stall")
     cluster = Cluster(root)
-    mounted = []
-    try:
+    with contextlib.ExitStack() as disks:
         for id, broker in cluster.brokers.items():
-            image = root / f"image-{id}"
-            image.touch()
-            os.truncate(image, 1 << 30)
-            broker.data.mkdir()
-            try:
-                run("mkfs.ext4", "-q", "-F", image)
-                run("mount", "-o", "loop", image, broker.data)
-            except (OSError, subprocess.CalledProcessError) as error:
-                pytest.skip(f"no disks of their own: {getattr(error, 'stderr', error)}")
-            mounted.append(broker.data)
+            disks.enter_context(ext4_disk(root / f"image-{id}", broker.data, 1 << 30))
         with cluster:
             yield cluster
-    finally:
-        for directory in mounted:
-            run("umount", "--lazy", directory)
-
-
-@contextlib.contextmanager
-def held_still(directories):
-    frozen = []
-    try:
-        for directory in directories:
-            run("fsfreeze", "-f", directory)
-            frozen.append(directory)
-        yield
-    finally:
-        for directory in frozen:
-            run("fsfreeze", "-u", directory)
 
 
 def hold_still(directories, seconds):

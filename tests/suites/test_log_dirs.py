@@ -17,6 +17,7 @@ import pytest
 from harness import wire
 from harness.broker import KIND, Broker, free_port
 from harness.cluster import Cluster, Load, judged
+from harness.disks import ext4_disk, run
 from harness.drivers import BY_NAME, until
 from harness.wire import Peer
 
@@ -24,10 +25,6 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="starts, kills and read
 
 NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR = 6, 56
 TWO = 2
-
-
-def run(*words):
-    subprocess.run([str(word) for word in words], check=True, capture_output=True, text=True, timeout=60)
 
 
 def with_dirs(broker, *names):
@@ -289,14 +286,6 @@ def failing(tmp_path):
     broker.http = f"127.0.0.1:{free_port(1)}"
     broker.settings["milena.http.listener"] = broker.http
     second, image = broker.dirs[1], tmp_path / "image"
-    second.mkdir()
-    image.touch()
-    os.truncate(image, 96 << 20)
-    try:
-        run("mkfs.ext4", "-q", "-F", image)
-        run("mount", "-o", "loop", image, second)
-    except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"cannot mount: {getattr(error, 'stderr', '') or error}")
 
     def repair():
         run("umount", "--lazy", second)
@@ -304,11 +293,8 @@ def failing(tmp_path):
         run("mount", "-o", "loop", image, second)
 
     cluster.repair = repair
-    try:
-        with cluster:
-            yield cluster
-    finally:
-        run("umount", "--lazy", second)
+    with ext4_disk(image, second, 96 << 20), cluster:
+        yield cluster
 
 
 def metric(broker, name):
