@@ -86,7 +86,8 @@ impl JavaProperties {
         let path = match given.strip_prefix("file:") {
             Some(address) => {
                 let path = address.strip_prefix("//localhost").or_else(|| address.strip_prefix("//"));
-                percent_decoded(path.filter(|it| it.starts_with('/')).unwrap_or(address))
+                let path = path.filter(|it| it.starts_with('/')).unwrap_or(address);
+                percent_encoding::percent_decode_str(path).decode_utf8_lossy().into_owned()
             }
             None => given,
         };
@@ -105,20 +106,6 @@ fn unquoted_list(options: &str) -> &str {
     let options = options.trim();
     let inner = unquoted(options);
     if inner.contains(['"', '\'']) { options } else { inner }
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let code = part
-            .split_at_checked(2)
-            .and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)));
-        let (byte, rest) = code.unwrap_or((b'%', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

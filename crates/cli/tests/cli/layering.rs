@@ -1,8 +1,12 @@
-//! Holds the edges between packages against the table in `docs/architecture.md`.
+//! Holds the edges between packages against the tables in `docs/architecture.md`, and generates `crates/README.md`.
+//! A package is named by its folder.
 
 use std::collections::BTreeMap;
 use std::process::Command;
 
+use serde_json::Value;
+
+const INDEX: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md");
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/architecture.md");
 
 /// The packages in the page's order, each with those that it may use.
@@ -23,26 +27,63 @@ fn allowed() -> Vec<(String, Vec<String>)> {
     packages
 }
 
-/// What each package really depends on, dev-dependencies left out.
-fn actual() -> BTreeMap<String, Vec<String>> {
+/// What `cargo metadata` says about each package, by its folder.
+fn manifests() -> BTreeMap<String, Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let package_of = |name: &str| name.strip_prefix("milena-").map(str::to_owned);
-    metadata["packages"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter_map(|package| {
-            let edges = package["dependencies"].as_array().unwrap();
-            let normal = edges.iter().filter(|edge| edge["kind"].is_null());
-            let uses = normal.filter_map(|edge| package_of(edge["name"].as_str().unwrap()));
-            Some((package_of(package["name"].as_str().unwrap())?, uses.collect()))
-        })
-        .collect()
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let packages = metadata["packages"].as_array().unwrap();
+    packages.iter().map(|it| (folder(&it["manifest_path"]).unwrap(), it.clone())).collect()
+}
+
+/// The folder below `crates` in which a path lies.
+fn folder(path: &Value) -> Option<String> {
+    Some(path.as_str()?.rsplit_once("/crates/")?.1.split('/').next()?.to_owned())
+}
+
+/// What each package really depends on, dev-dependencies left out.
+fn actual() -> BTreeMap<String, Vec<String>> {
+    let uses = |manifest: &Value| {
+        let edges = manifest["dependencies"].as_array().unwrap();
+        edges.iter().filter(|edge| edge["kind"].is_null()).filter_map(|edge| folder(&edge["path"])).collect()
+    };
+    manifests().into_iter().map(|(package, manifest)| (package, uses(&manifest))).collect()
+}
+
+/// A table for each layer of the page, with the descriptions of its packages.
+fn index_tables() -> String {
+    let (page, manifests) = (std::fs::read_to_string(PAGE).unwrap(), manifests());
+    let section = page.split("\n## ").find(|it| it.starts_with("Crates")).unwrap();
+    let mut tables = String::new();
+    for line in section.lines() {
+        if let Some(layer) = line.strip_prefix("### ") {
+            tables += &format!("\n## {layer}\n\n| crate | what it owns |\n|---|---|\n");
+        } else if line.starts_with("| `") {
+            let package = line.split('`').nth(1).unwrap();
+            let field = |key: &str| {
+                manifests[package][key].as_str().unwrap_or_else(|| panic!("{package} has no {key}"))
+            };
+            let (name, description) = (field("name"), field("description"));
+            let note =
+                if name == format!("milena-{package}") { String::new() } else { format!(" (`{name}`)") };
+            tables += &format!("| [{package}]({package}){note} | {description} |\n");
+        }
+    }
+    tables
+}
+
+#[test]
+fn index_of_crates_is_current() {
+    let found = std::fs::read_to_string(INDEX).unwrap();
+    let wanted = found.split("\n## ").next().unwrap().to_owned() + &index_tables();
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(INDEX, wanted).unwrap();
+    } else {
+        assert!(found == wanted, "crates/README.md is not current: UPDATE_DOCS=1 cargo test index_of_crates");
+    }
 }
 
 #[test]

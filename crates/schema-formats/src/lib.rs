@@ -1,6 +1,6 @@
-//! Makes JSON of Avro and Protobuf, and formats JSON. Records and schemas are hostile input: depth and output are bounded.
+//! Avro, Protobuf and JSON Schema: parses and compares schemas; checks, encodes and decodes values.
 //!
-//! It only reads, and only with the writer's schema. The libraries for these formats do much more, and are slow to build.
+//! Records and schemas are hostile input: depth and output are bounded.
 
 mod avro;
 mod budget;

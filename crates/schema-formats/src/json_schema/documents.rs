@@ -79,7 +79,7 @@ impl<'a> Documents<'a> {
             // The meta-schemas are not bundled. They accept any value here.
             return Draft::named(address).map(|_| Place { json: &Json::Bool(true), ..from });
         };
-        let fragment = percent_decoded(fragment);
+        let fragment = percent_encoding::percent_decode_str(fragment).decode_utf8_lossy();
         let by_pointer = match fragment.strip_prefix('/') {
             // Confluent's registry also finds `#/$defs/a` among the `definitions`.
             Some(pointer) => self.follow(resource, pointer).or_else(|| {
@@ -187,15 +187,4 @@ fn joined(base: &Url, address: &str) -> Option<Url> {
     let mut url = base.join(address).or_else(|_| default_base().join(address)).ok()?;
     url.set_fragment(None);
     Some(url)
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
-    for piece in pieces {
-        let decoded = piece.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok());
-        bytes.push(decoded.unwrap_or(b'%'));
-        bytes.extend(piece.bytes().skip(if decoded.is_some() { 2 } else { 0 }));
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

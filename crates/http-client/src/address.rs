@@ -63,6 +63,7 @@ impl Address {
 impl Url {
     /// `None` unless it has the scheme `http` or `https`, a host, and no user.
     pub fn parse(address: &str) -> Option<Self> {
+        // Not `url::Url`, which normalises: an object store checks the signature over host and path as they are given.
         let uri: Uri = address.parse().ok()?;
         let (is_encrypted, usual_port) = match uri.scheme_str()? {
             "https" => (true, 443),
@@ -85,37 +86,16 @@ impl Url {
 
     /// Where a redirect from here to `location` leads. The error says why it is not followed.
     pub fn redirected(&self, location: &str, unencrypted: Unencrypted) -> Result<Self, &'static str> {
-        let next = Self::parse(&self.absolute(location)).ok_or("it is no address of HTTP without a user")?;
+        let absolute = url::Url::parse(&self.to_string()).and_then(|base| base.join(location));
+        let next = absolute
+            .ok()
+            .and_then(|it| Self::parse(it.as_str()))
+            .ok_or("it is no address of HTTP without a user")?;
         let is_downgrade = self.origin.is_encrypted && !next.origin.is_encrypted;
         match is_downgrade || (unencrypted == Unencrypted::Loopback && next.origin.is_exposed()) {
             true => Err("it is not encrypted"),
             false => Ok(next),
         }
-    }
-
-    /// Resolves a reference by RFC 3986, 5.2.
-    fn absolute(&self, reference: &str) -> String {
-        let (path, rest) = reference.split_at(reference.find(['?', '#']).unwrap_or(reference.len()));
-        if path.split('/').next().is_some_and(|first| first.contains(':')) {
-            return reference.to_owned();
-        } else if path.starts_with("//") {
-            return format!("{}:{reference}", self.origin.scheme());
-        }
-        let own = self.path.split('?').next().unwrap_or_default();
-        let joined = match path {
-            "" => own.to_owned(),
-            _ if path.starts_with('/') => path.to_owned(),
-            _ => format!("{}/{path}", own.rsplit_once('/').unwrap_or_default().0),
-        };
-        let mut segments = Vec::new();
-        for segment in joined.split('/').skip(1) {
-            match segment {
-                "." => {}
-                ".." => drop(segments.pop()),
-                _ => segments.push(segment),
-            }
-        }
-        format!("{}://{}/{}{rest}", self.origin.scheme(), self.authority, segments.join("/"))
     }
 }
 
