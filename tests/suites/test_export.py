@@ -133,7 +133,7 @@ def test_wrong_directories_are_refused_and_nothing_is_written(filled, three, tmp
         ([*to, second], "there is no folder raft"),
         ([*to, first, first], "is given twice"),
         ([*to, first, three[2]], "export one node at a time"),
-        ([*to, first, second, "--with", three[2]], "is of cluster"),
+        ([*to, first, second, "--with", three[2]], "belongs to cluster"),
         ([*to, *to, first], "--to is given 2 times for 1 data directories"),
         ([*to, "--to", second, first, second], "is not empty"),
     ):

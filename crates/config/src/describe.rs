@@ -52,7 +52,7 @@ pub struct SynonymEntry {
     pub name: String,
     /// Its value; null when sensitive.
     pub value: Option<String>,
-    /// The place.
+    /// Where it is set.
     pub source: Source,
 }
 
@@ -89,7 +89,7 @@ pub fn broker(broker: &BrokerConfig) -> Vec<Entry> {
         .filter(|row| broker.is_set(row.name) || tables::is_always_shown(row.name))
         .map(|row| {
             let value = row.default.map(str::to_owned);
-            entry(row, broker_places(row.name, broker), value, row.scope == Scope::ReadOnly)
+            entry(row, broker_sources(row.name, broker), value, row.scope == Scope::ReadOnly)
         })
         .collect();
     entries.extend(unknown(broker));
@@ -137,27 +137,28 @@ fn resource<'a>(
             let own = overrides.get(row.name).filter(|text| row.parse(text).is_ok()).map(|text| {
                 SynonymEntry { name: row.name.to_owned(), value: Some(text.trim().to_owned()), source }
             });
-            let behind = row.synonyms().first().map(|synonym| broker_places(synonym.name, broker));
-            let mut places: Vec<SynonymEntry> = own.into_iter().chain(behind.into_iter().flatten()).collect();
+            let behind = row.synonyms().first().map(|synonym| broker_sources(synonym.name, broker));
+            let mut sources: Vec<SynonymEntry> =
+                own.into_iter().chain(behind.into_iter().flatten()).collect();
             if row.synonyms().is_empty() && source != Source::Topic {
-                places.extend(default_place(row));
+                sources.extend(default_source(row));
             }
-            entry(row, places, inherited(row, broker), false)
+            entry(row, sources, inherited(row, broker), false)
         })
         .collect();
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     entries
 }
 
-/// A row with the places that set it. Its value is the first one's, or `unplaced` where there is none.
-fn entry(row: &Setting, synonyms: Vec<SynonymEntry>, unplaced: Option<String>, read_only: bool) -> Entry {
+/// A row with the sources that set it. Its value is the first one's, or `default` where there is none.
+fn entry(row: &Setting, synonyms: Vec<SynonymEntry>, default: Option<String>, read_only: bool) -> Entry {
     let first = synonyms.first();
     let sensitive = row.is_sensitive();
-    let value = first.map_or(unplaced, |place| place.value.clone());
+    let value = first.map_or(default, |it| it.value.clone());
     Entry {
         name: row.name.to_owned(),
         value: value.filter(|_| !sensitive),
-        source: first.map_or(Source::Default, |place| place.source),
+        source: first.map_or(Source::Default, |it| it.source),
         kind: row.kind,
         sensitive,
         read_only,
@@ -184,20 +185,20 @@ fn family(name: &str) -> Vec<&str> {
         .map_or_else(|| vec![name], |synonyms| synonyms.iter().map(|it| it.name).collect())
 }
 
-/// The places where a broker setting, or one of its family, has a value, defaults included; most specific first.
+/// The sources in which a broker setting, or one of its family, has a value, defaults included; most specific first.
 ///
 /// As in Kafka, the list begins at the setting itself: a default in hours is listed after milliseconds that were set,
 /// but is never reported as their value. A console that reads 168 for `log.retention.ms` would show 168 ms.
-fn broker_places(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
+fn broker_sources(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
     let family = family(name);
-    let mut places: Vec<_> = family.into_iter().flat_map(|name| own_places(name, broker)).collect();
+    let mut sources: Vec<_> = family.into_iter().flat_map(|name| own_sources(name, broker)).collect();
     // Stable, so that within one source the order of the family stays.
-    places.sort_by_key(|place| place.source as i8);
-    places.into_iter().skip_while(|place| place.name != name).collect()
+    sources.sort_by_key(|it| it.source as i8);
+    sources.into_iter().skip_while(|it| it.name != name).collect()
 }
 
-/// The places where one broker setting has a value, its default included.
-fn own_places(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
+/// The sources in which one broker setting has a value, its default included.
+fn own_sources(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
     let Some((_, _, row)) = tables::broker(name) else { return Vec::new() };
     let set = Layer::ALL.iter().filter_map(|layer| {
         let text = broker.layer(*layer).get(name).filter(|text| row.parse(text).is_ok())?;
@@ -209,10 +210,10 @@ fn own_places(name: &str, broker: &BrokerConfig) -> Vec<SynonymEntry> {
         let value = (!row.is_sensitive()).then(|| text.trim().to_owned());
         Some(SynonymEntry { name: name.to_owned(), value, source })
     });
-    set.chain(default_place(row)).collect()
+    set.chain(default_source(row)).collect()
 }
 
-fn default_place(row: &Setting) -> Option<SynonymEntry> {
+fn default_source(row: &Setting) -> Option<SynonymEntry> {
     let value = row.default?.to_owned();
     Some(SynonymEntry { name: row.name.to_owned(), value: Some(value), source: Source::Default })
 }

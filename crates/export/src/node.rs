@@ -38,7 +38,7 @@ impl Node {
             if (&meta.cluster_id, meta.node_id) != (cluster_id, *id) {
                 let (this, first) = (path.display(), paths[0].display());
                 return Err(Failure::new(format!(
-                    "{this} is of node {} in cluster {}, but {first} is of node {id} in cluster {cluster_id}",
+                    "{this} belongs to node {} in cluster {}, but {first} belongs to node {id} in cluster {cluster_id}",
                     meta.node_id, meta.cluster_id
                 ))
                 .hint("export one node at a time, and name the other nodes with --with"));
@@ -67,10 +67,11 @@ pub(crate) fn identify(path: &Path) -> Outcome<(PathBuf, MetaProperties)> {
     }
     match MetaProperties::read(&RealFs, &root).map_err(failure)? {
         Some(meta) => Ok((root, meta)),
-        None => {
-            Err(Failure::new(format!("{} is no data directory: it has no meta.properties", path.display()))
-                .hint("give the directories of the node's log.dirs"))
-        }
+        None => Err(Failure::new(format!(
+            "{} is not a data directory: it has no meta.properties",
+            path.display()
+        ))
+        .hint("give the directories of the node's log.dirs")),
     }
 }
 

@@ -100,7 +100,10 @@ fn check_nodes(nodes: &[&Node], without: &BTreeSet<i32>) -> Outcome {
     for node in nodes {
         let (dir, cluster) = (node.raft_root.display(), &nodes[0].cluster_id);
         if node.cluster_id != *cluster {
-            return Err(Failure::new(format!("{dir} is of cluster {}, not of {cluster}", node.cluster_id)));
+            return Err(Failure::new(format!(
+                "{dir} belongs to cluster {}, not to {cluster}",
+                node.cluster_id
+            )));
         }
         if !seen.insert(node.id) || without.contains(&node.id) {
             return Err(Failure::new(format!("node {} is named twice: {dir}", node.id))

@@ -32,7 +32,7 @@ pub struct TierFolder {
     pub deleted: Option<DeletedTier>,
 }
 
-/// What it takes to make a topic of a deleted folder.
+/// The outline of a topic that can be restored from its folder: a deleted topic, or any topic of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeletedTier {
     /// The topic's name.
@@ -188,7 +188,7 @@ impl Image {
         Some(TierFolder { id, topic, deleted: Some(self.outline_of(found)) })
     }
 
-    /// What it takes to create a topic again.
+    /// What it takes to create a topic again: after its deletion, or from a backup, where it is not deleted.
     pub fn outline_of(&self, found: &crate::Topic) -> DeletedTier {
         DeletedTier {
             name: found.name.to_string(),

@@ -3,11 +3,11 @@
 //! Like the console, it is a Kafka client with the login of its caller, so the brokers' ACLs and quotas apply. It runs on
 //! one thread of its own, which the first request starts.
 
-mod asked;
 mod confluent;
 mod cursor;
 mod problem;
 mod reading;
+mod request;
 mod routes;
 mod sessions;
 mod worker;

@@ -8,9 +8,9 @@ use milena_http::api::response;
 use milena_http::limits::{RequestLimit, RequestPermit};
 use milena_http::{HttpPeer, HttpRequest};
 
-use crate::asked::Asked;
 use crate::confluent::{self, Consumers};
 use crate::problem::{Answer, JSON, Problem};
+use crate::request::Request;
 use crate::sessions::Sessions;
 use crate::{RestOptions, reading, writing};
 
@@ -30,25 +30,25 @@ impl Proxy {
     }
 
     pub async fn answer(self: &Rc<Self>, request: HttpRequest, peer: HttpPeer) -> Answer {
-        let asked = &Asked::read(request, peer).await?;
+        let request = &Request::read(request, peer).await?;
         if self.options.anonymous.is_none()
-            && !asked.is_loopback()
-            && (self.options.has_acls_by_host)(asked.caller.principal.name())
+            && !request.is_loopback()
+            && (self.options.has_acls_by_host)(request.caller.principal.name())
         {
             return Err(Problem::new(
                 40301,
                 "your permissions depend on your address, which the brokers do not see through this port",
             ));
         }
-        let path = Vec::from_iter(asked.path.iter().map(String::as_str));
+        let path = Vec::from_iter(request.path.iter().map(String::as_str));
         // Confluent's brokers serve version 3 below this prefix.
-        match (asked.head.method.as_str(), path.strip_prefix(&["kafka"]).unwrap_or(&path)) {
+        match (request.head.method.as_str(), path.strip_prefix(&["kafka"]).unwrap_or(&path)) {
             ("GET" | "HEAD", []) => Ok(response(200, JSON, "{}")),
-            ("GET", ["topics", topic, "records"]) => reading::stream(self, asked, topic).await,
+            ("GET", ["topics", topic, "records"]) => reading::stream(self, request, topic).await,
             (method, ["consumers", group, rest @ ..]) => {
-                confluent::consumer(self, asked, (method, group, rest)).await
+                confluent::consumer(self, request, (method, group, rest)).await
             }
-            (method, path) => self.in_session(asked, method, path).await,
+            (method, path) => self.in_session(request, method, path).await,
         }
     }
 
@@ -69,19 +69,19 @@ impl Proxy {
         }
     }
 
-    async fn in_session(&self, asked: &Asked, method: &str, path: &[&str]) -> Answer {
-        let (mut session, _turn) = self.sessions.take(asked).await?;
+    async fn in_session(&self, request: &Request, method: &str, path: &[&str]) -> Answer {
+        let (mut session, _permit) = self.sessions.take(request).await?;
         let answer = match (method, path) {
-            ("POST", ["topics", topic, "records"]) => writing::post(&mut session, asked, topic).await,
-            ("POST", ["groups", group, "offsets"]) => reading::commit(&session.client, asked, group).await,
-            ("POST", ["topics", topic]) => confluent::produce_v2(&mut session, asked, topic, None).await,
+            ("POST", ["topics", topic, "records"]) => writing::post(&mut session, request, topic).await,
+            ("POST", ["groups", group, "offsets"]) => reading::commit(&session.client, request, group).await,
+            ("POST", ["topics", topic]) => confluent::produce_v2(&mut session, request, topic, None).await,
             ("POST", ["topics", topic, "partitions", index]) => {
-                confluent::produce_v2(&mut session, asked, topic, Some(index)).await
+                confluent::produce_v2(&mut session, request, topic, Some(index)).await
             }
             ("POST", ["v3", "clusters", cluster, "topics", topic, "records"]) => {
-                confluent::produce_v3(&mut session, asked, cluster, topic).await
+                confluent::produce_v3(&mut session, request, cluster, topic).await
             }
-            ("GET", path) => confluent::describe(&session.client, asked, path).await,
+            ("GET", path) => confluent::describe(&session.client, request, path).await,
             (_, ["topics", _] | ["topics", _, "records"]) => Err(Problem::new(405, "use GET or POST")),
             _ => Err(Problem::no_route()),
         };

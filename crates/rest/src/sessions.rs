@@ -12,8 +12,8 @@ use milena_schemas::Codec;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::RestOptions;
-use crate::asked::{Asked, BODY_BYTES};
 use crate::problem::{Answer, Problem};
+use crate::request::{BODY_BYTES, Request};
 
 /// Most requests that are worked on, and most clients that wait for one.
 const SESSIONS: usize = 64;
@@ -34,24 +34,24 @@ pub(crate) struct Sessions {
     options: Arc<RestOptions>,
     /// The one that was used last comes last.
     idle: RefCell<Vec<Session>>,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 impl Sessions {
     pub fn new(options: Arc<RestOptions>) -> Self {
-        Self { options, idle: RefCell::default(), turns: Semaphore::new(SESSIONS) }
+        Self { options, idle: RefCell::default(), permits: Semaphore::new(SESSIONS) }
     }
 
-    pub async fn take(&self, asked: &Asked) -> Answer<(Session, SemaphorePermit<'_>)> {
-        let turn = self.turns.acquire().await.expect("it is never closed");
+    pub async fn take(&self, request: &Request) -> Answer<(Session, SemaphorePermit<'_>)> {
+        let permit = self.permits.acquire().await.expect("it is never closed");
         let at = self
             .idle
             .borrow()
             .iter()
-            .rposition(|it| is_same_token(&it.authorization, asked.header("authorization")));
+            .rposition(|it| is_same_token(&it.authorization, request.header("authorization")));
         Ok((
-            if let Some(at) = at { self.idle.borrow_mut().remove(at) } else { self.open(asked).await? },
-            turn,
+            if let Some(at) = at { self.idle.borrow_mut().remove(at) } else { self.open(request).await? },
+            permit,
         ))
     }
 
@@ -69,8 +69,8 @@ impl Sessions {
     }
 
     /// A new client with the login of a request.
-    pub async fn open(&self, asked: &Asked) -> Answer<Session> {
-        let (options, headers) = (&*self.options, &asked.head.headers);
+    pub async fn open(&self, request: &Request) -> Answer<Session> {
+        let (options, headers) = (&*self.options, &request.head.headers);
         let by_token =
             || Some((options.by_token.as_ref()?, Some(Login::by_token(bearer_token(headers)?.into()))));
         let by_password = || {
@@ -92,7 +92,7 @@ impl Sessions {
         let mut own = ClientOptions { client_id: "milena-rest".to_owned(), deadline: DEADLINE, ..usual };
         own.security.login = login;
         let client = Client::connect(std::slice::from_ref(&upstream.address), own).await?;
-        let authorization = asked.header("authorization").to_owned();
+        let authorization = request.header("authorization").to_owned();
         Ok(Session {
             codec: Codec::new(&client),
             client,

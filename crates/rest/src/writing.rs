@@ -6,8 +6,8 @@ use milena_http::api::response;
 use milena_schemas::Choice;
 use milena_schemas::lines::{self, Encoding};
 
-use crate::asked::{Asked, BODY_BYTES};
 use crate::problem::{Answer, JSON, LINES, Problem};
+use crate::request::{BODY_BYTES, Request};
 use crate::sessions::Session;
 
 /// Most records of a request.
@@ -37,23 +37,23 @@ impl Records {
     }
 }
 
-pub(crate) async fn post(session: &mut Session, asked: &Asked, topic: &str) -> Answer {
-    asked.allow_only(&["key", "partition", "header", "schema", "key_schema", "message"])?;
-    let (kind, common, mut records) = (asked.media_type(), common(asked)?, Records::default());
+pub(crate) async fn post(session: &mut Session, request: &Request, topic: &str) -> Answer {
+    request.allow_only(&["key", "partition", "header", "schema", "key_schema", "message"])?;
+    let (kind, common, mut records) = (request.media_type(), common(request)?, Records::default());
     let usual = if kind == "application/octet-stream" { Choice::None } else { Choice::IfAny };
     let encodings = [
-        Encoding { choice: asked.parameter("key_schema")?.unwrap_or(usual), message: None },
+        Encoding { choice: request.parameter("key_schema")?.unwrap_or(usual), message: None },
         Encoding {
-            choice: asked.parameter("schema")?.unwrap_or(usual),
-            message: asked.parameter("message")?,
+            choice: request.parameter("schema")?.unwrap_or(usual),
+            message: request.parameter("message")?,
         },
     ];
     if ![LINES, "application/ndjson", "application/jsonl"].contains(&&*kind) {
-        let mut record = NewRecord { value: Some(asked.body.to_vec()), ..common };
+        let mut record = NewRecord { value: Some(request.body.to_vec()), ..common };
         session.codec.encode(topic, &mut record, &encodings).await?;
         return Ok(answer(JSON, &session.write(topic, &[record]).await?));
     }
-    for (number, line) in (1..).zip(asked.text()?.lines()).filter(|(_, it)| !it.trim().is_empty()) {
+    for (number, line) in (1..).zip(request.text()?.lines()).filter(|(_, it)| !it.trim().is_empty()) {
         let refused = |it: Problem| it.at(format!("nothing is written; line {number}"));
         let read = lines::read(line, encodings.clone()).map_err(|it| refused(Problem::new(400, it)))?;
         let Some((mut record, encodings)) = read else { continue };
@@ -72,7 +72,7 @@ pub(crate) fn status<T>(results: &[Answer<T>]) -> u16 {
 }
 
 /// What the parameters say of every record.
-fn common(asked: &Asked) -> Answer<NewRecord> {
+fn common(request: &Request) -> Answer<NewRecord> {
     let header = |text: &[u8]| {
         let at = text
             .iter()
@@ -81,10 +81,10 @@ fn common(asked: &Asked) -> Answer<NewRecord> {
         Ok((String::from_utf8_lossy(&text[..at]).into_owned(), Some(text[at + 1..].to_vec())))
     };
     let (key, headers) = (
-        asked.all("key").next().map(<[u8]>::to_vec),
-        asked.all("header").map(header).collect::<Answer<_>>()?,
+        request.all("key").next().map(<[u8]>::to_vec),
+        request.all("header").map(header).collect::<Answer<_>>()?,
     );
-    Ok(NewRecord { key, partition: asked.parameter("partition")?, headers, ..NewRecord::default() })
+    Ok(NewRecord { key, partition: request.parameter("partition")?, headers, ..NewRecord::default() })
 }
 
 fn answer(kind: &'static str, results: &[Answer<Delivered>]) -> milena_http::HttpResponse {

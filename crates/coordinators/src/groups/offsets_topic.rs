@@ -39,7 +39,7 @@ const READ_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub struct ChangedGroups {
     /// `None` while this broker leads no partition of the topic.
-    moved: Mutex<Option<ChangedOffsets>>,
+    changes: Mutex<Option<ChangedOffsets>>,
     filled: Notify,
 }
 
@@ -54,7 +54,7 @@ enum ChangedOffsets {
 impl ChangedGroups {
     /// Records a change of the pair under this key.
     pub(super) fn changed(&self, key: &[u8]) {
-        if let Some(ChangedOffsets::These(groups)) = self.moved.lock().unwrap().as_mut()
+        if let Some(ChangedOffsets::These(groups)) = self.changes.lock().unwrap().as_mut()
             && let Some(group) = milena_group::group_of_offset(key)
         {
             if !groups.contains(group) {
@@ -66,15 +66,15 @@ impl ChangedGroups {
 
     /// Records that the whole state was replaced.
     pub(super) fn replaced(&self) {
-        if let Some(moved) = self.moved.lock().unwrap().as_mut() {
-            *moved = ChangedOffsets::All;
+        if let Some(changes) = self.changes.lock().unwrap().as_mut() {
+            *changes = ChangedOffsets::All;
             self.filled.notify_one();
         }
     }
 
     /// Returns the changes since the last call; at the first call all groups.
     fn take(&self) -> ChangedOffsets {
-        self.moved
+        self.changes
             .lock()
             .unwrap()
             .replace(ChangedOffsets::These(BTreeSet::new()))
@@ -83,7 +83,7 @@ impl ChangedGroups {
 
     /// Stops collecting changes.
     fn close(&self) {
-        *self.moved.lock().unwrap() = None;
+        *self.changes.lock().unwrap() = None;
     }
 }
 
@@ -136,8 +136,8 @@ impl OffsetsTopic {
             if !is_new || self.has_applied_its_log().await {
                 let (this, mut work) = (Arc::clone(&self), led);
                 let round = tokio::task::spawn_blocking(move || {
-                    let moved = this.moved.take();
-                    work.values_mut().for_each(|it| this.catch_up(it, &moved));
+                    let changes = this.moved.take();
+                    work.values_mut().for_each(|it| this.catch_up(it, &changes));
                     work
                 });
                 let Ok(done) = round.await else { return };
@@ -164,8 +164,8 @@ impl OffsetsTopic {
         let image = self.view.image();
         let Some(topic) = image.topic(names::OFFSETS) else { return BTreeMap::new() };
         let partitions = topic.partitions.len() as i32;
-        let replica = self.partitions.of_topic(topic.id).into_iter().filter(|replica| replica.is_leader());
-        let led = replica.filter_map(|replica| {
+        let leaders = self.partitions.of_topic(topic.id).into_iter().filter(|replica| replica.is_leader());
+        let led = leaders.filter_map(|replica| {
             let index = replica.index;
             let (_, leader_epoch) = self.partitions.leader(&TopicRef::Id(topic.id), index)?;
             let known = before.remove(&index).filter(|it| {
@@ -181,7 +181,7 @@ impl OffsetsTopic {
     }
 
     /// Appends what one partition lacks. After a read or write error the partition is read again in the next round.
-    fn catch_up(&self, led: &mut LedPartition, moved: &ChangedOffsets) {
+    fn catch_up(&self, led: &mut LedPartition, changes: &ChangedOffsets) {
         let belongs = |group: &str| offsets_partition(group, led.partitions) == led.replica.index;
         let (written, is_new) = match led.written.take() {
             Some(written) => (Some(written), false),
@@ -190,7 +190,7 @@ impl OffsetsTopic {
         let Some(mut written) = written else { return };
         let missing = {
             let groups = self.groups.read().unwrap();
-            match moved {
+            match changes {
                 ChangedOffsets::These(names) if !is_new => {
                     let names = names.iter().filter(|group| belongs(group));
                     names.flat_map(|group| written.missing(&groups, group)).collect()

@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 
 use super::instance::Instance;
 use super::{V2, own_url};
-use crate::asked::Asked;
 use crate::problem::{Answer, Problem};
+use crate::request::Request;
 use crate::routes::Proxy;
 
 /// Time without a request after which a consumer ends.
@@ -33,12 +33,12 @@ pub(crate) struct Consumers(RefCell<HashMap<Key, Shared>>);
 
 pub(crate) async fn consumer(
     proxy: &Rc<Proxy>,
-    asked: &Asked,
+    request: &Request,
     (method, group, path): (&str, &str, &[&str]),
 ) -> Answer {
     let ["instances", name, rest @ ..] = path else {
         return if method == "POST" && path.is_empty() {
-            create(proxy, asked, group).await
+            create(proxy, request, group).await
         } else {
             Err(Problem::no_route())
         };
@@ -46,13 +46,13 @@ pub(crate) async fn consumer(
     let missing = || {
         Problem::new(40403, "Consumer instance not found; it was idle for 5 minutes, or is at another broker")
     };
-    let shared = proxy.consumers.0.borrow().get(&key(asked, group, name)).cloned().ok_or_else(missing)?;
+    let shared = proxy.consumers.0.borrow().get(&key(request, group, name)).cloned().ok_or_else(missing)?;
     let mut held = shared.lock().await;
-    let (it, body) = (&mut held.as_mut().ok_or_else(missing)?.0, &asked.json::<Value>()?);
+    let (it, body) = (&mut held.as_mut().ok_or_else(missing)?.0, &request.json::<Value>()?);
     let shown = |value: Value| response(200, V2, value.to_string());
     it.used_at = Instant::now();
     match (method, rest) {
-        ("GET", ["records"]) => return it.records(asked).await,
+        ("GET", ["records"]) => return it.records(request).await,
         ("GET", ["subscription"]) => return Ok(shown(json!({ "topics": it.topics() }))),
         ("GET", ["assignments"]) => return Ok(shown(json!({ "partitions": it.assignments() }))),
         ("GET", ["offsets"]) => return Ok(shown(json!({ "offsets": it.committed(body).await? }))),
@@ -63,25 +63,25 @@ pub(crate) async fn consumer(
         ("POST", ["positions", "beginning"]) => it.seek(body, Some(OffsetSpec::Earliest)).await?,
         ("POST", ["positions", "end"]) => it.seek(body, Some(OffsetSpec::Latest)).await?,
         ("DELETE", ["subscription"]) => it.leave().await?,
-        ("DELETE", []) => end(proxy, &key(asked, group, name), &mut held).await?,
+        ("DELETE", []) => end(proxy, &key(request, group, name), &mut held).await?,
         _ => return Err(Problem::no_route()),
     }
     Ok(response(204, V2, ""))
 }
 
-fn key(asked: &Asked, group: &str, name: &str) -> Key {
-    [asked.caller.principal.as_str(), group, name].map(str::to_owned)
+fn key(request: &Request, group: &str, name: &str) -> Key {
+    [request.caller.principal.as_str(), group, name].map(str::to_owned)
 }
 
-async fn create(proxy: &Rc<Proxy>, asked: &Asked, group: &str) -> Answer {
-    let (settings, permit) = (asked.json::<Value>()?, proxy.admit_reader()?);
+async fn create(proxy: &Rc<Proxy>, request: &Request, group: &str) -> Answer {
+    let (settings, permit) = (request.json::<Value>()?, proxy.admit_reader()?);
     let name = settings["name"].as_str().or(settings["id"].as_str()).filter(|it| !it.is_empty());
     let name = name.map_or_else(
         || format!("rest-consumer-{}", milena_http::logins::new_token()),
         |it| format!("{it:.1024}"),
     );
     let (instance, key) =
-        (Instance::new(proxy.sessions.open(asked).await?, group, &settings)?, key(asked, group, &name));
+        (Instance::new(proxy.sessions.open(request).await?, group, &settings)?, key(request, group, &name));
     if proxy.consumers.0.borrow().contains_key(&key) {
         return Err(Problem::new(
             40902,
@@ -91,7 +91,7 @@ async fn create(proxy: &Rc<Proxy>, asked: &Asked, group: &str) -> Answer {
     let shared = Shared::new(Some((instance, permit)).into());
     proxy.consumers.0.borrow_mut().insert(key.clone(), Rc::clone(&shared));
     tokio::task::spawn_local(tend(Rc::clone(proxy), key, shared));
-    let url = proxy.options.advertised_url.clone().unwrap_or_else(|| own_url(asked));
+    let url = proxy.options.advertised_url.clone().unwrap_or_else(|| own_url(request));
     let base_uri = format!(
         "{}{}{}",
         url.trim_end_matches('/'),

@@ -13,9 +13,9 @@ use milena_schemas::RecordPart;
 use serde_json::{Value, json};
 
 use super::embedded::Embedded;
-use crate::asked::{Asked, BODY_BYTES};
 use crate::problem::{Answer, Problem};
 use crate::reading::consumer_options;
+use crate::request::{BODY_BYTES, Request};
 use crate::sessions::Session;
 
 /// Longest wait for records.
@@ -198,14 +198,14 @@ impl Instance {
     }
 
     /// The first request waits for the assignment.
-    pub async fn records(&mut self, asked: &Asked) -> Answer {
+    pub async fn records(&mut self, request: &Request) -> Answer {
         let (accepted, own) =
-            (Vec::from_iter(Embedded::in_header(asked.header("accept"))), self.format.media_type());
+            (Vec::from_iter(Embedded::in_header(request.header("accept"))), self.format.media_type());
         if !accepted.is_empty() && !accepted.contains(&self.format) {
             return Err(Problem::new(40601, format!("the consumer has another format; accept {own}")));
         }
         let number =
-            |name| Ok::<_, Problem>(asked.parameter::<i64>(name)?.filter(|it| *it > 0).map(|it| it as u64));
+            |name| Ok::<_, Problem>(request.parameter::<i64>(name)?.filter(|it| *it > 0).map(|it| it as u64));
         let wait = Duration::from_millis(number("timeout")?.unwrap_or(self.wait_ms).min(LONGEST_WAIT_MS));
         let most = number("max_bytes")?.map_or(BODY_BYTES, |it| BODY_BYTES.min(it as usize));
         self.commit_assigned().await;

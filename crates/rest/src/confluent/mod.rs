@@ -12,13 +12,13 @@ pub(crate) use topics::describe;
 pub(crate) use v2::produce_v2;
 pub(crate) use v3::produce_v3;
 
-use crate::asked::Asked;
+use crate::request::Request;
 
 /// The type of the answers of version 2.
 const V2: &str = "application/vnd.kafka.v2+json";
 
 /// The address by which a request has come.
-fn own_url(asked: &Asked) -> String {
-    let is_https = asked.is_encrypted || asked.header("x-forwarded-proto") == "https";
-    format!("{}://{}", if is_https { "https" } else { "http" }, asked.header("host"))
+fn own_url(request: &Request) -> String {
+    let is_https = request.is_encrypted || request.header("x-forwarded-proto") == "https";
+    format!("{}://{}", if is_https { "https" } else { "http" }, request.header("host"))
 }

@@ -6,11 +6,11 @@ use milena_http::api::response;
 use serde_json::{Value, json};
 
 use super::{V2, own_url};
-use crate::asked::Asked;
 use crate::problem::{Answer, JSON, Problem};
+use crate::request::Request;
 
-pub(crate) async fn describe(client: &Client, asked: &Asked, path: &[&str]) -> Answer {
-    let url = own_url(asked) + "/v3/clusters";
+pub(crate) async fn describe(client: &Client, request: &Request, path: &[&str]) -> Answer {
+    let url = own_url(request) + "/v3/clusters";
     let cluster = || {
         let id = client.metadata().cluster_id.clone().unwrap_or_default();
         json!({ "kind": "KafkaCluster", "metadata": { "self": format!("{url}/{id}") }, "cluster_id": id })

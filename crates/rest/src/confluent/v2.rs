@@ -10,13 +10,13 @@ use serde_json::value::RawValue;
 
 use super::V2;
 use super::embedded::{Embedded, from_base64};
-use crate::asked::Asked;
 use crate::problem::{Answer, Problem};
+use crate::request::Request;
 use crate::sessions::Session;
 use crate::writing::{Records, status};
 
 #[derive(Deserialize)]
-struct Request<'a> {
+struct Produce<'a> {
     #[serde(borrow)]
     records: Vec<&'a RawValue>,
     key_schema: Option<String>,
@@ -46,11 +46,11 @@ pub(super) struct Header {
 
 pub(crate) async fn produce_v2(
     session: &mut Session,
-    asked: &Asked,
+    request: &Request,
     topic: &str,
     partition: Option<&str>,
 ) -> Answer {
-    let kind = asked.media_type();
+    let kind = request.media_type();
     let format = Embedded::in_header(&kind).next().or([V2, ""].contains(&&*kind).then_some(Embedded::Binary));
     let format = format.ok_or_else(|| {
         Problem::new(
@@ -61,25 +61,25 @@ pub(crate) async fn produce_v2(
             ),
         )
     })?;
-    let (request, mut records) = (asked.json::<Request<'_>>()?, Records::default());
+    let (produce, mut records) = (request.json::<Produce<'_>>()?, Records::default());
     let partition = partition.map(str::parse).transpose().map_err(|_| Problem::no_route())?;
-    if request.records.is_empty() {
+    if produce.records.is_empty() {
         return Err(Problem::new(422, "the request has no records"));
     }
     let keys = format
         .encoder(
             &mut session.codec,
             Key.subject(topic),
-            choice(request.key_schema_id)?,
-            request.key_schema.as_deref(),
+            choice(produce.key_schema_id)?,
+            produce.key_schema.as_deref(),
         )
         .await?;
     let values = format
         .encoder(
             &mut session.codec,
             Value.subject(topic),
-            choice(request.value_schema_id)?,
-            request.value_schema.as_deref(),
+            choice(produce.value_schema_id)?,
+            produce.value_schema.as_deref(),
         )
         .await?;
     let read = |text: &RawValue| -> Answer<_> {
@@ -94,7 +94,7 @@ pub(crate) async fn produce_v2(
             ..NewRecord::default()
         })
     };
-    for (index, text) in request.records.into_iter().enumerate() {
+    for (index, text) in produce.records.into_iter().enumerate() {
         records.push(read(text).map_err(|it| it.at(format!("nothing is written; record {index}")))?).await?;
     }
     let results = session.write(topic, &records.all).await?;

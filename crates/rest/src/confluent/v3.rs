@@ -10,8 +10,8 @@ use serde_json::{Deserializer, Value, json};
 
 use super::embedded::Embedded;
 use super::v2::{Header, choice, headers};
-use crate::asked::Asked;
 use crate::problem::{Answer, JSON, Problem};
+use crate::request::Request;
 use crate::sessions::Session;
 use crate::writing::{Records, status};
 
@@ -20,7 +20,7 @@ const MOST_RECORDS: usize = 10_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Request<'a> {
+struct Produce<'a> {
     partition_id: Option<i32>,
     headers: Option<Vec<Header>>,
     timestamp: Option<String>,
@@ -42,9 +42,14 @@ struct Data<'a> {
     data: Option<&'a RawValue>,
 }
 
-pub(crate) async fn produce_v3(session: &mut Session, asked: &Asked, cluster: &str, topic: &str) -> Answer {
+pub(crate) async fn produce_v3(
+    session: &mut Session,
+    request: &Request,
+    cluster: &str,
+    topic: &str,
+) -> Answer {
     super::topics::check_cluster(&session.client, cluster)?;
-    let texts = Deserializer::from_str(asked.text()?).into_iter::<&RawValue>().take(MOST_RECORDS + 1);
+    let texts = Deserializer::from_str(request.text()?).into_iter::<&RawValue>().take(MOST_RECORDS + 1);
     let texts: Vec<_> =
         texts.collect::<Result<_, _>>().map_err(|it| Problem::new(400, it).at("nothing is written"))?;
     if !(1..=MOST_RECORDS).contains(&texts.len()) {
@@ -79,8 +84,8 @@ pub(crate) async fn produce_v3(session: &mut Session, asked: &Asked, cluster: &s
 
 /// Reads a record, and describes it in `answer`.
 async fn read(codec: &mut Codec, topic: &str, text: &RawValue, answer: &mut Value) -> Answer<NewRecord> {
-    let request: Request<'_> = serde_json::from_str(text.get()).map_err(|it| Problem::new(400, it))?;
-    let time = request
+    let produce: Produce<'_> = serde_json::from_str(text.get()).map_err(|it| Problem::new(400, it))?;
+    let time = produce
         .timestamp
         .map_or(Ok(Timestamp::now()), |it| it.parse())
         .map_err(|it| Problem::new(400, it))?;
@@ -88,12 +93,12 @@ async fn read(codec: &mut Codec, topic: &str, text: &RawValue, answer: &mut Valu
         return Err(Problem::new(400, "a timestamp cannot be before 1970"));
     }
     answer["timestamp"] = format!("{time:.3}").into();
-    let (partition, timestamp) = (request.partition_id, Some(time.as_millisecond()));
+    let (partition, timestamp) = (produce.partition_id, Some(time.as_millisecond()));
     let mut record =
-        NewRecord { partition, timestamp, headers: headers(request.headers)?, ..NewRecord::default() };
+        NewRecord { partition, timestamp, headers: headers(produce.headers)?, ..NewRecord::default() };
     for (part, data, bytes) in [
-        (RecordPart::Key, request.key, &mut record.key),
-        (RecordPart::Value, request.value, &mut record.value),
+        (RecordPart::Key, produce.key, &mut record.key),
+        (RecordPart::Value, produce.value, &mut record.value),
     ] {
         if let Some(data) = data.filter(|it| it.data.is_some() || it.r#type.is_some()) {
             (*bytes, answer[part.name()]) = data.encode(codec, topic, part).await?;

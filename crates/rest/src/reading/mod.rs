@@ -10,9 +10,9 @@ use milena_http::BodyWriter;
 use milena_http::api::response;
 use serde_json::{Value, json};
 
-use crate::asked::Asked;
 use crate::cursor::Cursor;
 use crate::problem::{Answer, JSON, LINES, Problem};
+use crate::request::Request;
 use crate::routes::Proxy;
 use range::Range;
 pub(crate) use range::check_partitions;
@@ -21,18 +21,18 @@ use stream::Stream;
 const EVENTS: &str = "text/event-stream";
 
 /// Everything that can fail is tried before the status is sent.
-pub(crate) async fn stream(proxy: &Proxy, asked: &Asked, topic: &str) -> Answer {
-    asked.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode"])?;
-    let (permit, session) = (proxy.admit_reader()?, proxy.sessions.open(asked).await?);
+pub(crate) async fn stream(proxy: &Proxy, request: &Request, topic: &str) -> Answer {
+    request.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode"])?;
+    let (permit, session) = (proxy.admit_reader()?, proxy.sessions.open(request).await?);
     let (range, has_events) =
-        (Range::of(&session.client, asked, topic).await?, asked.header("accept").contains(EVENTS));
+        (Range::of(&session.client, request, topic).await?, request.header("accept").contains(EVENTS));
     range.check_readable(&session.client).await?;
     let mut answer = response(200, if has_events { EVENTS } else { LINES }, "");
     // Proxies must neither keep nor gather it.
     for (name, value) in [("cache-control", "no-store"), ("x-accel-buffering", "no")] {
         answer.headers_mut().insert(name, HeaderValue::from_static(value));
     }
-    let (decodes, out) = (asked.parameter("decode")?.unwrap_or(true), BodyWriter::of(&mut answer));
+    let (decodes, out) = (request.parameter("decode")?.unwrap_or(true), BodyWriter::of(&mut answer));
     tokio::task::spawn_local(async move {
         tokio::select! {
             () = out.closed() => {}
@@ -44,9 +44,9 @@ pub(crate) async fn stream(proxy: &Proxy, asked: &Asked, topic: &str) -> Answer 
 }
 
 /// The body is a cursor, or a line of a stream.
-pub(crate) async fn commit(client: &Client, asked: &Asked, group: &str) -> Answer {
-    let line = asked.json::<Value>().unwrap_or_default();
-    let text = line["cursor"].as_str().or(line.as_str()).unwrap_or(asked.text()?.trim());
+pub(crate) async fn commit(client: &Client, request: &Request, group: &str) -> Answer {
+    let line = request.json::<Value>().unwrap_or_default();
+    let text = line["cursor"].as_str().or(line.as_str()).unwrap_or(request.text()?.trim());
     let cursor: Cursor = text.parse().map_err(|it| Problem::new(400, it))?;
     let offsets =
         cursor.next.iter().map(|(index, offset)| (TopicPartition::new(&*cursor.topic, *index), *offset));

@@ -7,9 +7,9 @@ use milena_client::{Client, Error, Target};
 use milena_wire::ErrorCode;
 use milena_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
-use crate::asked::Asked;
 use crate::cursor::{Cursor, Offsets};
 use crate::problem::{Answer, Problem};
+use crate::request::Request;
 
 /// The last version of Fetch that names topics by name.
 const FETCH_BY_NAME: i16 = 12;
@@ -34,8 +34,8 @@ struct Bounds<'a> {
 }
 
 impl Range {
-    pub async fn of(client: &Client, asked: &Asked, topic: &str) -> Answer<Self> {
-        let chosen = asked
+    pub async fn of(client: &Client, request: &Request, topic: &str) -> Answer<Self> {
+        let chosen = request
             .all("partition")
             .flat_map(|it| it.split(|byte| *byte == b','))
             .map(|it| str::from_utf8(it).ok()?.parse().ok());
@@ -49,15 +49,15 @@ impl Range {
             client.offsets(topic, &partitions, Latest, true).await?,
         );
         let bounds = Bounds { client, topic, partitions, starts, ends };
-        let follows = asked.parameter("follow")?.unwrap_or(true);
-        let ends = match asked.parameter::<String>("until")? {
+        let follows = request.parameter("follow")?.unwrap_or(true);
+        let ends = match request.parameter::<String>("until")? {
             Some(until) => Some(bounds.at(&until).await?),
             None => (!follows).then(|| bounds.ends.clone()),
         };
-        let cursor = Cursor { topic: topic.to_owned(), next: bounds.first(asked, ends.is_some()).await? };
+        let cursor = Cursor { topic: topic.to_owned(), next: bounds.first(request, ends.is_some()).await? };
         Ok(Self {
             cursor,
-            left: asked.parameter("limit")?.unwrap_or(u64::MAX),
+            left: request.parameter("limit")?.unwrap_or(u64::MAX),
             grows: chosen.is_empty() && ends.is_none(),
             ends,
         })
@@ -92,9 +92,10 @@ impl Range {
 
 impl Bounds<'_> {
     /// A cursor comes before the offsets of a group, and these before any other value of `from`.
-    async fn first(&self, asked: &Asked, has_end: bool) -> Answer<Offsets> {
-        let (group, last_event) = (asked.parameter::<String>("group")?, asked.header("last-event-id"));
-        let from = if last_event.is_empty() { asked.parameter("from")? } else { Some(last_event.to_owned()) };
+    async fn first(&self, request: &Request, has_end: bool) -> Answer<Offsets> {
+        let (group, last_event) = (request.parameter::<String>("group")?, request.header("last-event-id"));
+        let from =
+            if last_event.is_empty() { request.parameter("from")? } else { Some(last_event.to_owned()) };
         let from = from.as_deref().unwrap_or(if has_end || group.is_some() { "start" } else { "end" });
         let mut next = self.at(from).await?;
         if let Some(group) = group.filter(|_| !from.contains('~')) {

@@ -30,7 +30,7 @@ use crate::api::context::{Caller, Context};
 use crate::api::response::{Outcome, Pending, Responder, Started};
 use crate::quotas::Quota;
 use reader::{Reader, TopicName};
-use sessions::{FetchSessions, Kept, OpenSession};
+use sessions::{FetchSessions, OpenSession, SessionState};
 use set::FetchSet;
 
 /// The session epoch that asks for a new session.
@@ -49,7 +49,7 @@ type Parts = (Arc<Partitions>, Arc<Settings>, Arc<FetchSessions>);
 /// A request in progress.
 struct Fetch {
     reader: Reader,
-    kept: Kept,
+    state: SessionState,
     session: Option<OpenSession>,
     min_bytes: usize,
     max_bytes: usize,
@@ -73,17 +73,18 @@ pub(crate) fn start(context: Context<Parts>, request: FetchRequest) -> Started {
         INITIAL_EPOCH | FINAL_EPOCH => Ok(full(&context, &request, over_quota.is_zero())),
         _ => incremental(&context, &request),
     };
-    let (session, kept) = match opened {
+    let (session, state) = match opened {
         Ok(opened) => opened,
         Err(code) => return refuse(code),
     };
     if !over_quota.is_zero() {
         // Clients take an empty response with a throttle time for what it is (KIP-219).
-        let session_id = session.map_or(0, |session| session.keep(kept));
+        let session_id = session.map_or(0, |session| session.keep(state));
         return respond.throttled(over_quota).now(FetchResponse { session_id, ..Default::default() });
     }
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
-    let mut pending: Pending = Box::pin(Fetch::new(&context, &request, (session, kept), quota).run(max_wait));
+    let mut pending: Pending =
+        Box::pin(Fetch::new(&context, &request, (session, state), quota).run(max_wait));
     match (&mut pending).now_or_never() {
         Some(outcome) => Started::Done(outcome),
         None => Started::AfterEarlier(pending),
@@ -91,7 +92,11 @@ pub(crate) fn start(context: Context<Parts>, request: FetchRequest) -> Started {
 }
 
 /// The partitions of a request that names them all, and a new session if it asks for one and `may_open`.
-fn full(context: &Context<Parts>, request: &FetchRequest, may_open: bool) -> (Option<OpenSession>, Kept) {
+fn full(
+    context: &Context<Parts>,
+    request: &FetchRequest,
+    may_open: bool,
+) -> (Option<OpenSession>, SessionState) {
     let (_, _, sessions) = &context.parts;
     if request.session_id != 0 {
         sessions.close(&context.session, request.session_id);
@@ -114,31 +119,31 @@ fn full(context: &Context<Parts>, request: &FetchRequest, may_open: bool) -> (Op
             }
         }
     }
-    (session, Kept { set, read_with: None })
+    (session, SessionState { set, read_with: None })
 }
 
 /// The partitions of the request's session, with the changes that the request names. A session without partitions ends.
 fn incremental(
     context: &Context<Parts>,
     request: &FetchRequest,
-) -> Result<(Option<OpenSession>, Kept), ErrorCode> {
+) -> Result<(Option<OpenSession>, SessionState), ErrorCode> {
     let (_, _, sessions) = &context.parts;
     let id_and_epoch = (request.session_id, request.session_epoch);
-    let (session, mut kept) = sessions.resume(&context.session, id_and_epoch, uses_topic_ids(context))?;
-    let before = kept.set.len();
+    let (session, mut state) = sessions.resume(&context.session, id_and_epoch, uses_topic_ids(context))?;
+    let before = state.set.len();
     for topic in &request.topics {
         let name = topic_name(context, &topic.topic, topic.topic_id);
-        topic.partitions.iter().for_each(|partition| kept.set.put(&name, partition));
+        topic.partitions.iter().for_each(|partition| state.set.put(&name, partition));
     }
-    kept.set.forget(request.forgotten_topics_data.iter().flat_map(|topic| {
+    state.set.forget(request.forgotten_topics_data.iter().flat_map(|topic| {
         let name = topic_name(context, &topic.topic, topic.topic_id);
         topic.partitions.iter().map(move |index| (Arc::clone(&name), *index))
     }));
-    let after = kept.set.len();
+    let after = state.set.len();
     if !fits_session(context, request) || (after != before && !session.resize(after)) {
         return Err(ErrorCode::FetchSessionIdNotFound);
     }
-    Ok(((after > 0).then_some(session), kept))
+    Ok(((after > 0).then_some(session), state))
 }
 
 fn fits_session(caller: &Caller, request: &FetchRequest) -> bool {
@@ -171,20 +176,20 @@ impl Fetch {
     fn new(
         context: &Context<Parts>,
         request: &FetchRequest,
-        (session, mut kept): (Option<OpenSession>, Kept),
+        (session, mut state): (Option<OpenSession>, SessionState),
         quota: Option<Quota>,
     ) -> Self {
         let (partitions, settings, _) = &context.parts;
         let reader = Reader::new(context, partitions, settings, request);
         // Partitions do not report changes of permissions and settings.
         let read_with = Some((partitions.view().image().index(), reader.options.clone()));
-        if kept.read_with != read_with {
-            kept.read_with = read_with;
-            kept.set.mark_all_due();
+        if state.read_with != read_with {
+            state.read_with = read_with;
+            state.set.mark_all_due();
         }
         let is_replica = is_of_replica(context, request);
         let mut checked: Option<(Arc<TopicName>, bool)> = None;
-        kept.set.resolve(|topic, index| {
+        state.set.resolve(|topic, index| {
             checked.take_if(|(last, _)| last != topic);
             let check = || (Arc::clone(topic), !is_replica && may_read(context, &topic.name, topic.id));
             match checked.get_or_insert_with(check) {
@@ -195,12 +200,12 @@ impl Fetch {
         let of_quota = quota.as_ref().map_or(usize::MAX, |quota| (quota.room() as usize).max(1));
         let max_bytes = (request.max_bytes.max(0) as usize).min(partitions.fetch_max_bytes()).min(of_quota);
         let min_bytes = (request.min_bytes.max(0) as usize).min(max_bytes);
-        Self { reader, kept, session, min_bytes, max_bytes, quota, respond: context.respond }
+        Self { reader, state, session, min_bytes, max_bytes, quota, respond: context.respond }
     }
 
     /// Reads until the response has enough records or the time is over.
     async fn run(mut self, max_wait: Duration) -> Outcome {
-        let (set, began) = (&mut self.kept.set, Instant::now());
+        let (set, began) = (&mut self.state.set, Instant::now());
         let mut is_last = max_wait.is_zero() || set.len() == 0;
         loop {
             // The limit may have become lower since the request arrived, because other clients do not read their
@@ -225,7 +230,7 @@ impl Fetch {
     /// Builds the response, and counts it in the metrics and for the client's quota, which may throttle it.
     fn finish(mut self) -> Outcome {
         let (mut responses, mut sum) = (Vec::<FetchableTopicResponse>::new(), 0);
-        self.kept.set.report(|wanted, data| {
+        self.state.set.report(|wanted, data| {
             let bytes = (data.error_code == 0).then(|| set::bytes(&data) as u64);
             sum += bytes.unwrap_or_default();
             self.reader.partitions.traffic.fetched(bytes);
@@ -253,7 +258,7 @@ impl Fetch {
             }
             _ => self.respond,
         };
-        let session_id = self.session.map_or(0, |session| session.keep(self.kept));
+        let session_id = self.session.map_or(0, |session| session.keep(self.state));
         let node_endpoints = self.reader.endpoints(&responses);
         respond.outcome(FetchResponse { session_id, responses, node_endpoints, ..Default::default() })
     }

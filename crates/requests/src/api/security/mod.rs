@@ -1,4 +1,4 @@
-//! APIs for authentication, authorization and quotas. Responses are those of Apache Kafka without security.
+//! APIs for authentication, authorization and quotas.
 
 pub(crate) mod acls;
 pub(crate) mod client_quotas;

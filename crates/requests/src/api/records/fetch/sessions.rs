@@ -1,7 +1,7 @@
 //! The fetch sessions of this broker (KIP-227): their ids and epochs, and the limits of all together.
 //!
 //! A request takes the partitions out of its session and puts them back with the response. If it ends without one, the
-//! session ends too: the client cannot know what the broker takes for reported.
+//! session ends too: the broker would count changes as sent that the client has not received.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -49,11 +49,11 @@ struct Entry {
     created_ms: i64,
     used_ms: i64,
     /// `None` while a request has it.
-    kept: Option<Kept>,
+    session_state: Option<SessionState>,
 }
 
 /// What a session remembers between two requests.
-pub(super) struct Kept {
+pub(super) struct SessionState {
     pub(super) set: FetchSet,
     /// The metadata index and the options with which the partitions were read; `None` if all must be read again.
     pub(super) read_with: Option<(u64, ReadOptions)>,
@@ -93,7 +93,10 @@ impl FetchSessions {
         let mut state = self.state();
         // Some clients ask for a new session with every request, and never continue one.
         let last = connection.fetch_session.load(Ordering::Relaxed);
-        if state.own(connection, last).is_some_and(|entry| entry.next_epoch == 1 && entry.kept.is_some()) {
+        if state
+            .own(connection, last)
+            .is_some_and(|entry| entry.next_epoch == 1 && entry.session_state.is_some())
+        {
             removed.extend(state.remove(last));
         }
         if !self.make_room(&mut state, connection, partitions, &mut removed) {
@@ -112,7 +115,7 @@ impl FetchSessions {
             partitions,
             created_ms: now_ms,
             used_ms: now_ms,
-            kept: None,
+            session_state: None,
         };
         state.usage = state.usage.with(partitions);
         state.by_id.insert(id, entry);
@@ -128,23 +131,24 @@ impl FetchSessions {
         connection: &Arc<Session>,
         (id, epoch): (i32, i32),
         uses_topic_ids: bool,
-    ) -> Result<(OpenSession, Kept), ErrorCode> {
+    ) -> Result<(OpenSession, SessionState), ErrorCode> {
         let entry = |state: &mut State| {
             let entry = state.own(connection, id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
             if entry.next_epoch == epoch && entry.uses_topic_ids != uses_topic_ids {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
             let is_next = entry.next_epoch == epoch;
-            let mut kept = entry.kept.take_if(|_| is_next).ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
+            let mut session_state =
+                entry.session_state.take_if(|_| is_next).ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
             (entry.next_epoch, entry.used_ms) = (epoch.checked_add(1).unwrap_or(1), monotonic_ms());
             // Permissions may depend on the client's address.
             if entry.connection.as_ptr() != Arc::as_ptr(connection) {
-                (entry.connection, kept.read_with) = (Arc::downgrade(connection), None);
+                (entry.connection, session_state.read_with) = (Arc::downgrade(connection), None);
             }
-            Ok(kept)
+            Ok(session_state)
         };
-        let kept = entry(&mut self.state())?;
-        Ok((OpenSession { sessions: Some(Arc::clone(self)), id }, kept))
+        let session_state = entry(&mut self.state())?;
+        Ok((OpenSession { sessions: Some(Arc::clone(self)), id }, session_state))
     }
 
     /// Ends a session, if it is of the same user.
@@ -219,7 +223,8 @@ impl State {
     }
 
     fn remove_unused(&mut self, is_unused: impl Fn(&Entry) -> bool, removed: &mut Vec<Entry>) {
-        for (_, entry) in self.by_id.extract_if(|_, entry| entry.kept.is_some() && is_unused(entry)) {
+        for (_, entry) in self.by_id.extract_if(|_, entry| entry.session_state.is_some() && is_unused(entry))
+        {
             self.usage = self.usage.without(entry.partitions);
             removed.push(entry);
         }
@@ -240,11 +245,11 @@ impl OpenSession {
 
     /// Keeps the session for the next request, and returns its id for the response. If it was evicted meanwhile, the next
     /// request finds that out: after the id 0, franz-go would never ask for a session again.
-    pub(super) fn keep(mut self, kept: Kept) -> i32 {
+    pub(super) fn keep(mut self, session_state: SessionState) -> i32 {
         if let Some(sessions) = self.sessions.take()
             && let Some(entry) = sessions.state().by_id.get_mut(&self.id)
         {
-            (entry.kept, entry.used_ms) = (Some(kept), monotonic_ms());
+            (entry.session_state, entry.used_ms) = (Some(session_state), monotonic_ms());
         }
         self.id
     }

@@ -22,7 +22,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the bytes of all bodies.
 static MEMORY: BodyMemory = BodyMemory::new(8 * BODY_BYTES);
 
-pub(crate) struct Asked {
+pub(crate) struct Request {
     pub head: Parts,
     pub body: Vec<u8>,
     pub caller: Client,
@@ -32,7 +32,7 @@ pub(crate) struct Asked {
     _memory: SemaphorePermit<'static>,
 }
 
-impl Asked {
+impl Request {
     pub async fn read(request: HttpRequest, peer: HttpPeer) -> Answer<Self> {
         let (mut head, body) = request.into_parts();
         let caller = head.extensions.remove().expect("the port admits no request without a client");
