@@ -4,6 +4,7 @@
 #   docker run -p 9092:9092 milena
 #
 # A binary at prebuilt/milena, for the image's processor and its C library or an older one, saves the compilation.
+# The output of `deploy/licences print` at prebuilt/licences.txt saves the download of the libraries too.
 # Every stage runs on the image's platform, so `--platform linux/arm64` needs nothing else from this file.
 
 FROM rust:1.95-slim-bookworm AS build
@@ -16,10 +17,18 @@ RUN if [ -x prebuilt/milena ]; then \
         apt-get install -y -q --no-install-recommends build-essential && \
         cargo build --profile dist --locked -p milena-cli; \
     fi
+RUN if [ -s prebuilt/licences.txt ]; then \
+        cp prebuilt/licences.txt target/; \
+    else \
+        apt-get update -q && \
+        apt-get install -y -q --no-install-recommends python3 && \
+        deploy/licences print >target/licences.txt; \
+    fi && chmod 644 target/licences.txt
 
 # The file system of the image, put together from Debian's files: no package manager, nothing that only it needs.
 FROM debian:bookworm-slim AS files
 COPY --from=build /milena/target/dist/milena /image/opt/kafka/bin/milena
+COPY --from=build /milena/target/licences.txt /image/usr/share/licenses/milena/licences.txt
 COPY deploy/image-files.sh /
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends busybox-static ca-certificates && \
     sh -eu /image-files.sh /image

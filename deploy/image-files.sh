@@ -29,6 +29,12 @@ echo 'hosts: files dns' >"$image"/etc/nsswitch.conf
 printf 'root:x:0:0:root:/root:/bin/bash\nappuser:x:%s:0:Kafka:/home/appuser:/bin/bash\n' $user >"$image"/etc/passwd
 printf 'root:x:0:\nappuser:x:%s:\n' $user >"$image"/etc/group
 
+# The licences of the files that come from Debian. That of gcc covers libgcc.
+for package in /usr/share/doc/gcc-*-base bash busybox-static ca-certificates libc6 libtinfo6; do
+    install -D -m 644 "/usr/share/doc/${package##*/}/copyright" "$image/usr/share/licenses/${package##*/}/copyright"
+done
+cp -r /usr/share/common-licenses "$image"/usr/share/
+
 # Kafka's tools, also where Confluent's images (/usr/bin) and bitnami's have them, and start scripts.
 cd "$image"/opt/kafka/bin
 for tool in $(./milena --help | grep -oE '^ +(kafka-[a-z0-9-]+|cub)$'); do

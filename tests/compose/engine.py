@@ -178,11 +178,13 @@ class Engine:
     def build(self, binary):
         """Builds the image, with this binary or, if it is None, compiling one."""
         place = REPO / "prebuilt"
+        self.has_dist_binary = not binary or pathlib.Path(binary).resolve().parent.name == "dist"
         if binary:
             # It stays until the end: `compose up --build` must find the same files, or it would compile after all.
             atexit.register(shutil.rmtree, place, ignore_errors=True)
             place.mkdir(exist_ok=True)
             shutil.copy2(binary, place / "milena")
+            (place / "licences.txt").write_text(sh(REPO / "deploy/licences", "print").stdout)
         self.provide_bases(bool(binary))
         # The builder without plug-ins, which every release of Docker has. The machine's own network: a resolver on loopback
         # is not reached from another.

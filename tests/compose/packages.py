@@ -10,6 +10,19 @@ from engine import CACHE, DEBIAN, REPO, sh
 
 UNIT = "/usr/lib/systemd/system/milena.service"
 SETTINGS = "/etc/milena/server.properties"
+LICENCES = "/usr/share/licenses/milena/licences.txt"
+
+
+def has_the_licences(text):
+    # A crate with a licence file, one without, bundled C code, and the MPL.
+    for words in (
+        "Tokio Contributors",
+        "\nopenraft ",
+        "For Zstandard software",
+        "Microsoft Corporation, Daan Leijen",
+        "Mozilla Public License",
+    ):
+        assert words in text, words
 
 
 @functools.cache
@@ -54,6 +67,7 @@ def is_installed_upgraded_and_removed(engine, install, remove):
             """printf '#!/bin/sh\\necho "$*" >>/asked; [ "$1" != is-active ]' >/bin/systemctl"""
         )
         assert "systemctl enable --now milena" in shell(install)
+        has_the_licences(shell(f"cat {LICENCES}"))
         assert shell(f"systemd-analyze verify {UNIT} 2>&1") == ""
         assert shell("ls -A /var/lib/milena; find /etc/systemd -name 'milena*'") == ""
         assert shell("stat -c '%U %G %a' /var/lib/milena /etc/milena").splitlines() == [
@@ -137,7 +151,17 @@ def the_image_is_labelled_with_the_version_of_its_binary(engine):
     )
 
 
+def the_image_and_the_static_binary_come_with_licences(engine):
+    read = functools.partial(engine.docker, "run", "--rm", "milena", "cat")
+    has_the_licences(read(LICENCES))
+    assert "General Public License" in read("/usr/share/licenses/bash/copyright")
+    (beside,) = built().glob("milena-*-licences.txt")
+    has_the_licences(beside.read_text())
+    assert "GNU LESSER GENERAL PUBLIC LICENSE" in beside.read_text()
+
+
 TESTS = [
+    the_image_and_the_static_binary_come_with_licences,
     the_deb_starts_nothing_and_leaves_the_data,
     the_rpm_starts_nothing_and_leaves_the_data,
     the_static_binary_serves_and_resolves_names_without_any_library,

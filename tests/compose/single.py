@@ -33,7 +33,9 @@ def healthy(engine, name, patience=60):
 
 def the_image_is_small_runs_as_nobody_special_and_checks_its_health_without_a_shell(engine):
     size = engine.inspect("milena", ".Size")
-    assert size < 60_000_000, f"{size} bytes"
+    # Real images have the profile dist. Other profiles leave the tools unoptimised.
+    if engine.has_dist_binary:
+        assert size < 60_000_000, f"{size} bytes"
     config = engine.inspect("milena", ".Config")
     assert config["User"].split(":")[0] not in ("", "0", "root"), config["User"]
     assert config["Healthcheck"]["Test"][0] == "CMD", config["Healthcheck"]
