@@ -14,7 +14,8 @@ from harness.broker import REPO
 
 MANUAL = [REPO / "README.md", *sorted(REPO.glob("docs/**/*.md"))]
 # The changelog may quote what earlier releases said, and the pages for developers quote tests.
-ALL = [*MANUAL, REPO / "CHANGELOG.md", *REPO.glob("crates/*/README.md"), *REPO.glob("tests/*/README.md")]
+OTHERS = ("*.md", "crates/README.md", "crates/*/README.md", "tests/*/README.md")
+ALL = sorted({*MANUAL, *(path for pattern in OTHERS for path in REPO.glob(pattern))})
 
 SOURCE = """
 // "a comment is no message"
@@ -98,3 +99,20 @@ def test_compatibility_has_the_differences_that_the_comparison_allows(heading):
 def test_changelog_has_a_section_for_this_version():
     version = re.search(r'^version = "(.+)"', (REPO / "Cargo.toml").read_text(), re.MULTILINE)[1]
     assert version in pages.HEADING.findall((REPO / "CHANGELOG.md").read_text())
+
+
+def test_each_release_begins_with_what_the_reader_must_do():
+    beginnings = re.findall(r"^## .+\n+(.+)", (REPO / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert set(beginnings) == {"### What you must do"}
+
+
+@pytest.mark.parametrize("folder", ["docs", "docs/decisions"])
+def test_index_names_every_page(folder):
+    index = (REPO / folder / "README.md").read_text()
+    assert [path.name for path in (REPO / folder).glob("*.md") if f"]({path.name})" not in index] == ["README.md"]
+
+
+@pytest.mark.parametrize("name", ["README.md", "CONTRIBUTING.md", "Dockerfile", "docs/docker.md"])
+def test_toolchain_is_that_of_the_manifest(name):
+    version = re.search(r'^rust-version = "(.+)"', (REPO / "Cargo.toml").read_text(), re.MULTILINE)[1]
+    assert set(re.findall(r"(?:Rust |rust:|override set )(\d+\.\d+)", (REPO / name).read_text())) == {version}
