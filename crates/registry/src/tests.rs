@@ -8,7 +8,6 @@ use milena_state::{Changes, Replicated};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use crate::api::{IMPORT_PATH, Situation, answer};
@@ -68,7 +67,7 @@ fn request() -> impl Strategy<Value = RegistryRequest> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn store_export_and_topic_give_the_same_state(requests in vec(request(), 0..40)) {

@@ -43,13 +43,10 @@ impl FromStr for Cursor {
 mod tests {
     use proptest::collection::btree_map;
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn a_cursor_comes_back_unless_it_is_damaged(topic in "[a-z0-9._-]{1,9}", next in btree_map(0..i32::MAX, 0..i64::MAX, 1..4), damage in "[^0-9]") {
             let cursor = Cursor { topic, next };

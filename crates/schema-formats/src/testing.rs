@@ -1,7 +1,6 @@
 //! What the tests of Avro and JSON Schema share. Their texts have `'` for `"`.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use crate::{Format, Schema, SchemaSource};
 
@@ -47,13 +46,8 @@ pub fn on_small_stack(test: fn()) {
     std::thread::Builder::new().stack_size(1792 << 10).spawn(test).unwrap().join().unwrap();
 }
 
-pub fn seeded(cases: u32) -> ProptestConfig {
-    ProptestConfig {
-        cases,
-        rng_seed: RngSeed::Fixed(1),
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    }
+pub fn with_cases(cases: u32) -> ProptestConfig {
+    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 /// An ASCII text with a few characters replaced.

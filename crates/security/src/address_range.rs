@@ -58,7 +58,6 @@ mod tests {
     use std::net::{Ipv4Addr, Ipv6Addr};
 
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -82,8 +81,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn only_the_bits_of_an_ipv4_prefix_count(bits: u32, length in 0..=32, flipped in 0..32) {
             let range: AddressRange = format!("{}/{length}", Ipv4Addr::from(bits)).parse().unwrap();

@@ -87,13 +87,10 @@ impl UnreadRange {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         /// A log with gaps, fetches of a few records, and pages that begin anew where the last one ended.
         #[test]
         fn pages_show_every_match_once_and_in_order(

@@ -1,6 +1,5 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -37,8 +36,6 @@ fn former(sizes: &[i32], owners: &[usize], members: usize) -> Vec<PartitionSet> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(848), ..ProptestConfig::default() })]
-
     #[test]
     fn each_partition_goes_to_one_subscriber_and_stays_there(
         sizes in vec(1..12, 1..5), masks in vec(0..16_u8, 1..8), owners in vec(0..8_usize, 48),

@@ -118,13 +118,10 @@ impl<'a> Reader<'a> {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(848), ..ProptestConfig::default() })]
-
         #[test]
         fn assignment_is_read_as_written_and_not_when_cut_short(topics in vec(("[a-z]{1,5}", vec(0..9, 0..4)), 0..4)) {
             let partitions: NamedPartitions<'_> = topics.iter().map(|(name, it)| (&**name, it.clone())).collect();

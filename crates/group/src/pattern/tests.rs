@@ -1,7 +1,6 @@
 //! `tests/suites/test_differential.py` compares many more expressions with Apache Kafka.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -38,7 +37,7 @@ fn what_re2_refuses_or_exceeds_a_limit_is_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(848), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
     fn every_translation_compiles(text in r"[-ai01pPQExdbé(){}\[\]\\?*+|^$.,:<>&]{0,10}") {

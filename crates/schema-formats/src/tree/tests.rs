@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::number::{as_big_decimal, as_integer_or_double};
 use super::*;
-use crate::testing::{damaged, nested, quoted, rows, seeded};
+use crate::testing::{damaged, nested, quoted, rows, with_cases};
 
 #[test]
 fn text_is_read_or_refused_with_its_place() {
@@ -51,7 +51,7 @@ fn numbers_are_printed_as_in_java() {
 }
 
 proptest! {
-    #![proptest_config(seeded(2_000))]
+    #![proptest_config(with_cases(2_000))]
 
     #[test]
     fn reader_agrees_with_serde_json(text in damaged(r"{'a':[1,-2.5e3,true,null,{}],'b\n':'\u00fc'}")) {

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{parse, schema};
-use crate::testing::{damaged, findings, joined, quoted, seeded};
+use crate::testing::{damaged, findings, joined, quoted, with_cases};
 use crate::{Form, Unions};
 
 const SAMPLE: &str = "{'type':'record','name':'n.R','aliases':['S'],'fields':[{'name':'a','default':null,'type':
@@ -36,7 +36,7 @@ fn schema_and_value() -> impl Strategy<Value = (String, String)> {
 }
 
 proptest! {
-    #![proptest_config(seeded(500))]
+    #![proptest_config(with_cases(500))]
 
     #[test]
     fn printing_twice_changes_nothing((text, _) in schema_and_value()) {

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::{parse, refusal, schema};
-use crate::testing::{damaged, findings, quoted, seeded};
+use crate::testing::{damaged, findings, quoted, with_cases};
 use crate::{Form, Unions};
 
 const SAMPLE: &str = "{'$id':'urn:a','properties':{'a':{'$ref':'#/d/0'},'b':{'pattern':'^[a-z]*$'}},
@@ -32,7 +32,7 @@ fn schema_and_value() -> impl Strategy<Value = (String, String)> {
 }
 
 proptest! {
-    #![proptest_config(seeded(500))]
+    #![proptest_config(with_cases(500))]
 
     #[test]
     fn printing_twice_changes_nothing((text, _) in schema_and_value()) {

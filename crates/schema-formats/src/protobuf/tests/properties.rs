@@ -3,7 +3,6 @@
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use proptest::test_runner::RngSeed;
 
 use super::payloads::NODE;
 use super::printing::{ORDER, ORDER_DESCRIPTOR};
@@ -62,7 +61,7 @@ fn check_stable_if_accepted(text: &str) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+        failure_persistence: None, ..ProptestConfig::default()
     })]
 
     #[test]
