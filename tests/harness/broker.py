@@ -21,6 +21,7 @@ MILENA = os.environ.get("MILENA_BIN", str(REPO / "target/debug/milena"))
 FULL = os.environ.get("MILENA_TEST_FULL") == "1"
 # Set by the gate, `tests/run`.
 SHORT = os.environ.get("MILENA_TEST_SHORT") == "1"
+VENV = "venv-newest" if FULL else "venv-current"
 START_PATIENCE = 60.0
 # Ports that were given away: who has them may not listen yet, or not just now.
 taken = set()

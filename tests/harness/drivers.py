@@ -10,7 +10,7 @@ import threading
 import time
 
 from harness import jvm
-from harness.broker import CACHE, REPO, SHORT
+from harness.broker import CACHE, REPO, SHORT, VENV
 
 PYTHON = REPO / "tests/clients/python"
 
@@ -139,10 +139,10 @@ def java(version):
 
 DRIVERS = [
     Driver("kafka-python-2.0.2", python("venv-old", "kafka_python.py"), NO_TRANSACTIONS),
-    Driver("kafka-python", python("venv-current", "kafka_python.py")),
-    Driver("confluent-kafka", python("venv-current", "confluent.py")),
-    Driver("aiokafka", python("venv-current", "aiokafka_driver.py"), ("load",)),
-    Driver("kcat", python("venv-current", "kcat.py"), (*NO_ADMIN, *NO_TRANSACTIONS), reports="nothing", sends_timestamps=False),
+    Driver("kafka-python", python(VENV, "kafka_python.py")),
+    Driver("confluent-kafka", python(VENV, "confluent.py")),
+    Driver("aiokafka", python(VENV, "aiokafka_driver.py"), ("load",)),
+    Driver("kcat", python(VENV, "kcat.py"), (*NO_ADMIN, *NO_TRANSACTIONS), reports="nothing", sends_timestamps=False),
     Driver(
         "kafkajs",
         ["node", REPO / "tests/clients/kafkajs/driver.js"],

@@ -8,13 +8,8 @@
 # Installs conda-forge's Rust, in the workspace's rust-version, with the source of its standard library. conda-forge has
 # compiled standard libraries of other targets for some versions only, and they fit no other compiler.
 fetch_rust() {
-    local folder=$1 version=$2
-    [ -e "$folder/complete" ] && return 0
-    command -v micromamba >/dev/null || return 1
-    rm -rf "$folder"
-    micromamba create --yes --quiet --prefix "$folder" --override-channels --channel conda-forge --no-deps \
-        "rust=$version" "rust-src=$version" "rust-std-$(rustc --print host-tuple)=$version" </dev/null &&
-        [ -x "$folder/bin/cargo" ] && touch "$folder/complete"
+    from_conda "cross/rust-$1" --no-deps "rust=$1" "rust-src=$1" "rust-std-$(rustc --print host-tuple)=$1" &&
+        [ -x "$cache/cross/rust-$1/bin/cargo" ]
 }
 
 # cross_cargo TARGET COMMAND ARGUMENT...: runs cargo for that target, with the installed Rust if it has the target.
@@ -23,7 +18,7 @@ cross_cargo() (
     shift 2
     if [ ! -d "$(rustc --print target-libdir --target "$target")" ]; then
         version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$repo/Cargo.toml").0
-        if ! fetch_rust "$cache/cross/rust-$version" "$version"; then
+        if ! fetch_rust "$version"; then
             echo "Rust has no standard library for $target (rustup target add $target, or install micromamba)"
             return 2
         fi
@@ -33,12 +28,14 @@ cross_cargo() (
     fi
     cd "$repo" || return 1
     # Both targets share the directory, so that macros and build scripts are compiled once.
-    CARGO_TARGET_DIR=$cache/cross/target CARGO_PROFILE_DEV_DEBUG=0 \
+    CARGO_TARGET_DIR=$cache/cross/target CARGO_INCREMENTAL=0 \
         cargo "$command" --locked --quiet --target "$target" "${options[@]}" "$@" </dev/null || return 1
 )
 
 # Leaves the binary at $cache/aarch64/milena, and at $cache/aarch64/emulated/milena a script that runs it here.
-prepare_aarch64() {
+prepare_aarch64() { locked aarch64 build_aarch64; }
+
+build_aarch64() {
     local target=aarch64-unknown-linux-gnu folder=$cache/aarch64 libraries=/usr/aarch64-linux-gnu
     if ! command -v aarch64-linux-gnu-gcc >/dev/null || ! command -v qemu-aarch64 >/dev/null ||
         [ ! -e $libraries/lib/libc.so ]; then

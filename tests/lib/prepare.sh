@@ -10,28 +10,40 @@ stamped() {
     while [ "$1" != -- ]; do files+=("$1"); shift; done
     shift
     want=$(cat "${files[@]}" | sha256sum)
-    [ "$(cat "$cache/$name.stamp" 2>/dev/null)" = "$want" ] && return 0
-    "$@" </dev/null || return 1
-    printf '%s\n' "$want" >"$cache/$name.stamp"
+    locked "$name" renew_stamp "$cache/$name.stamp" "$want" "$@"
+}
+
+# renew_stamp FILE TEXT COMMAND...
+renew_stamp() {
+    [ "$(cat "$1" 2>/dev/null)" = "$2" ] && return 0
+    rm -f "$1"
+    "${@:3}" </dev/null || return 1
+    printf '%s\n' "$2" >"$1"
 }
 
 venv() {
     local folder=$cache/$1 list=$2
-    python3 -m venv --clear "$folder" && "$folder/bin/pip" install --quiet --disable-pip-version-check -r "$list"
+    python3 -m venv --clear "$folder" && "$folder/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$list" "${@:3}"
 }
+
+# The full run has the newest Python clients of the day, all other runs those of constraints.txt.
+clients_venv=venv-current
+[ "${MILENA_TEST_FULL:-}" != 1 ] || clients_venv=venv-newest
 
 prepare_python() {
     command -v python3 >/dev/null || return 2
     local lists=$repo/tests/clients/python
-    stamped venv-current "$lists/requirements-current.txt" -- venv venv-current "$lists/requirements-current.txt" &&
-        stamped venv-old "$lists/requirements-old.txt" -- venv venv-old "$lists/requirements-old.txt"
+    local list=$lists/requirements-current.txt pins=$lists/constraints.txt
+    if [ $clients_venv = venv-newest ]; then
+        stamped venv-newest "$list" <(date +%F) -- venv venv-newest "$list"
+    else
+        stamped venv-current "$list" "$pins" -- venv venv-current "$list" -c "$pins"
+    fi || return 1
+    list=$lists/requirements-old.txt
+    stamped venv-old "$list" "$pins" -- venv venv-old "$list" -c <(grep -v ^kafka-python= "$pins")
 }
 
-prepare_kcat() {
-    command -v kcat >/dev/null && return 0
-    [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 2
-    { apt-get install -y -q kcat || { apt-get update -q && apt-get install -y -q kcat; }; } </dev/null >&2
-}
+prepare_kcat() { command -v kcat >/dev/null || return 2; }
 
 # The browser for the console's tests. Playwright, which drives it, comes with prepare_python.
 prepare_chromium() {
@@ -86,7 +98,7 @@ build_java_registry() {
     local folder=$cache/java-registry jar
     rm -rf "$folder"
     for jar in "${registry_jars[@]}"; do
-        mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy -Dartifact="$jar" -DoutputDirectory="$folder" >&2 || return 1
+        from_maven copy -Dartifact="$jar" -DoutputDirectory="$folder" || return 1
     done
     javac -cp "$folder/*" -d "$folder" "$repo"/tests/clients/java-registry/*.java
 }
@@ -100,9 +112,9 @@ prepare_java_registry() {
 fetch_ecosystem() {
     local folder=$cache/ecosystem-$1
     rm -rf "$folder/libs"
-    mvn -B -q -f "$repo/tests/java/ecosystem-$1.xml" org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies \
+    from_maven copy-dependencies -f "$repo/tests/java/ecosystem-$1.xml" \
         -DoutputDirectory="$folder/libs" -DincludeScope=runtime \
-        -DincludeArtifactIds=kafka-streams,rocksdbjni,connect-file,connect-mirror,connect-mirror-client </dev/null >&2
+        -DincludeArtifactIds=kafka-streams,rocksdbjni,connect-file,connect-mirror,connect-mirror-client
 }
 
 # The applications are compiled with the older Streams, and run with both.
@@ -134,7 +146,7 @@ build_release() {
     if [ -d "$built/debug/deps" ]; then
         (cd "$built/debug" && find .fingerprint build deps -mindepth 1 -maxdepth 1 -not -name '*milena*' -print0 | xargs -0 cp -al --parents -t "$work/debug")
     fi
-    (cd "$work/source" && CARGO_TARGET_DIR=$work CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --quiet -p milena-cli --bin milena) &&
+    (cd "$work/source" && CARGO_TARGET_DIR=$work CARGO_INCREMENTAL=0 cargo build --locked --quiet -p milena-cli --bin milena) &&
         cp "$work/debug/milena" "$folder/milena" || code=1
     rm -rf "$work"
     return $code
@@ -150,16 +162,8 @@ prepare_release() {
     done
 }
 
-# Debian's ShellCheck comes last: its version cannot be chosen.
 install_shellcheck() {
-    command -v shellcheck >/dev/null || [ -x "$cache/shellcheck/bin/shellcheck" ] && return 0
-    if command -v micromamba >/dev/null; then
-        micromamba create --yes --quiet --prefix "$cache/shellcheck" --channel conda-forge shellcheck=0.11.0 </dev/null && return 0
-    fi
-    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-        { apt-get install -y -q shellcheck || { apt-get update -q && apt-get install -y -q shellcheck; }; } </dev/null >&2
-        return
-    fi
+    command -v shellcheck >/dev/null || from_conda shellcheck shellcheck=0.11.0 && return 0
     echo "shellcheck is not installed (Debian: apt-get install shellcheck)"
     return 2
 }
@@ -172,20 +176,17 @@ prepare_lint() {
 }
 
 # A container engine, running or to be started. Returns 3 where the kernel lets none run.
-prepare_engine() { "$cache/venv-current/bin/python" "$repo/tests/compose/run" --probe; }
+prepare_engine() { "$cache/$clients_venv/bin/python" "$repo/tests/compose/run" --probe; }
 
 # What builds the packages and renders the chart. Helm is no package of Debian.
 prepare_packaging() {
     command -v dpkg-deb >/dev/null && command -v rpmbuild >/dev/null || return 2
-    command -v helm >/dev/null || [ -x "$cache/helm/bin/helm" ] && return 0
-    if command -v micromamba >/dev/null; then
-        micromamba create --yes --quiet --prefix "$cache/helm" --channel conda-forge kubernetes-helm </dev/null && return 0
-    fi
+    command -v helm >/dev/null || from_conda helm kubernetes-helm && return 0
     command -v go >/dev/null || return 2
-    GOBIN=$cache/helm/bin go install helm.sh/helm/v3/cmd/helm@v3.19.0
+    GOBIN=$cache/helm/bin fetched helm go install helm.sh/helm/v3/cmd/helm@v3.19.0
 }
 
-archive_classes() { "$cache/venv-current/bin/python" "$repo/tests/lib/archive_classes.py" "$1"; }
+archive_classes() { "$cache/$clients_venv/bin/python" "$repo/tests/lib/archive_classes.py" "$1"; }
 
 # Makes Apache's tools start faster (tests/harness/jvm.py). Needs prepare_java and the broker.
 prepare_archives() {
@@ -198,7 +199,7 @@ prepare_archives() {
 
 # A server of S3. Its licence is the AGPL: the tests run it, and nothing ships it.
 prepare_garage() {
-    [ -x "$cache/garage/bin/garage" ] && return 0
+    [ -e "$cache/garage/complete" ] && return 0
     command -v micromamba >/dev/null || { echo "micromamba is needed to install Garage from conda-forge"; return 2; }
-    micromamba create --yes --quiet --prefix "$cache/garage" --override-channels --channel conda-forge garage=2.2.0 </dev/null
+    from_conda garage garage=2.2.0
 }

@@ -1,4 +1,4 @@
-# suite: aarch64, needs aarch64, needs packaging, alone, full only, 60 s
+# suite: aarch64, part aarch64, needs aarch64, needs packaging, alone, full only
 """The binary for Linux on aarch64 (tests/lib/cross.sh), run under qemu-user, and its packages."""
 
 import os

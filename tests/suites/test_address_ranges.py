@@ -1,4 +1,4 @@
-# suite: permissions, needs java, beside others, 90 s
+# suite: permissions, part security, needs java, beside others
 """Ranges of addresses as the hosts of ACLs (KIP-1276): on a broker, and on the ways into and out of it."""
 
 import pytest

@@ -1,4 +1,4 @@
-# suite: admin, beside others, 5 s
+# suite: admin, part broker, beside others
 """Everything that the admin clients of librdkafka and kafka-python offer and a single plaintext broker can answer."""
 
 import time

@@ -1,4 +1,4 @@
-# suite: balance, alone, 30 s
+# suite: balance, part cluster, alone
 """The balancer on real brokers under load: the cluster grows, drains a broker and loses one, and keeps every record."""
 
 import contextlib

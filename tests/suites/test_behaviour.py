@@ -1,4 +1,4 @@
-# suite: behaviour, beside others, 30 s
+# suite: behaviour, part broker, beside others
 """What applications lean on beyond produce and consume: odd records, limits, static and cooperative members, re-made topics, retention.
 
 Played by librdkafka through confluent-kafka, one of the stricter clients; rarer requests go over the raw protocol.

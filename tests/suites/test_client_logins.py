@@ -1,4 +1,4 @@
-# suite: client_logins, beside others, 30 s
+# suite: client_logins, part security, beside others
 """Every real client, by every way to prove who it is."""
 
 import pytest

@@ -1,4 +1,4 @@
-# suite: tools, needs java, beside others, 120 s
+# suite: tools, part tools, needs java, beside others
 """TLS and logins of Milena's command line, against Apache Kafka 4.4.0: its listeners decide what is right."""
 
 import os

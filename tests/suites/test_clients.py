@@ -1,4 +1,4 @@
-# suite: clients, beside others, 200 s
+# suite: clients, part broker, beside others
 """Every client, every scenario: what people do with Kafka, done by ten clients of seven families.
 
 The clients are programs (tests/clients); a scenario is written once. MILENA_CLIENTS=name,name narrows the run.

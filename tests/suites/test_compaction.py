@@ -1,4 +1,4 @@
-# suite: compaction, needs java, beside others, 90 s
+# suite: compaction, part storage, needs java, beside others
 """Compacted topics: real clients write, the log cleaner runs, readers from the start see each key's last value, and Apache's
 kafka-dump-log finds nothing to object to in what the cleaner left.
 """

@@ -1,4 +1,4 @@
-# suite: ecosystem, needs java, needs ecosystem, alone, full only, 130 s
+# suite: ecosystem, part packages, needs java, needs ecosystem, alone, full only
 """Kafka Connect and MirrorMaker 2, as they come from Maven Central, on three brokers while workers and brokers are killed."""
 
 import contextlib

@@ -1,4 +1,4 @@
-# suite: hostile, alone, 30 s
+# suite: hostile, part security, alone
 """Clients that connect and do not log in, in thousands, keep no user out and cost little; a crowd of users gets in."""
 
 import concurrent.futures

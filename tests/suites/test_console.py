@@ -1,4 +1,4 @@
-# suite: console, needs chromium, needs java, beside others, full only, 90 s
+# suite: console, part tools, needs chromium, needs java, beside others, full only
 """The console in Chromium, over three brokers. MILENA_TEST_SCREENSHOTS names a folder for pictures of its pages."""
 
 import csv

@@ -1,4 +1,4 @@
-# suite: console, needs chromium in full, needs java, needs kcat, needs kafkajs in full, beside others, 90 s
+# suite: console, part tools, needs chromium in full, needs java, needs kcat in full, needs kafkajs in full, beside others
 """Who sees and changes what in the console: logins, ACLs, other machines, other sites."""
 
 import os

@@ -1,4 +1,4 @@
-# suite: console, beside others, 90 s
+# suite: console, part tools, beside others
 """Actions on groups, partitions, users and ACLs, and the console under a path prefix. It needs no browser."""
 
 import contextlib

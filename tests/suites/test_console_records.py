@@ -1,4 +1,4 @@
-# suite: console, beside others, 90 s
+# suite: console, part tools, beside others
 """Records as the console decodes, finds and exports them. It needs no browser."""
 
 import csv

@@ -1,4 +1,4 @@
-# suite: consumer-groups, needs java, needs go, beside others, 90 s
+# suite: consumer-groups, part groups, needs java, needs go, beside others
 """Java's client, librdkafka and franz-go with the consumer protocol (KIP-848), in one group, on three brokers."""
 
 import re

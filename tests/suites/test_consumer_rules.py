@@ -1,4 +1,4 @@
-# suite: consumer-groups, needs java, needs go, beside others, 90 s
+# suite: consumer-groups, part groups, needs java, needs go, beside others
 """Settings, permissions and switches of the consumer protocol, with heartbeats sent by hand."""
 
 import json

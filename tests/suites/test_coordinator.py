@@ -1,4 +1,4 @@
-# suite: transactions, needs java, beside others, 230 s
+# suite: transactions, part broker, needs java, beside others
 """The transaction coordinator by its protocol: what each version is answered, who is fenced, when offsets become visible.
 
 What real clients make of it is in test_transactions.py; here every request is made by hand.

@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 60 s
+# suite: metrics, part cluster, beside others
 """The series that public dashboards and our own ask for, their values, and their number."""
 
 import json

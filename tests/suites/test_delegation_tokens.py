@@ -1,4 +1,4 @@
-# suite: permissions, needs java, beside others, 90 s
+# suite: permissions, part security, needs java, beside others
 """Delegation tokens: who gets, renews, ends and sees them, and logins by them. Apache Kafka 4.4.0 gives the same answers."""
 
 import base64

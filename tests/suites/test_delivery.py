@@ -1,4 +1,4 @@
-# suite: delivery, needs java, alone, 10 s
+# suite: delivery, part broker, needs java, alone
 """The examples of docs/delivery.md, in their order, as they stand but for the address."""
 
 import os
@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness.broker import CACHE, REPO
+from harness.broker import CACHE, REPO, VENV
 from harness.cluster import MILENA
 from harness.jvm import CURRENT, libraries
 from harness.programs import java
@@ -36,7 +36,7 @@ def test_example(broker, folder, name):
     file.write_text(code.replace("localhost:9092", broker.address))
     commands = {
         "sh": ["bash", "-eu", "-o", "pipefail", file],
-        "python": [CACHE / "venv-current/bin/python", file],
+        "python": [CACHE / VENV / "bin/python", file],
         "java": [*java("128m", libraries(CURRENT), version=CURRENT), file],
     }
     path = f"{pathlib.Path(MILENA).parent}:{os.environ['PATH']}"

@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 60 s
+# suite: metrics, part cluster, beside others
 """`milena cluster events`, `milena doctor` and `milena debug bundle`."""
 
 import json

@@ -1,4 +1,4 @@
-# suite: differential, needs java, alone, 35 s
+# suite: differential, part broker, needs java, alone
 """Milena beside Apache Kafka 4.4.0: everything that a client sees, compared; each difference is explained in docs/compatibility.md.
 
 differences.py has the patterns: a difference that none covers fails, and so does a pattern that covers nothing.

@@ -1,4 +1,4 @@
-# suite: disk, alone, 10 s
+# suite: disk, part storage, alone
 """The new disk of a moving replica stalls in the last round, while the partition waits for it."""
 
 import contextlib

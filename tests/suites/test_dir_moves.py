@@ -1,4 +1,4 @@
-# suite: dir-moves, needs java in full, beside others, 10 s
+# suite: dir-moves, part storage, needs java in full, beside others
 """Replicas move between the data directories of their brokers (AlterReplicaLogDirs) while clients write."""
 
 import json

@@ -1,4 +1,4 @@
-# suite: disk, alone, 40 s
+# suite: disk, part storage, alone
 """A broker's disk fills up, fails, or has rotted, below a client that writes on: nothing acknowledged is lost.
 
 Three brokers, each on a file system of its own where this needs one: a small tmpfs that can be filled, an ext4 image whose

@@ -1,4 +1,4 @@
-# suite: disk, alone, 40 s
+# suite: disk, part storage, alone
 """A disk that stands still for a moment costs time: no connection, no leadership, no record.
 
 Three brokers, each on an ext4 image that `fsfreeze` holds still, below producers that ask for the leader's answer only and

@@ -1,4 +1,4 @@
-# suite: ecosystem, needs java, needs ecosystem, alone, full only, 130 s
+# suite: ecosystem, part packages, needs java, needs ecosystem, alone, full only
 """Programs that people run around Kafka, as they come from Maven Central, on three brokers while things break.
 
 Kafka Streams and Kafka Connect, Apache's verifiable and performance tools. Each leaves behind something that can be counted.

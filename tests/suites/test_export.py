@@ -1,4 +1,4 @@
-# suite: export, needs java, beside others, 60 s
+# suite: export, part migration, needs java, beside others
 """`milena export`: Apache Kafka starts on what it writes, and clients see there what they saw on Milena."""
 
 import pathlib

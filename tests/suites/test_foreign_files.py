@@ -1,4 +1,4 @@
-# suite: foreign_files, needs java, beside others, 20 s
+# suite: foreign_files, part security, needs java, beside others
 """Settings for TLS and logins in the forms that people write for other images, each with a real client.
 
 A broker starts as in its container: by the image's start script, with variables, and with an /etc and an /opt of its own.

@@ -1,4 +1,4 @@
-# suite: golden, needs java, beside others, 30 s
+# suite: golden, part storage, needs java, beside others
 """Data directories that released builds have left: this build reads all of them.
 
 tests/upgrades/README.md says how a further one is made.

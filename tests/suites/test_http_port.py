@@ -1,4 +1,4 @@
-# suite: permissions, needs java, beside others, 90 s
+# suite: permissions, part security, needs java, beside others
 """Metrics and probes over HTTP: open codes, protected names, and encryption with a certificate of the general settings."""
 
 import base64

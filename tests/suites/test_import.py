@@ -1,4 +1,4 @@
-# suite: import, needs java, beside others, 70 s
+# suite: import, part migration, needs java, beside others
 """`milena import`: clients see on Milena what they saw on Apache Kafka, whose files stay as they are."""
 
 import concurrent.futures

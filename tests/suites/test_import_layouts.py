@@ -1,4 +1,4 @@
-# suite: import-layouts, needs java, beside others, full only, 120 s
+# suite: import-layouts, part migration, needs java, beside others, full only
 """Apache Kafka's usual layouts and its oldest releases: Milena starts with each node's own `server.properties`."""
 
 import concurrent.futures

@@ -1,4 +1,4 @@
-# suite: incidents, beside others, 60 s
+# suite: incidents, part cluster, beside others
 """What health, doctor, events, balancer and console say while something is wrong, and while nothing is."""
 
 import html

@@ -1,4 +1,4 @@
-# suite: large-cluster, alone, 40 s
+# suite: large-cluster, part cluster, alone
 """Clusters in which most brokers do not vote, and so learn of each other from the controller."""
 
 import pathlib

@@ -1,4 +1,4 @@
-# suite: disk, alone, 65 s
+# suite: disk, part storage, alone
 """One broker with several data directories (`log.dirs`): what is kept where, one that fails below running clients, and one
 that is missing, new, moved or somebody else's at the start.
 

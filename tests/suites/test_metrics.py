@@ -1,4 +1,4 @@
-# suite: metrics, beside others, 60 s
+# suite: metrics, part cluster, beside others
 """What the broker's own metrics tell after clients have done something."""
 
 import re

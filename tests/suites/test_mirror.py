@@ -1,4 +1,4 @@
-# suite: mirror, beside others, 200 s
+# suite: mirror, part migration, beside others
 """A mirror of another Milena: what is copied, what is refused, how it ends, and what it cannot follow."""
 
 import re

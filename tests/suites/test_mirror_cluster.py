@@ -1,4 +1,4 @@
-# suite: mirror-cluster, alone, full only, 60 s
+# suite: mirror-cluster, part migration, alone, full only
 """Mirrors between clusters whose brokers are killed."""
 
 import concurrent.futures

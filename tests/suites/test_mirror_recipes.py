@@ -1,4 +1,4 @@
-# suite: mirror, beside others, 200 s
+# suite: mirror, part migration, beside others
 """The commands of docs/mirrors.md as they stand there."""
 
 import os

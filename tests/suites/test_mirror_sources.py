@@ -1,4 +1,4 @@
-# suite: mirror, needs java, needs go, beside others, full only, 200 s
+# suite: mirror, part migration, needs java, needs go, beside others, full only
 """Mirrors of Apache Kafka's releases, and of sources with TLS, logins and ACLs."""
 
 import contextlib

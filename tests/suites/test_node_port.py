@@ -1,4 +1,4 @@
-# suite: node_port, beside others, 25 s
+# suite: node_port, part cluster, beside others
 """A controller listener with SSL is closed from the first byte, and nodes recognise each other as Kafka's do."""
 
 import json

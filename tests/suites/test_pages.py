@@ -1,4 +1,4 @@
-# suite: pages, beside others, 1 s
+# suite: pages, part tools, beside others
 """The pages agree with the code and with each other: quoted messages, links, differences from Kafka, the changelog.
 
 A page quotes a message as a span of code, or in a block marked `log`, and writes `..` for a value or for what it

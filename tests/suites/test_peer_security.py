@@ -1,4 +1,4 @@
-# suite: peer_security, alone, 75 s
+# suite: peer_security, part security, alone
 """Connections between brokers: encrypted and open to nodes of the cluster alone, in every way to get there."""
 
 import socket

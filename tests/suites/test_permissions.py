@@ -1,4 +1,4 @@
-# suite: permissions, needs java, beside others, 90 s
+# suite: permissions, part security, needs java, needs kcat in full, beside others
 """Logins with SASL and permissions: users made by the tools, real clients with no more than they need, and what is refused."""
 
 import asyncio
@@ -17,7 +17,7 @@ import kafka.errors
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from harness.broker import KIND, MILENA, Broker, free_port
+from harness.broker import KIND, MILENA, SHORT, Broker, free_port
 from harness.certificates import PASSWORD, Authority
 from harness.drivers import until
 from harness.tools import Tools
@@ -198,11 +198,12 @@ def test_a_producer_and_a_consumer_need_no_more_than_their_entries(secure, topic
 
     # Topics that a user may not describe are in no list, whether they exist or not.
     assert set(AdminClient(reader).list_topics(timeout=10).topics) == {topic}
-    # Debian's kcat has a librdkafka before 2.6.1, which repeats its nonce; Apache Kafka 4 refuses it.
-    options = [f"-X{name}={value}" for name, value in login(secure, "reader", "SCRAM-SHA-512", "SASL_SSL").items()]
-    listed = subprocess.run(["kcat", "-L", "-J", *options], capture_output=True, text=True, timeout=30, check=False)
-    assert listed.returncode == 0, listed.stderr
-    assert [each["topic"] for each in json.loads(listed.stdout)["topics"]] == [topic]
+    if not SHORT:
+        # Debian's kcat has a librdkafka before 2.6.1, which repeats its nonce; Apache Kafka 4 refuses it.
+        options = [f"-X{name}={value}" for name, value in login(secure, "reader", "SCRAM-SHA-512", "SASL_SSL").items()]
+        listed = subprocess.run(["kcat", "-L", "-J", *options], capture_output=True, text=True, timeout=30, check=False)
+        assert listed.returncode == 0, listed.stderr
+        assert [each["topic"] for each in json.loads(listed.stdout)["topics"]] == [topic]
     for name in (other, f"{topic}-nothing"):
         described = AdminClient(reader).list_topics(name, timeout=10).topics[name]
         assert described.error.code() == Error.TOPIC_AUTHORIZATION_FAILED

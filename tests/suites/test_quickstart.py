@@ -1,4 +1,4 @@
-# suite: quickstart, beside others, 50 s
+# suite: quickstart, part broker, beside others
 """The quickstarts that people type: scripts from tutorials, unchanged but for the address (tests/quickstart)."""
 
 import json
@@ -9,12 +9,12 @@ import time
 
 import pytest
 
-from harness.broker import CACHE, REPO
+from harness.broker import CACHE, REPO, VENV
 
 COUNT = 10_000
 
 
-@pytest.fixture(params=["venv-old", "venv-current"], ids=["kafka-python-2.0.2", "kafka-python"])
+@pytest.fixture(params=["venv-old", VENV], ids=["kafka-python-2.0.2", "kafka-python"])
 def script(request, broker):
     def run(name, **environment):
         began = time.monotonic()

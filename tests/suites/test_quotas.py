@@ -1,4 +1,4 @@
-# suite: quotas, beside others, 30 s
+# suite: quotas, part security, beside others
 """Client quotas: who is slowed down and who is not, and what a broker refuses to set."""
 
 import contextlib

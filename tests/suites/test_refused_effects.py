@@ -1,4 +1,4 @@
-# suite: strangers, beside others, 10 s
+# suite: strangers, part security, beside others
 """A request that is refused for a missing permission changes no log, no Raft state and no share session."""
 
 import hashlib

@@ -1,4 +1,4 @@
-# suite: upgrades, needs release, needs java, beside others, full only, 260 s
+# suite: upgrades, part upgrades, needs release, needs java, beside others, full only
 """Released builds on directories that this build has had: they take them back until the level has risen."""
 
 import subprocess

@@ -1,4 +1,4 @@
-# suite: rest, beside others, 40 s
+# suite: rest, part tools, beside others
 """Records over HTTP: Milena's own routes, and those of Confluent's proxy."""
 
 import base64

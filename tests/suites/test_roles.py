@@ -1,4 +1,4 @@
-# suite: cluster, needs java, alone, 70 s
+# suite: cluster, part cluster, needs java, alone
 """Nodes of one role each, as Apache's isolated examples have them: three controllers that keep nothing, three brokers that never
 vote on metadata. Groups are coordinated by brokers all the same, and every single node may die."""
 

@@ -1,4 +1,4 @@
-# suite: upgrades, needs release, beside others, full only, 260 s
+# suite: upgrades, part upgrades, needs release, beside others, full only
 """Three brokers of a release are replaced one by one by this build, go back, and are replaced again.
 
 Clients write, read and commit all the time. In each mix of builds the controller is killed, and topics and settings are

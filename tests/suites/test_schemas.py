@@ -1,4 +1,4 @@
-# suite: schemas, beside others, 60 s
+# suite: schemas, part tools, beside others
 """Confluent's API of the schema registry, and `milena schema`."""
 
 import hashlib

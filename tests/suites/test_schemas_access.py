@@ -1,4 +1,4 @@
-# suite: schemas, beside others, 60 s
+# suite: schemas, part tools, beside others
 """Which clients the ports for schemas and records admit, and when these ports are open."""
 
 import os

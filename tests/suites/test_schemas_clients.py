@@ -1,4 +1,4 @@
-# suite: schemas-clients, needs go, needs kafkajs in full, needs java_registry in full, beside others, 20 s
+# suite: schemas-clients, part tools, needs go, needs kafkajs in full, needs java_registry in full, beside others
 """Unmodified serializers and clients of the schema registry, on topics that check each payload."""
 
 import contextlib

@@ -1,4 +1,4 @@
-# suite: schemas-cluster, alone, 30 s
+# suite: schemas-cluster, part tools, alone
 """Schemas and streams on three brokers that fail."""
 
 import contextlib

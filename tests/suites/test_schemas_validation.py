@@ -1,4 +1,4 @@
-# suite: schemas, beside others, 60 s
+# suite: schemas, part tools, beside others
 """Topics that check their records against schemas."""
 
 import uuid

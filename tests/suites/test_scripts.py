@@ -1,4 +1,4 @@
-# suite: tools, needs java, beside others, 120 s
+# suite: tools, part tools, needs java, beside others
 """Kafka's quickstart as its page has it: format, start, use and stop a broker with the scripts of `bin/`, which are links."""
 
 import os

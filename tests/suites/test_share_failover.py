@@ -1,4 +1,4 @@
-# suite: share-groups, needs java, needs go, beside others, 60 s
+# suite: share-groups, part groups, needs java, needs go, beside others
 """Brokers die, hang and are cut off while a share group and a group of the consumer protocol read."""
 
 import contextlib

@@ -1,4 +1,4 @@
-# suite: share-groups, needs java, needs go, beside others, 60 s
+# suite: share-groups, part groups, needs java, needs go, beside others
 """Java's client, librdkafka, franz-go and Apache's tools in share groups (KIP-932), on one broker.
 
 The value of a record tells a member what to do with it: see the command `share` in tests/clients/README.md.

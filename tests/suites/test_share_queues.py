@@ -1,4 +1,4 @@
-# suite: share-groups, needs java, needs go, beside others, 60 s
+# suite: share-groups, part groups, needs java, needs go, beside others
 """Order by key, pauses and `milena-deliver-at`, with Java's client, librdkafka and franz-go."""
 
 import collections

@@ -1,4 +1,4 @@
-# suite: strangers, beside others, 10 s
+# suite: strangers, part security, beside others
 """What must fail at a protected broker, what its audit log says, and that it shows no secret.
 
 Every secret here contains MARK, and the broker logs everything that it can.

@@ -1,4 +1,4 @@
-# suite: streams, needs java, needs ecosystem, alone, full only, 400 s
+# suite: streams, part groups, needs java, needs ecosystem, alone, full only
 """Kafka Streams with `group.protocol=streams` on three brokers, while instances and the coordinator are killed."""
 
 import collections

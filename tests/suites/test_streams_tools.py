@@ -1,4 +1,4 @@
-# suite: streams, needs java, needs chromium in full, beside others, 15 s
+# suite: streams, part groups, needs java, needs chromium in full, beside others
 """Streams groups as an operator sees them: `milena group`, `kafka-streams-groups`, metrics and the console."""
 
 import itertools

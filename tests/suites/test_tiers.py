@@ -1,4 +1,4 @@
-# suite: tiers, needs go, beside others, 90 s
+# suite: tiers, part storage, needs go, beside others
 """Tiered storage and backups on one broker, in a folder and in a store that fails."""
 
 import os

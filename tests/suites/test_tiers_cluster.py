@@ -1,4 +1,4 @@
-# suite: tiers-cluster, needs garage in full, beside others, 80 s
+# suite: tiers-cluster, part storage, needs garage in full, beside others
 """Tiered topics on three brokers, while brokers, disks and the store are lost."""
 
 import os

@@ -1,4 +1,4 @@
-# suite: tls, needs java, beside others, 60 s
+# suite: tls, part security, needs java, needs kcat in full, beside others
 """Encrypted listeners: real clients, the forms of key files that people have, client certificates, wrong protocols, renewal."""
 
 import json
@@ -149,6 +149,7 @@ def test_apaches_tools_with_javas_stores(secure, authority, topic, tmp_path):
     assert tools.run("kafka-console-consumer", *read, "--command-config", config, *at) == "one\ntwo\n"
 
 
+@pytest.mark.full
 def test_kcat_lists_the_endpoints_of_the_listener_that_it_uses(secure, authority):
     options = ("-X", "security.protocol=SSL", "-X", f"ssl.ca.location={authority.pem}")
     listed = subprocess.run(["kcat", "-b", address(secure, "PEM"), *options, "-L", "-J"], capture_output=True, text=True, timeout=30)

@@ -1,4 +1,4 @@
-# suite: permissions, needs java, beside others, 90 s
+# suite: permissions, part security, needs java, beside others
 """Logins with signed tokens (OAUTHBEARER): real clients, renewed keys, and tokens that anybody could make."""
 
 import contextlib

@@ -1,4 +1,4 @@
-# suite: compaction, needs java, beside others, 90 s
+# suite: compaction, part storage, needs java, beside others
 """Settings of a topic that show on disk: each is changed on a topic that exists, without a restart, and then does what it says."""
 
 import contextlib

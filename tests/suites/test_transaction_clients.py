@@ -1,4 +1,4 @@
-# suite: transactions, needs java, beside others, 230 s
+# suite: transactions, part broker, needs java, beside others
 """Transactions of the clients that test_transactions.py leaves out, all side by side through one bad day of three brokers.
 
 franz-go, sarama, kafkajs, the `rdkafka` crate, aiokafka's writer, and Apache's clients from before KIP-447 (2.8.0) and KIP-890

@@ -1,4 +1,4 @@
-# suite: transactions, needs java, beside others, 230 s
+# suite: transactions, part broker, needs java, beside others
 """Transactions of real clients on three brokers while everything that can be killed is killed.
 
 Two kinds of programs (tests/clients/README.md): `transform` moves records from one topic to another, offsets and records in one

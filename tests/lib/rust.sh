@@ -1,0 +1,87 @@
+# shellcheck shell=bash disable=SC2154  # tests/run and steps.sh set the variables.
+# The steps that cargo runs. Sourced by tests/run.
+
+# Mistakes that are made on purpose must be noticed (crates/sim/README.md).
+# Every command selects the same packages and features, or cargo would build most crates again.
+workspace=(--locked --workspace --features "milena-sim/bugs,milena-log/bugs")
+# The simulator's second mode is built by itself: it gives the quorum another runtime.
+# Unoptimised, openraft's checks of itself would take most of the time.
+with_openraft=(--features milena-sim/openraft --config profile.dev.package.milena-quorum.opt-level=1)
+
+# build ARGUMENT...: naming an example makes cargo choose the features of the tests, so programs and tests share all crates.
+build() { cargo build "${workspace[@]}" --quiet --example marks "$@"; }
+
+test_programs() { cargo test "${workspace[@]}" --no-run --quiet; }
+
+clippy() { cargo clippy "${workspace[@]}" --all-targets --features milena-sim/openraft --quiet -- -D warnings; }
+
+# cargo_test LIMIT ARGUMENT...: LIMIT is the arguments of tests/lib/limit. A program that it ends has named its slow tests.
+cargo_test() {
+    local host code
+    host=$(rustc -vV | sed -n 's/^host: //p' | tr 'a-z-' 'A-Z_')
+    env "CARGO_TARGET_${host}_RUNNER=tests/lib/limit $1" cargo test --no-fail-fast "${workspace[@]}" "${@:2}"
+    code=$?
+    awk '/^test result: / { ok += $4; bad += $6 } END { print ok + 0, bad + 0 }' "$log" >"$counts"
+    return $code
+}
+
+# All but the simulator's: many of these tests have deadlines, so they cannot run on idle time.
+cargo_tests() { cargo_test "--skip sim 600"; }
+
+# simulator_tests [ARGUMENT...]: may wait for as long as the suites run, so its CPU time ends a seed that never does.
+simulator_tests() {
+    ulimit -t 1800
+    cargo_test 10800 --test sim "$@"
+}
+
+openraft_tests() { simulator_tests "${with_openraft[@]}" openraft::; }
+
+# Seeds that no run has tried before, in each mode of the simulator.
+fresh_seeds() {
+    local mode sim=$scratch/milena-sim
+    build "${with_openraft[@]}" --bin milena-sim && cp "$built/debug/milena-sim" "$sim" || return
+    for mode in "" --transactions --groups --consumers --shares --streams; do
+        "$sim" ${mode:+"$mode"} --from "$seed" --seeds 50 --jobs 2 || return
+    done
+    for mode in --openraft --quorum; do "$sim" "$mode" --from "$seed" --seeds 5 --jobs 2 || return; done
+}
+
+# Type-checks a copy of each fuzz crate, with the workspace's versions of the libraries and without libFuzzer's C++.
+check_fuzz_targets() {
+    local manifest copy code=0
+    for manifest in crates/*/fuzz/Cargo.toml; do
+        copy=$built/fuzz/${manifest%/fuzz/*}
+        mkdir -p "$copy" && cp Cargo.lock "$copy" || return
+        sed -e "s|path = \"|&$PWD/${manifest%/*}/|" \
+            -e 's|^\(libfuzzer-sys = \)\(".*"\)|\1{ version = \2, default-features = false }|' "$manifest" >"$copy/Cargo.toml"
+        CARGO_INCREMENTAL=0 cargo check --quiet --manifest-path "$copy/Cargo.toml" --target-dir "$built/fuzz/target" || code=1
+    done
+    return $code
+}
+
+tests_milena() { [ "${MILENA_TEST_BROKER:-milena}" = milena ]; }
+
+builds_broker() { tests_milena && [ -z "${MILENA_BIN:-}" ]; }
+
+# Builds the binary that the suites run, and names it in MILENA_BIN.
+build_broker() {
+    builds_broker || return 0
+    if $full; then
+        foreground step "cargo run is the broker" cargo run --release --locked --quiet -- --version || return
+        export MILENA_BIN=$built/release/milena
+    else
+        foreground step "cargo build" build --bin milena || return
+        # A copy, because later builds replace the file while the suites start it.
+        cp "$built/debug/milena" "$scratch/milena"
+        export MILENA_BIN=$scratch/milena
+    fi
+}
+
+# Cargo takes the crates of build_broker without looking at the sources, so this needs a tree without changes.
+install_from_git() {
+    CARGO_NET_GIT_FETCH_WITH_CLI=true cargo install --quiet --locked --git "file://$PWD" --root "$scratch/installed" \
+        --target-dir "$built" milena-cli || return
+    # Cargo moves the binary out of the target directory, where the suites look for it.
+    [ -e "$built/release/milena" ] || cp "$scratch/installed/bin/milena" "$built/release/milena"
+    "$scratch/installed/bin/milena" --version
+}
