@@ -19,7 +19,6 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -228,18 +227,11 @@ impl Network for Peers {
         // The stream would keep its connection for ever.
         let outdated = self.shared.identity.security().outdated();
         let requests = requests.take_until(Box::pin(outdated)).boxed();
-        // The requests end with their answers. While they wait for an entry they hold a lock of openraft, without which
-        // it opens no new stream.
-        let ended = CancellationToken::new();
-        let requests = requests.take_until(Box::pin(ended.clone().cancelled_owned())).boxed();
-        let ends_requests = ended.drop_guard();
         async move {
             let (request, mut client) = (call.request(Outgoing(requests)), call.client()?);
             let answers = call.within(APPEND_OPEN_TIMEOUT, client.append(request)).await?;
-            let answers = answers.map(move |answer| {
-                let _held = &ends_requests;
-                answer.map_err(|status| call.line.unreachable(&reason(&status)))
-            });
+            let answers =
+                answers.map(move |answer| answer.map_err(|status| call.line.unreachable(&reason(&status))));
             Ok(answers.boxed())
         }
         .boxed()

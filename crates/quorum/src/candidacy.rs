@@ -74,8 +74,7 @@ impl Candidacy {
         });
     }
 
-    /// Waits until `vote`, this node's vote for itself, is durable. Never returns if the disk failed: openraft has a
-    /// time-out.
+    /// Waits until `vote`, this node's vote for itself, is durable. Never returns if the disk failed.
     pub(crate) async fn durable(&self, vote: &Vote) {
         let term = vote.leader_id().term;
         let mut durable = self.shared.durable.subscribe();

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// time between the two election times later. The defaults are the last resort: the failure detector calls
 /// [`crate::GroupHandle::leader_died`] long before. With half these times, which elect a new leader within 200 ms, a
 /// leader on a busy machine was often considered dead. Five heartbeats fit into the time in which no vote is granted;
-/// three times as many took half of the CPU time of an idle cluster. Each heartbeat has nearly `election_min_ms` to be
+/// three times as many took half of the CPU time of an idle cluster. Each heartbeat has `election_max_ms` to be
 /// answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {

@@ -127,7 +127,7 @@ impl GroupHandle {
             snapshot_index: now.snapshot.map(|at| at.index()),
             purged_index: now.purged.map(|at| at.index()),
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             replicas,
         }
     }

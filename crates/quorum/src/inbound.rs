@@ -1,7 +1,6 @@
 //! Requests of other nodes to this one; the server side of [`crate::Network`].
 
 use crate::answered::unless_ended;
-use crate::appends::Appends;
 use crate::convert::{entry_from, log_id_from, log_id_to, malformed, meta_from, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
 use crate::group::shutdown;
@@ -10,7 +9,7 @@ use crate::outbound::append_answer_to;
 use crate::state::IncomingSnapshot;
 use crate::types::{Entry, Raft, Types};
 use futures_util::future;
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use milena_state::{GroupId, NodeId};
 use openraft::Snapshot;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest};
@@ -48,7 +47,7 @@ pub struct Inbound {
 struct Shared {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    groups: RwLock<BTreeMap<GroupId, Appends>>,
+    groups: RwLock<BTreeMap<GroupId, Raft>>,
     /// Numbers the files of snapshots that are being received.
     received: AtomicU64,
 }
@@ -60,17 +59,17 @@ impl Inbound {
     }
 
     pub(crate) fn add(&self, group: GroupId, raft: Raft) {
-        self.shared.groups.write().unwrap().insert(group, Appends::new(raft));
+        self.shared.groups.write().unwrap().insert(group, raft);
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
         self.shared.groups.write().unwrap().remove(&group);
     }
 
-    fn group(&self, group: u32) -> Result<(GroupId, Appends), Refused> {
+    fn group(&self, group: u32) -> Result<(GroupId, Raft), Refused> {
         let id = u8::try_from(group).map(GroupId).map_err(|_| Refused::UnknownGroup(group))?;
-        let appends = self.shared.groups.read().unwrap().get(&id).cloned();
-        appends.map(|appends| (id, appends)).ok_or(Refused::UnknownGroup(group))
+        let raft = self.shared.groups.read().unwrap().get(&id).cloned();
+        raft.map(|raft| (id, raft)).ok_or(Refused::UnknownGroup(group))
     }
 
     /// Serves a stream of appends, all for the group of the first one. The responses end early after a conflict or a
@@ -83,21 +82,27 @@ impl Inbound {
             return Ok(stream::empty().boxed());
         };
         let group = first.group;
-        let (_, appends) = self.group(group)?;
+        let (_, raft) = self.group(group)?;
         let requests =
             stream::iter([first]).chain(requests).map(move |request| match request.group == group {
                 true => append_from(request),
                 false => Err(malformed("append for another group than the stream's")),
             });
         let requests = requests.scan((), |(), request| future::ready(sound(request)));
-        Ok(appends.serve(requests.boxed()).map(|answer| answer.map(append_answer_to)).boxed())
+        let answers = raft.stream_append(requests.boxed());
+        Ok(answers.map_ok(append_answer_to).map_err(|fatal| Refused::Stopped(fatal.to_string())).boxed())
     }
 
     /// Answers a request for a vote.
     pub async fn vote(&self, request: message::VoteRequest) -> Result<message::VoteResponse, Refused> {
-        let (_, Appends { raft, .. }) = self.group(request.group)?;
+        let (_, raft) = self.group(request.group)?;
         let mut rpc = VoteRequest::<Types>::new(vote_from(request.vote)?, request.last.map(log_id_from));
-        rpc.leadership_transfer = request.leadership_transfer;
+        if request.leadership_transfer {
+            // openraft wants the leader that allowed the election, which the message does not name. That is the one
+            // leader of the term before, so a leader of any earlier term has been replaced and needs no lease either.
+            let own = answered(&raft, raft.with_raft_state(|state| *state.vote_ref())).await?;
+            rpc.leadership_transfer_from = (own.leader_id().term < rpc.vote.leader_id().term).then_some(own);
+        }
         let answer = match request.pre_vote {
             true => answered(&raft, raft.pre_vote(rpc)).await?,
             false => answered(&raft, raft.vote(rpc)).await?,
@@ -115,7 +120,7 @@ impl Inbound {
         request: message::TransferLeaderRequest,
     ) -> Result<message::TransferLeaderResponse, Refused> {
         use transfer_leader_response::Outcome;
-        let (_, Appends { raft, .. }) = self.group(request.group)?;
+        let (_, raft) = self.group(request.group)?;
         let (from, to) = (vote_from(request.from)?, NodeId(request.to));
         let rpc = TransferLeaderRequest::<Types>::new(from, to, request.last.map(log_id_from));
         let outcome = match answered(&raft, raft.handle_transfer_leader(rpc)).await? {
@@ -137,7 +142,7 @@ impl Inbound {
             Some(snapshot_chunk::Part::Header(header)) => header,
             _ => return Err(Refused::Malformed("snapshot without header".to_owned())),
         };
-        let (group, Appends { raft, .. }) = self.group(header.group)?;
+        let (group, raft) = self.group(header.group)?;
         let vote = vote_from(header.vote)?;
         let meta = meta_from(header.meta.unwrap_or_default())?;
         let number = self.shared.received.fetch_add(1, Ordering::Relaxed);

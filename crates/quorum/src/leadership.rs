@@ -1,4 +1,4 @@
-//! Publishes the leader and the voters of a group, and stops the timers of a node without peers.
+//! Publishes the leader and the voters of a group, and stops the heartbeats of a node without peers.
 
 use crate::candidacy::Candidacy;
 use crate::status::LeaderInfo;
@@ -8,35 +8,26 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
 use std::collections::BTreeSet;
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
 
 /// Follows a group until it stops.
 ///
 /// A leader is announced with `is_self` only when the first entry of its own term is applied: then its state holds
 /// everything that was committed before, and it may act on that state.
-///
-/// A leader sends heartbeats at the interval `every`. openraft would allow each of them only that time for its answer,
-/// and a leader with distant followers or a busy network would get no answer in time.
 pub(crate) async fn follow(
     group: GroupId,
     me: NodeId,
-    every: Duration,
     raft: Raft,
     candidacy: Candidacy,
     mut applied: watch::Receiver<Option<LogId>>,
     (sender, voters): (watch::Sender<LeaderInfo>, watch::Sender<BTreeSet<NodeId>>),
 ) {
     let mut metrics = raft.server_metrics();
-    let mut beats = interval(every);
-    beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let (leader, term, leads, idle, alone) = {
+        let (leader, term, leads, alone) = {
             let now = metrics.borrow_and_update();
             let term = now.vote.leader_id().term();
             let leads = now.state == ServerState::Leader && now.current_leader == Some(me);
-            let idle = now.state == ServerState::Follower;
             let membership = now.membership_config.membership();
             let current: BTreeSet<NodeId> = membership.voter_ids().collect();
             if *voters.borrow() != current {
@@ -44,14 +35,9 @@ pub(crate) async fn follow(
             }
             let in_force = now.membership_config.log_id().map_or(0, |at| at.index());
             candidacy.in_force(in_force, membership.voter_ids().any(|voter| voter != me));
-            (now.current_leader, term, leads, idle, is_alone(me, membership))
+            (now.current_leader, term, leads, is_alone(me, membership))
         };
-        // A node without peers neither sends heartbeats nor waits for them, and neither does a group before its formation.
-        // A learner has no time-out to watch.
-        raft.runtime_config().tick(!alone && (leads || voters.borrow().contains(&me)));
-        if alone && idle && raft.trigger().elect(false).await.is_err() {
-            break;
-        }
+        raft.runtime_config().heartbeat(!alone);
         let ready = |applied: &Option<LogId>| applied.is_some_and(|at| at.committed_leader_id().term >= term);
         if leads && !ready(&applied.borrow()) {
             announce(group, &sender, LeaderInfo { leader, term, is_self: false }, alone);
@@ -62,13 +48,7 @@ pub(crate) async fn follow(
             continue;
         }
         announce(group, &sender, LeaderInfo { leader, term, is_self: leads }, alone);
-        // The loop below sends the heartbeats of this leader.
-        raft.runtime_config().heartbeat(!leads);
-        let going_on = tokio::select! {
-            changed = metrics.changed() => changed.is_ok(),
-            _ = beats.tick(), if leads && !alone => raft.trigger().heartbeat().await.is_ok(),
-        };
-        if !going_on {
+        if metrics.changed().await.is_err() {
             break;
         }
     }

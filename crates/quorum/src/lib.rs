@@ -9,7 +9,6 @@
 #![warn(missing_docs)]
 
 mod answered;
-mod appends;
 mod candidacy;
 mod config;
 mod convert;

@@ -16,7 +16,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Limit of the entries in one read, in bytes; also the size of a message to a follower.
+/// Limit of the entries in one message to a follower, in bytes.
 const READ_BYTES: usize = 1 << 20;
 
 /// Limit of the bytes that wait for the disk, in KiB. Appends wait beyond it.
@@ -51,8 +51,8 @@ impl LogStore {
 
     /// Like [`Self::read`], but fails if the first entry is missing: a follower and the state machine need entries
     /// without a gap.
-    fn read_from(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.read(start, end, READ_BYTES)?;
+    fn read_from(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+        let entries = self.read(start, end, max_bytes)?;
         match entries.first() {
             Some(first) if first.log_id.index() != start => {
                 let (group, found) = (self.group, first.log_id.index());
@@ -88,31 +88,18 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read_from(start, end)
+        self.read_from(start, end, READ_BYTES)
     }
 
-    /// Reads the entries in parts, so that a follower that catches up does not bring the whole log into memory.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
-        let log = self.clone();
-        let mut next = start;
-        let mut part = Vec::new().into_iter();
-        stream::iter(std::iter::from_fn(move || {
-            if part.len() == 0 && next < end {
-                part = match log.read_from(next, end) {
-                    Ok(entries) => entries.into_iter(),
-                    Err(error) => {
-                        next = end;
-                        return Some(Err(error));
-                    }
-                };
-                next = if part.len() == 0 { end } else { next + part.len() as u64 };
-            }
-            part.next().map(Ok)
-        }))
+        stream::iter(match self.read_from(start, end, usize::MAX) {
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

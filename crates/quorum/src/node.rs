@@ -244,6 +244,8 @@ impl NodeInner {
                 disk: self.disk.clone(),
                 network: self.config.network.clone(),
                 candidacy: candidacy.clone(),
+                // A later answer would renew a lease that has already ended.
+                heartbeat_timeout: Duration::from_millis(self.config.timers.election_max_ms),
             };
             let config = self.raft_config(group)?;
             let raft = Raft::new(self.config.node_id, config, network, log, applier).await;
@@ -289,9 +291,7 @@ impl NodeInner {
         let max_segments = (self.config.snapshot_bytes / self.config.segment_bytes) as u32 + 2;
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
         let me = self.config.node_id;
-        let every = Duration::from_millis(self.config.timers.heartbeat_ms);
-        let follower =
-            follow(group, me, every, raft.clone(), candidacy, applied.clone(), (sender, voters.clone()));
+        let follower = follow(group, me, raft.clone(), candidacy, applied.clone(), (sender, voters.clone()));
         let follower = tokio::spawn(follower);
         let maintainer =
             tokio::spawn(maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules));
@@ -382,9 +382,8 @@ impl NodeInner {
     /// Writes a snapshot if some entries are only in the applied state: they were applied before they were on this
     /// disk, and then the process was killed, see [`Self::cut_overtaken`].
     ///
-    /// Otherwise openraft purges the whole log and assumes that the older snapshot reaches as far. A follower that
-    /// lacks those entries would receive that snapshot again and again, and a power loss would destroy what sled has
-    /// not flushed together with the log.
+    /// openraft purges the whole log then, and only afterwards asks for a snapshot. A power loss in between would destroy
+    /// what sled has not flushed together with the log.
     async fn keep_a_snapshot(
         &self,
         group: GroupId,
@@ -394,8 +393,7 @@ impl NodeInner {
     ) -> std::io::Result<()> {
         let log = self.wal.positions(group.0);
         let is_ahead = applied > log.last.map(log_id_of);
-        let is_purged = log.purged.map(log_id_of) > in_snapshot;
-        if applied > in_snapshot && (is_ahead || is_purged) {
+        if applied > in_snapshot && is_ahead {
             state_writer.snapshot()?.await.map_err(std::io::Error::other)??;
         }
         Ok(())
@@ -439,8 +437,7 @@ impl NodeInner {
         let timers = self.config.timers;
         let config = Config {
             cluster_name: group.name(),
-            // The time-out of a heartbeat; `leadership` sends them more often.
-            heartbeat_interval: timers.election_min_ms * 9 / 10,
+            heartbeat_interval: timers.heartbeat_ms,
             election_timeout_min: timers.election_min_ms,
             election_timeout_max: timers.election_max_ms,
             max_payload_entries: 4096,
@@ -448,15 +445,13 @@ impl NodeInner {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.config.keep_entries.max(1),
-            // `leadership` turns it on as soon as the group has another member.
-            enable_tick: false,
             enable_pre_vote: Some(true),
             // A learner may return with an empty disk. A voter must not: the broker refuses to start it. Without this
             // setting the leader would panic, and the next leader as well.
             allow_log_reversion: Some(true),
-            // A former leader that returns must be elected like any other node.
+            // A former leader that returns would start an election, and disturb its successor.
             enable_leader_restore: Some(false),
-            backoff: "10ms 20ms 40ms ...200ms".to_owned(),
+            backoff: Some("10ms 20ms 40ms ...200ms".to_owned()),
             ..Config::default()
         };
         let config = config.validate().map_err(|error| OpenError::Config(error.to_string()))?;

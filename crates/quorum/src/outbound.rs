@@ -1,11 +1,13 @@
 //! openraft's network interface: turns its calls into messages for the [`Network`].
+//!
+//! openraft cancels no call, so each one must end by itself.
 
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
 use crate::network::{Network, Unreachable};
-use crate::overdue::Overdue;
+use crate::overdue::{FLUSH_TIMEOUT, Overdue};
 use crate::state::SnapshotFile;
 use crate::types::{LogId, Snapshot, Types, Vote};
 use futures_util::future::{self, BoxFuture};
@@ -14,10 +16,10 @@ use futures_util::{Stream, pin_mut};
 use milena_state::{GroupId, NodeId};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -25,7 +27,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Bytes of a snapshot in one message.
 const SNAPSHOT_CHUNK: usize = 256 << 10;
@@ -35,6 +37,7 @@ const SNAPSHOT_CHUNK: usize = 256 << 10;
 const LEARNER_HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Creates clients to the other members of one group.
+#[derive(Clone)]
 pub(crate) struct Outbound {
     pub group: GroupId,
     /// The disk with the snapshot files.
@@ -43,35 +46,25 @@ pub(crate) struct Outbound {
     pub network: Option<Arc<dyn Network>>,
     pub candidacy: Candidacy,
     pub voters: watch::Receiver<BTreeSet<NodeId>>,
+    /// Longest wait for the answer to a heartbeat. The member gets no other heartbeat meanwhile.
+    pub heartbeat_timeout: Duration,
 }
 
 impl RaftNetworkFactory<Types> for Outbound {
     type Network = Client;
 
     async fn new_client(&mut self, target: NodeId, (): &()) -> Client {
-        self.client(target, None)
+        Client { outbound: self.clone(), to: target, heartbeats: None }
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, (): &()) -> Client {
-        self.client(target, Some(Mutex::default()))
-    }
-}
-
-impl Outbound {
-    fn client(&self, to: NodeId, heartbeats: Option<Mutex<Option<Lane>>>) -> Client {
-        let (network, candidacy) = (self.network.clone(), self.candidacy.clone());
-        let voters = self.voters.clone();
-        Client { group: self.group, disk: self.disk.clone(), network, candidacy, voters, to, heartbeats }
+        Client { outbound: self.clone(), to: target, heartbeats: Some(Mutex::default()) }
     }
 }
 
 /// A client to one member.
 pub(crate) struct Client {
-    group: GroupId,
-    disk: Arc<dyn Disk>,
-    network: Option<Arc<dyn Network>>,
-    candidacy: Candidacy,
-    voters: watch::Receiver<BTreeSet<NodeId>>,
+    outbound: Outbound,
     to: NodeId,
     /// Present in a client for heartbeats. It keeps one stream open, because openraft sends each heartbeat as a stream
     /// of its own.
@@ -86,12 +79,12 @@ struct Lane {
     answered: Option<(message::AppendRequest, Instant)>,
 }
 
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Answers<'s> = BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
 
 impl Client {
     fn network(&self) -> Result<Arc<dyn Network>, Unreachable> {
         let nobody = || Unreachable { node: self.to, reason: "this node has no network".to_owned() };
-        self.network.clone().ok_or_else(nobody)
+        self.outbound.network.clone().ok_or_else(nobody)
     }
 
     fn lane(&mut self) -> Option<&mut Option<Lane>> {
@@ -99,8 +92,8 @@ impl Client {
         self.heartbeats.as_mut().map(|lane| lane.get_mut().unwrap())
     }
 
-    fn invalid(&self, error: io::Error) -> RPCError<Types> {
-        invalid(self.to, error)
+    fn failed(&self, error: io::Error) -> RPCError<Types> {
+        failed(self.to, error)
     }
 
     /// Sends one heartbeat. The stream is kept only if the answer arrived: the late answer to a cancelled call must not
@@ -150,7 +143,7 @@ impl Client {
     }
 
     fn is_learner(&self) -> bool {
-        let voters = self.voters.borrow();
+        let voters = self.outbound.voters.borrow();
         !voters.is_empty() && !voters.contains(&self.to)
     }
 }
@@ -168,45 +161,33 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let answer = self.heartbeat(append_to(self.group, rpc)).await.map_err(unreachable)?;
-        let answer = append_answer_from(answer).map_err(|error| self.invalid(error))?;
-        Ok(AppendEntriesResponse::from(answer))
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let request = append_to(self.outbound.group, rpc);
+        let answer = timeout(self.outbound.heartbeat_timeout, self.heartbeat(request)).await;
+        let answer = answer.map_err(|late| self.failed(late.into()))?.map_err(unreachable)?;
+        append_answer_from(answer).map_err(|error| self.failed(error))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
-        _option: RPCOption,
+        mut input: S,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let group = self.group;
         if self.heartbeats.is_some() {
-            let answers = stream::unfold((self, input), move |(client, mut input)| async move {
-                let request = append_to(group, input.next().await?);
-                let answer = match client.heartbeat(request).await {
-                    Ok(answer) => append_answer_from(answer).map_err(|error| client.invalid(error)),
-                    Err(error) => Err(unreachable(error)),
-                };
-                Some((answer, (client, input)))
-            });
-            return Box::pin(future::ready(Ok(answers.boxed())));
+            return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            // openraft's pause after a failure is in the stream of requests. A transport that fails before it reads a
-            // request would be called again without a pause.
-            let mut input = input;
+            // The other side answers the opening of a stream only when it has the first request.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
-            let (overdue, to) = (Overdue::default(), self.to);
-            let asked = overdue.clone();
-            let requests = stream::iter([first]).chain(input);
-            let requests = requests.inspect(move |_| asked.asked());
+            let (overdue, group, to) = (Overdue::default(), self.outbound.group, self.to);
+            let requests = overdue.count(stream::iter([first]).chain(input));
             let requests = requests.map(move |request| append_to(group, request)).boxed();
             let answers = self.network().map_err(unreachable)?.append(self.to, false, requests).await;
             let answers = overdue.watch(to, answers.map_err(unreachable)?).map(move |answer| {
-                append_answer_from(answer.map_err(unreachable)?).map_err(|error| invalid(to, error))
+                append_answer_from(answer.map_err(unreachable)?).map_err(|error| failed(to, error))
             });
             Ok(answers.boxed())
         })
@@ -219,7 +200,8 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let own = rpc.vote;
         let answer = self.ask_vote(rpc, false).await?;
-        self.candidacy.durable(&own).await;
+        let durable = timeout(FLUSH_TIMEOUT, self.outbound.candidacy.durable(&own)).await;
+        durable.map_err(|late| self.failed(late.into()))?;
         Ok(answer)
     }
 
@@ -239,13 +221,13 @@ impl RaftNetworkV2<Types> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let header = message::SnapshotHeader {
-            group: self.group.0.into(),
+            group: self.outbound.group.0.into(),
             vote: Some(vote_to(&vote)),
             meta: Some(meta_to(&snapshot.meta)),
             size: snapshot.snapshot.len,
         };
         let header = message::SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) };
-        let disk = self.disk.clone();
+        let disk = self.outbound.disk.clone();
         let data = stream::unfold((snapshot.snapshot, 0, disk), |(file, position, disk)| async move {
             let reading = file.clone();
             let bytes = run_blocking(&*disk, move || reading.read(position, SNAPSHOT_CHUNK)).await.ok()?;
@@ -282,7 +264,7 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         use transfer_leader_response::Outcome;
         let request = message::TransferLeaderRequest {
-            group: self.group.0.into(),
+            group: self.outbound.group.0.into(),
             from: Some(vote_to(rpc.from_leader())),
             to: rpc.to_node_id().0,
             last: rpc.last_log_id().map(log_id_to),
@@ -291,7 +273,7 @@ impl RaftNetworkV2<Types> for Client {
         Ok(match answer.map_err(unreachable)?.outcome {
             Some(Outcome::VoteChanged(actual)) => Err(TransferLeaderError::VoteChanged {
                 expected: *rpc.from_leader(),
-                actual: vote_from(Some(actual)).map_err(|error| self.invalid(error))?,
+                actual: vote_from(Some(actual)).map_err(|error| self.failed(error))?,
             }),
             Some(Outcome::NotFlushed(at)) => Err(TransferLeaderError::LogNotFlushed {
                 expected: rpc.last_log_id().copied(),
@@ -309,15 +291,15 @@ impl Client {
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = message::VoteRequest {
-            group: self.group.0.into(),
+            group: self.outbound.group.0.into(),
             vote: Some(vote_to(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(log_id_to),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             pre_vote,
         };
         let answer =
             self.network().map_err(unreachable)?.vote(self.to, request).await.map_err(unreachable)?;
-        let vote = vote_from(answer.vote).map_err(|error| self.invalid(error))?;
+        let vote = vote_from(answer.vote).map_err(|error| self.failed(error))?;
         Ok(VoteResponse::new(vote, answer.last.map(log_id_from), answer.granted))
     }
 }
@@ -326,7 +308,7 @@ fn unreachable(error: Unreachable) -> RPCError<Types> {
     RPCError::Unreachable(openraft::errors::Unreachable::new(&error))
 }
 
-fn invalid(node: NodeId, error: io::Error) -> RPCError<Types> {
+fn failed(node: NodeId, error: io::Error) -> RPCError<Types> {
     unreachable(Unreachable { node, reason: error.to_string() })
 }
 
@@ -340,25 +322,25 @@ fn append_to(group: GroupId, request: AppendEntriesRequest<Types>) -> message::A
     }
 }
 
-fn append_answer_from(answer: message::AppendResponse) -> io::Result<StreamAppendResult<Types>> {
+fn append_answer_from(answer: message::AppendResponse) -> io::Result<AppendResult<Types>> {
     use append_response::Outcome;
     Ok(match answer.outcome {
         Some(Outcome::Matched(matched)) => Ok(matched.last.map(log_id_from)),
-        Some(Outcome::Conflict(at)) => Err(StreamAppendError::Conflict(log_id_from(at))),
-        Some(Outcome::HigherVote(vote)) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
+        Some(Outcome::Conflict(at)) => Err(AppendError::Conflict { log_id: log_id_from(at), hint: None }),
+        Some(Outcome::HigherVote(vote)) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
         None => return Err(crate::convert::malformed("append answer without outcome")),
     })
 }
 
 /// The reverse of [`append_answer_from`], for the node that answers.
-pub(crate) fn append_answer_to(answer: StreamAppendResult<Types>) -> message::AppendResponse {
+pub(crate) fn append_answer_to(answer: AppendResult<Types>) -> message::AppendResponse {
     use append_response::Outcome;
     let matched = |last: Option<LogId>| message::Matched { last: last.as_ref().map(log_id_to) };
     message::AppendResponse {
         outcome: Some(match answer {
             Ok(last) => Outcome::Matched(matched(last)),
-            Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id_to(&at)),
-            Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to(&vote)),
+            Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id_to(&log_id)),
+            Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to(&vote)),
         }),
     }
 }

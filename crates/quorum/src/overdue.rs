@@ -7,23 +7,31 @@
 use crate::network::Unreachable;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use milena_state::NodeId;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Longest time for the answer to an append: longer than a flush on a disk that still works.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than a flush on a disk that still works.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Since when a stream of appends waits for an answer. Clones share the time.
+/// When the unanswered requests of a stream of appends were sent, the oldest first. Clones share the times.
 #[derive(Clone, Default)]
 pub(crate) struct Overdue {
-    since: Arc<Mutex<Option<Instant>>>,
+    sent: Arc<Mutex<VecDeque<Instant>>>,
 }
 
 impl Overdue {
-    /// A request was sent.
-    pub(crate) fn asked(&self) {
-        self.since.lock().unwrap().get_or_insert_with(Instant::now);
+    /// Passes the requests on. Their end counts as one more, which the member answers by ending its stream.
+    pub(crate) fn count<S: Stream + Unpin>(&self, mut requests: S) -> impl Stream<Item = S::Item> + use<S> {
+        let sent = Arc::clone(&self.sent);
+        stream::poll_fn(move |context| {
+            let next = requests.poll_next_unpin(context);
+            if next.is_ready() {
+                sent.lock().unwrap().push_back(Instant::now());
+            }
+            next
+        })
     }
 
     /// Passes the answers on, and ends with an error when an answer is overdue.
@@ -35,12 +43,12 @@ impl Overdue {
         stream::unfold(Some((self, answers)), move |watched| async move {
             let (overdue, mut answers) = watched?;
             loop {
-                if let Ok(answer) = timeout(TIMEOUT, answers.next()).await {
-                    *overdue.since.lock().unwrap() = None;
+                if let Ok(answer) = timeout(FLUSH_TIMEOUT, answers.next()).await {
+                    overdue.sent.lock().unwrap().pop_front();
                     return Some((answer?, Some((overdue, answers))));
                 }
-                if overdue.since.lock().unwrap().is_some_and(|since| since.elapsed() >= TIMEOUT) {
-                    let reason = format!("no answer to an append for {} s", TIMEOUT.as_secs());
+                if overdue.sent.lock().unwrap().front().is_some_and(|at| at.elapsed() >= FLUSH_TIMEOUT) {
+                    let reason = format!("no answer to an append for {} s", FLUSH_TIMEOUT.as_secs());
                     tracing::warn!(%node, reason, "member of a Raft group does not answer appends");
                     return Some((Err(Unreachable { node, reason }), None));
                 }
@@ -52,19 +60,30 @@ impl Overdue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt;
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_ends_when_an_append_is_not_answered_and_not_when_there_is_none() {
-        let overdue = Overdue::default();
-        let answers = stream::iter([Ok(1)]).chain(stream::pending()).boxed();
-        let mut watched = overdue.clone().watch(NodeId(2), answers).boxed();
-        overdue.asked();
-        assert_eq!(watched.next().await, Some(Ok(1)));
-        assert!(timeout(TIMEOUT * 5, watched.next()).await.is_err(), "nothing was asked");
-        overdue.asked();
-        let began = Instant::now();
-        assert!(matches!(watched.next().await, Some(Err(Unreachable { node: NodeId(2), .. }))));
-        assert!((TIMEOUT..=TIMEOUT * 2).contains(&began.elapsed()));
-        assert_eq!(watched.next().await, None);
+        // One request is answered. Behind it comes nothing, a second request, or the end of the requests.
+        for (rest, is_overdue) in [
+            (stream::pending().boxed(), false),
+            (stream::iter([2]).chain(stream::pending()).boxed(), true),
+            (stream::empty().boxed(), true),
+        ] {
+            let overdue = Overdue::default();
+            overdue.count(stream::iter([1]).chain(rest)).count().now_or_never();
+            let answers = stream::iter([Ok(1)]).chain(stream::pending()).boxed();
+            let mut watched = overdue.watch(NodeId(2), answers).boxed();
+            assert_eq!(watched.next().await, Some(Ok(1)));
+            let began = Instant::now();
+            let next = timeout(FLUSH_TIMEOUT * 5, watched.next()).await;
+            if !is_overdue {
+                assert!(next.is_err(), "nothing was asked");
+                continue;
+            }
+            assert!(matches!(next, Ok(Some(Err(Unreachable { node: NodeId(2), .. })))));
+            assert!((FLUSH_TIMEOUT..=FLUSH_TIMEOUT * 2).contains(&began.elapsed()));
+            assert_eq!(watched.next().await, None);
+        }
     }
 }

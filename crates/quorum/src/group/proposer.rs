@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use openraft::errors::{ClientWriteError, Fatal};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use std::marker::PhantomData;
 use std::ops::Deref;
 use tokio::sync::OwnedSemaphorePermit;
@@ -95,7 +95,7 @@ impl<A: 'static> Proposer<A> {
     pub async fn submit(&self, command: Bytes) -> Result<Submitted<A>, ProposeError> {
         check_len(&command)?;
         let permit = self.group.permit_for(command.len()).await?;
-        match self.group.inner.raft.client_write_many([Command(command)]).await {
+        match self.group.inner.raft.client_write_many([Command(command)], WriteOption::default()).await {
             Ok(outcome) => Ok(Submitted { proposer: self.clone(), outcome, _permit: permit }),
             Err(fatal) => Err(ProposeError::Stopped { reason: self.group.why(&fatal) }),
         }
@@ -123,10 +123,11 @@ impl<A: 'static> Proposer<A> {
             Err(error) => return all_failed(error),
         };
         let commands = commands.into_iter().map(Command);
-        let mut answers = match self.group.inner.raft.client_write_many(commands).await {
-            Ok(answers) => answers,
-            Err(fatal) => return all_failed(ProposeError::Stopped { reason: self.group.why(&fatal) }),
-        };
+        let mut answers =
+            match self.group.inner.raft.client_write_many(commands, WriteOption::default()).await {
+                Ok(answers) => answers,
+                Err(fatal) => return all_failed(ProposeError::Stopped { reason: self.group.why(&fatal) }),
+            };
         let mut outcomes = Vec::with_capacity(count);
         while outcomes.len() < count {
             match self.next(&mut answers).await {

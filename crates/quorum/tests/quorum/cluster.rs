@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use milena_quorum::{
     ChangeError, GroupId, Node, NodeConfig, NodeId, OpenError, ProposeError, Proposer, ReadError, Timers,
+    message,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -360,6 +361,49 @@ async fn evidence_of_death_elects_the_chosen_successor() {
         }
         assert_eq!(cluster.leader().await, successor);
         cluster.put_all(10..11).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn heartbeats_go_on_after_one_that_is_never_answered() {
+    within_a_minute(async {
+        // With a learner as the only other member, no election can start the heartbeats anew.
+        let mut cluster = Cluster::new([1]).await;
+        cluster.start(NodeId(2), TempDir::new().unwrap(), false).await;
+        cluster.group(NodeId(1)).add_learner(NodeId(2)).await.unwrap();
+        cluster.switch.lose_answers(3);
+        while cluster.switch.answers_to_lose() > 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+/// The request is the one that all releases send.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_election_that_the_leader_allowed_overrides_its_lease() {
+    within_a_minute(async {
+        let timers = Timers { heartbeat_ms: 100, election_min_ms: 2000, election_max_ms: 4000 };
+        let cluster = Cluster::with_timers(1..=3, timers).await;
+        let index = cluster.put_all(0..1).await;
+        cluster.wait_applied_by_all(index).await;
+        let leader = cluster.leader().await;
+        let term = cluster.group(leader).status().term;
+        let others: Vec<NodeId> = cluster.voters.iter().copied().filter(|id| *id != leader).collect();
+        for (asked_term, leadership_transfer, want) in
+            [(term + 1, false, false), (term, true, false), (term + 1, true, true)]
+        {
+            let request = message::VoteRequest {
+                group: GROUP.0.into(),
+                vote: Some(message::Vote { term: asked_term, node: others[0].0, committed: false }),
+                last: Some(message::LogId { term, index }),
+                leadership_transfer,
+                pre_vote: false,
+            };
+            let answer = cluster.members[&others[1]].node.inbound().vote(request).await.unwrap();
+            assert_eq!(answer.granted, want, "{request:?}");
+        }
     })
     .await;
 }

@@ -21,6 +21,8 @@ struct Inner {
     nodes: BTreeMap<NodeId, Inbound>,
     cut: BTreeSet<NodeId>,
     snapshots: u64,
+    /// Answers to heartbeats that will never arrive, on streams that stay open.
+    answers_to_lose: u32,
 }
 
 impl Switch {
@@ -51,6 +53,21 @@ impl Switch {
         self.inner.lock().unwrap().cut.contains(&node)
     }
 
+    /// Loses the answers to the next heartbeats, without an error.
+    pub fn lose_answers(&self, count: u32) {
+        self.inner.lock().unwrap().answers_to_lose = count;
+    }
+
+    /// How many of those answers are still to be lost.
+    pub fn answers_to_lose(&self) -> u32 {
+        self.inner.lock().unwrap().answers_to_lose
+    }
+
+    fn loses_answer(&self) -> bool {
+        let left = &mut self.inner.lock().unwrap().answers_to_lose;
+        std::mem::replace(left, left.saturating_sub(1)) > 0
+    }
+
     /// Snapshots sent so far.
     pub fn snapshots(&self) -> u64 {
         self.inner.lock().unwrap().snapshots
@@ -77,7 +94,7 @@ impl Network for Port {
     fn append(
         &self,
         to: NodeId,
-        _heartbeats: bool,
+        heartbeats: bool,
         requests: BoxStream<'static, AppendRequest>,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<AppendResponse, Unreachable>>, Unreachable>>
     {
@@ -91,6 +108,8 @@ impl Network for Port {
             };
             let answers =
                 inbound.append(requests.take_while(reachable).boxed()).await.map_err(refused(to))?;
+            let losing = open.clone();
+            let answers = answers.filter(move |_| std::future::ready(!(heartbeats && losing.loses_answer())));
             let answers = answers.map(move |answer| {
                 open.reach(from, to)?;
                 answer.map_err(refused(to))
