@@ -36,26 +36,29 @@ pub fn watch(
     let device = Device::of(directory);
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
-    let thread = std::thread::Builder::new().name("disk-watch".to_owned()).spawn(move || {
-        begin();
-        let mut meter = StallMeter::default();
-        let mut last = Duration::ZERO;
-        let mut before = Instant::now();
-        while !stopped.load(Ordering::Relaxed) {
-            std::thread::park_timeout(LOOK);
-            // A longer pause means that this process was stopped or got no CPU time.
-            let elapsed = std::mem::replace(&mut before, Instant::now()).elapsed().min(2 * LOOK);
-            let seen = meter.look(observe(&health, device.as_ref()), elapsed);
-            health.set_seen(Some(seen));
-            let stalled = if seen.standstill >= limit { seen.standstill } else { Duration::ZERO };
-            let stalled = Duration::from_secs(stalled.as_secs());
-            if stalled != last {
-                last = stalled;
-                report(stalled);
+    let thread = std::thread::Builder::new().name("disk-watch".to_owned()).spawn(milena_critical::thread(
+        "disk stall watch",
+        move || {
+            begin();
+            let mut meter = StallMeter::default();
+            let mut last = Duration::ZERO;
+            let mut before = Instant::now();
+            while !stopped.load(Ordering::Relaxed) {
+                std::thread::park_timeout(LOOK);
+                // A longer pause means that this process was stopped or got no CPU time.
+                let elapsed = std::mem::replace(&mut before, Instant::now()).elapsed().min(2 * LOOK);
+                let seen = meter.look(observe(&health, device.as_ref()), elapsed);
+                health.set_seen(Some(seen));
+                let stalled = if seen.standstill >= limit { seen.standstill } else { Duration::ZERO };
+                let stalled = Duration::from_secs(stalled.as_secs());
+                if stalled != last {
+                    last = stalled;
+                    report(stalled);
+                }
             }
-        }
-        health.set_seen(None);
-    })?;
+            health.set_seen(None);
+        },
+    ))?;
     Ok(Watch { stop, thread: Mutex::new(Some(thread)) })
 }
 

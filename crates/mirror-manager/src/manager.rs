@@ -93,7 +93,7 @@ impl MirrorManager {
             }
             if !releases && image.mirrors().has_topics() {
                 releases = true;
-                tasks.spawn(task::of(supervisor::release_offsets(Arc::clone(&self))));
+                tasks.spawn(task::critical("mirror offsets", supervisor::release_offsets(Arc::clone(&self))));
             }
             while tasks.try_join_next().is_some() {}
             drop(image);
@@ -107,7 +107,7 @@ impl MirrorManager {
         let new = || Arc::new(Running { name: mirror.name.clone(), ..Running::default() });
         let running = Arc::clone(self.running.lock().unwrap().entry(mirror.name.clone()).or_insert_with(new));
         let manager = Arc::clone(self);
-        task::of(async move {
+        task::critical("mirror", async move {
             tokio::join!(copier::run(&manager, &running), supervisor::run(&manager, &running));
         })
     }

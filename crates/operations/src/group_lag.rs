@@ -19,6 +19,7 @@ use milena_replica::TimeRead;
 use milena_replica_manager::partitions::Partitions;
 use milena_reports::{GroupLag, OffsetAge, TopicLag};
 use milena_server_common::clock;
+use milena_server_common::task;
 use milena_wire::Uuid;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -190,7 +191,7 @@ impl GroupLags {
                 }
                 let (preparing, began) = (self.preparing().await, Instant::now());
                 let lags = self.measure(None).await;
-                let Ok(mut report) = tokio::task::spawn_blocking(|| summarize(lags)).await else { return };
+                let Some(mut report) = task::blocking(|| summarize(lags)).await else { return };
                 let mut trends = self.trends.lock().await;
                 trends.retain(|group, _| report.groups.contains_key(group));
                 for (group, sum) in &mut report.groups {

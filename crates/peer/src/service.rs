@@ -61,8 +61,14 @@ pub fn serve_on(
         let (to_control, for_control) = mpsc::channel(ACCEPTED);
         let listener = Listener::new(closed_first(listener))?;
         let accepting = accept(listener, to_bulk, to_control);
-        let accepting = tokio::spawn(closing.clone().run_until_cancelled_owned(accepting));
-        let bulk = bulk.spawn(serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()));
+        let accepting = tokio::spawn(milena_critical::task(
+            "peer listener",
+            closing.clone().run_until_cancelled_owned(accepting),
+        ));
+        let bulk = bulk.spawn(milena_critical::task(
+            "peer listener",
+            serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()),
+        ));
         let served = serve_streams(for_control, security, routes, closing).await;
         accepting.abort();
         // The listener has ended, normally or with its runtime.
@@ -114,7 +120,7 @@ async fn serve_streams(
         // Many calls may have queued up during a network partition and then been cancelled; peers are trusted.
         .http2_max_pending_accept_reset_streams(Some(1024));
     let (admitted, incoming) = mpsc::channel(ACCEPTED);
-    let admitting = tokio::spawn(admit(streams, security, admitted));
+    let admitting = tokio::spawn(milena_critical::task("peer listener", admit(streams, security, admitted)));
     let incoming = stream::unfold(incoming, |mut incoming| async {
         Some((Ok::<PeerStream, io::Error>(incoming.recv().await?), incoming))
     });

@@ -28,6 +28,7 @@ mod node;
 mod outbound;
 mod overdue;
 mod reads;
+mod runtime;
 #[cfg(any(test, feature = "simulation"))]
 mod sim_disk;
 #[cfg(any(test, feature = "simulation"))]

@@ -292,10 +292,15 @@ impl NodeInner {
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
         let me = self.config.node_id;
         let follower = follow(group, me, raft.clone(), candidacy, applied.clone(), (sender, voters.clone()));
-        let follower = tokio::spawn(follower);
-        let maintainer =
-            tokio::spawn(maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules));
-        let finishing = tokio::spawn(joint_consensus::finish(group, raft.clone()));
+        let follower = tokio::spawn(milena_critical::task("Raft leadership", follower));
+        let maintainer = tokio::spawn(milena_critical::task(
+            "Raft snapshots",
+            maintain(group, raft.clone(), self.wal.clone(), state_writer.clone(), rules),
+        ));
+        let finishing = tokio::spawn(milena_critical::task(
+            "Raft change of voters",
+            joint_consensus::finish(group, raft.clone()),
+        ));
         let (core, inbound) = (raft.clone(), self.inbound.clone());
         // openraft logs an error for every message that it can no longer handle.
         let closer = tokio::spawn(async move {

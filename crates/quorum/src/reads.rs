@@ -25,7 +25,7 @@ impl Reads {
     /// Starts the task that serves the readers; it ends with the last handle.
     pub(crate) fn spawn(raft: Raft, applied: watch::Receiver<Option<LogId>>) -> Reads {
         let (ask, asked) = mpsc::channel(WAITING);
-        tokio::spawn(serve(raft, applied, asked));
+        tokio::spawn(milena_critical::task("Raft reads", serve(raft, applied, asked)));
         Reads { ask }
     }
 

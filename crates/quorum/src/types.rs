@@ -1,6 +1,7 @@
 //! The types that openraft is instantiated with.
 
 use crate::machine::AnyAnswer;
+use crate::runtime::Runtime;
 use bytes::Bytes;
 use milena_state::NodeId;
 use std::fmt;
@@ -20,11 +21,6 @@ impl fmt::Display for Command {
         write!(f, "{} bytes", self.0.len())
     }
 }
-
-#[cfg(not(any(test, feature = "simulation")))]
-type Runtime = openraft::TokioRuntime;
-#[cfg(any(test, feature = "simulation"))]
-type Runtime = crate::simulation::Runtime;
 
 openraft::declare_raft_types!(
     /// One leader per term, as in the Raft paper; members are known by id alone.

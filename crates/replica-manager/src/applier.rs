@@ -19,7 +19,7 @@ use milena_partition::Lives;
 use milena_replica::OnDamage;
 use milena_roles::{lives, origin};
 use milena_server_common::settings::Settings;
-use milena_server_common::task::Task;
+use milena_server_common::task::{self, Task};
 use milena_server_common::view::View;
 use milena_wire::Uuid;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +101,7 @@ impl Applier {
             };
             let Some(task) = task else { return };
             let applier = Arc::clone(&self);
-            let apply = tokio::task::spawn_blocking(move || match task {
+            let apply = task::blocking(move || match task {
                 ApplierTask::Apply => applier.apply(),
                 ApplierTask::RetryUnopened => {
                     applier.retry_unopened();

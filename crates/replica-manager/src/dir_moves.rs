@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use milena_disk::SpaceLevel;
 use milena_log::Relocation;
 use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use tracing::{info, warn};
 
 use crate::data_dir::DataDir;
@@ -125,7 +126,9 @@ impl Mover {
         queued.has_changed = true;
         if !std::mem::replace(&mut queued.has_thread, true) {
             let mover = self.clone();
-            std::thread::spawn(move || mover.run(folders));
+            std::thread::spawn(task::critical_thread("moves between directories", move || {
+                mover.run(folders)
+            }));
         }
     }
 

@@ -63,7 +63,7 @@ impl DiskSpace {
                 }
             }
         };
-        control.spawn(task::until(shutdown, reports));
+        control.spawn(task::critical_until("disk space reports", shutdown, reports));
     }
 
     /// Waits until the directory with the metadata log has failed and returns the reason. The broker then stops, as

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use milena_disk::SpaceLevel;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -65,7 +66,7 @@ impl Housekeeping {
                 () = tokio::time::sleep(pause) => {}
             }
             let round = Arc::clone(&this);
-            let Ok(done) = tokio::task::spawn_blocking(move || round.round(due)).await else { return };
+            let Some(done) = task::blocking(move || round.round(due)).await else { return };
             (due, pause) = done;
         }
     }

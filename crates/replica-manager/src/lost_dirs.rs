@@ -13,6 +13,7 @@ use milena_cluster::{ChangeError, Controller};
 use milena_metadata::decide::directories;
 use milena_metadata::{BrokerEpoch, BrokerId, Image, Refusal};
 use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use milena_wire::Uuid;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -56,32 +57,25 @@ pub struct LostDirs {
 impl LostDirs {
     /// Runs until `shutdown`, or until the broker must stop.
     pub async fn run(self, shutdown: CancellationToken) {
-        let this = Arc::new(self);
         let (mut checks, mut known) = (0_u32, 0);
         // The failure of the only directory ends the broker, without this task.
-        let step = if this.data_dirs.all().len() > 1 { 1 } else { FULL_CHECK_EVERY };
+        let step = if self.data_dirs.all().len() > 1 { 1 } else { FULL_CHECK_EVERY };
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = tokio::time::sleep(CHECK_INTERVAL * step) => checks = checks.wrapping_add(step),
             }
-            let failed = this.data_dirs.lost().count();
+            let failed = self.data_dirs.lost().count();
             if failed == known && !checks.is_multiple_of(FULL_CHECK_EVERY) {
                 continue;
             }
             known = failed;
-            // If this task panics, the broker stops and hands over its partitions. Otherwise partitions whose directory
-            // has failed would keep a leader that cannot serve them.
-            let handling = Arc::clone(&this);
-            let stop = shutdown.clone();
-            let handled = tokio::spawn(async move { stop.run_until_cancelled(handling.handle()).await });
-            let why = match handled.await {
-                Ok(None) => return,
-                Ok(Some(Ok(()))) => continue,
-                Ok(Some(Err(why))) => why,
-                Err(error) => format!("the failure of a data directory could not be handled: {error}"),
+            let why = match shutdown.run_until_cancelled(self.handle()).await {
+                None => return,
+                Some(Ok(())) => continue,
+                Some(Err(why)) => why,
             };
-            this.ended.send_replace(Some(why));
+            self.ended.send_replace(Some(why));
             return;
         }
     }
@@ -168,12 +162,12 @@ impl LostDirs {
         }
         // Closing a replica answers the requests that wait for it. It runs on its own thread, because another thread
         // may hang with the disk while it holds the replica's lock.
-        std::thread::spawn(move || {
+        std::thread::spawn(task::critical_thread("lost directories", move || {
             for replica in &lost {
                 note(replica);
                 replica.abandon();
             }
-        });
+        }));
     }
 
     /// Lost replicas that the metadata does not list as lost. The image is read before the list of lost replicas: when

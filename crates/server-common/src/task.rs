@@ -1,24 +1,39 @@
-//! Background tasks of a node, all of one type.
-//!
-//! tokio's code for a task is compiled again for each type of future that is spawned. Futures that are not on the path
-//! of records are therefore boxed first.
+//! Background tasks of a node. Each has a name, and its panic stops the node: see [`milena_critical`].
 
-use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-/// Work that is ready to be spawned.
-pub type Task = BoxFuture<'static, ()>;
+pub use milena_critical::{ExitOnPanic, Task, task as critical, thread as critical_thread};
+
+/// A [`critical`] task that drops `work` when `stop` is cancelled.
+pub fn critical_until(
+    name: &'static str,
+    stop: &CancellationToken,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> Task {
+    cancellable(stop.clone(), critical(name, work))
+}
+
+/// Runs a part of the calling task on a thread that may block; its panic is the caller's. `None` if the runtime stops
+/// first.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    match tokio::task::spawn_blocking(work).await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        done => done.ok(),
+    }
+}
 
 /// A task for work that ends by itself.
+#[deprecated = "its panic goes unnoticed: use `critical`"]
 pub fn of(work: impl Future<Output = ()> + Send + 'static) -> Task {
     Box::pin(work)
 }
 
 /// A task that drops `work` when `stop` is cancelled.
+#[deprecated = "its panic goes unnoticed: use `critical_until`"]
 pub fn until(stop: &CancellationToken, work: impl Future<Output = ()> + Send + 'static) -> Task {
-    cancellable(stop.clone(), of(work))
+    cancellable(stop.clone(), Box::pin(work))
 }
 
 fn cancellable(stop: CancellationToken, work: Task) -> Task {
-    of(async move { _ = stop.run_until_cancelled(work).await })
+    Box::pin(async move { _ = stop.run_until_cancelled(work).await })
 }

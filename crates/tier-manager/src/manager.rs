@@ -88,13 +88,13 @@ impl TierManager {
     pub async fn run(self: Arc<Self>) {
         let this = || Arc::clone(&self);
         let tasks = [
-            task::of(Arc::clone(&self.downloads).run()),
-            task::of(this().verify()),
-            task::of(this().upload()),
-            task::of(this().commit()),
-            task::of(this().offer_tier_ends()),
-            task::of(this().back_up()),
-            task::of(this().remove_deleted()),
+            task::critical("tier downloads", Arc::clone(&self.downloads).run()),
+            task::critical("tier verification", this().verify()),
+            task::critical("tier uploads", this().upload()),
+            task::critical("tier commits", this().commit()),
+            task::critical("tier ends", this().offer_tier_ends()),
+            task::critical("backups", this().back_up()),
+            task::critical("tier deletion", this().remove_deleted()),
         ];
         let built =
             Builder::new_multi_thread().worker_threads(THREADS).thread_name("tier").enable_all().build();

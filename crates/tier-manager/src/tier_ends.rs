@@ -9,7 +9,7 @@ use milena_metadata::tier::TierPointer;
 use milena_replica::TierEnd;
 use milena_replica_manager::in_parallel::in_parallel;
 use milena_replica_manager::replica::Replica;
-use tokio::task::spawn_blocking;
+use milena_server_common::task;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -28,7 +28,7 @@ impl TierManager {
         loop {
             sleep(INTERVAL).await;
             let manager = Arc::clone(&self);
-            let wanted = spawn_blocking(move || manager.wanted_tier_ends()).await.unwrap_or_default();
+            let wanted = task::blocking(move || manager.wanted_tier_ends()).await.unwrap_or_default();
             let before = std::mem::take(&mut waits);
             let mut loads = Vec::new();
             for (replica, pointer) in wanted {
@@ -40,7 +40,7 @@ impl TierManager {
             let ends: Vec<_> = stream::iter(loads).buffer_unordered(DOWNLOADS).collect().await;
             let (manager, ends) = (Arc::clone(&self), Vec::from_iter(ends.into_iter().flatten()));
             if !ends.is_empty() {
-                let _ = spawn_blocking(move || manager.offer(&ends)).await;
+                task::blocking(move || manager.offer(&ends)).await;
             }
         }
     }

@@ -14,6 +14,7 @@ use milena_metadata::{Image, TooEarly};
 use milena_replica::{FetchRead, FetchRefusal, Fetched};
 use milena_replica_manager::replica::{RemoteReader, Replica};
 use milena_server_common::clock;
+use milena_server_common::task;
 use milena_store::Pace;
 use milena_tier::{
     Answer, Content, Leader, Part, Reservation, Round, RoundResult, Schedule, Sizes, TierError, Timing, Work,
@@ -82,8 +83,8 @@ impl TierManager {
         loop {
             let _ = timeout(INTERVAL, self.has_work.notified()).await;
             // It takes the lock of each partition, which may wait for a disk.
-            let looked = tokio::task::spawn_blocking(move || (uploads.look(), uploads)).await;
-            let Ok((lacking, returned)) = looked else { return };
+            let looked = task::blocking(move || (uploads.look(), uploads)).await;
+            let Some((lacking, returned)) = looked else { return };
             uploads = returned;
             let error = self
                 .open_folders(&lacking)

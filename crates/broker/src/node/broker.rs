@@ -147,7 +147,10 @@ fn resign_leaderships_while_fenced(member: &Member, control: &Handle) {
     let Some(liveness) = &member.liveness else { return };
     for group in member.quorum.groups() {
         let (committed, stop) = (member.quorum.committed.clone(), member.shutdown.clone());
-        control.spawn(task::of(resign_while_fenced(group, committed, liveness.clone(), stop)));
+        control.spawn(task::critical(
+            "resignation while fenced",
+            resign_while_fenced(group, committed, liveness.clone(), stop),
+        ));
     }
 }
 
@@ -182,7 +185,7 @@ async fn unfence(
             Arc::clone(&everywhere),
             member.shutdown.clone(),
         );
-        control.spawn(task::of(reporting));
+        control.spawn(task::critical("metadata progress of brokers", reporting));
     }
     member.startup.enter("waiting to be unfenced");
     let index = registration::unfence(&member.controller, &member.config, (member.broker(), epoch)).await?;
@@ -203,7 +206,7 @@ async fn create_first_users(
         None => {
             let waiting =
                 first_users::await_level(member.controller.clone(), Arc::clone(&member.data_dirs), users);
-            member.tasks.spawn(task::until(&member.shutdown, waiting));
+            member.tasks.spawn(task::critical_until("first users", &member.shutdown, waiting));
         }
     }
     Ok(())
@@ -215,7 +218,7 @@ async fn create_first_topics(member: &mut Member, wanted: Vec<TopicToCreate>) ->
         let mut topics =
             FirstTopics { controller: member.controller.clone(), config: member.config.clone(), wanted };
         member.view.applied(topics.create().await?).await;
-        member.tasks.spawn(task::until(&member.shutdown, topics.await_brokers()));
+        member.tasks.spawn(task::critical_until("first topics", &member.shutdown, topics.await_brokers()));
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ impl ClientConnections {
         if let (Some(liveness), Some(stall)) = (&member.liveness, &watches.stall) {
             let cluster = member.quorum.cluster.handle();
             let sending = send_away(liveness.clone(), cluster, stall.stalled(), Arc::clone(&gate));
-            control.spawn(task::until(&member.shutdown, sending));
+            control.spawn(task::critical_until("connection gate", &member.shutdown, sending));
         }
         Self { listening: JoinSet::new(), gate, closing: CancellationToken::new() }
     }
@@ -75,11 +75,10 @@ impl ClientConnections {
                 match socket.try_clone() {
                     Ok(second) => {
                         let connection_gate = Arc::clone(&limits.connection_gate);
-                        control.spawn(task::of(connection_gate::turn_away(
-                            connection_gate,
-                            second,
-                            self.closing.clone(),
-                        )));
+                        control.spawn(task::critical(
+                            "connection gate",
+                            connection_gate::turn_away(connection_gate, second, self.closing.clone()),
+                        ));
                     }
                     Err(error) => warn!(%error, "clients cannot be disconnected while the disk has stalled"),
                 }
@@ -91,11 +90,11 @@ impl ClientConnections {
                     self.closing.clone(),
                     member.shutdown.clone(),
                 );
-                self.listening.spawn(async move {
+                self.listening.spawn(task::critical("client listener", async move {
                     if let Err(error) = accepting.await {
                         error!(%error, "listener failed");
                     }
-                });
+                }));
             }
         }
         Ok(())

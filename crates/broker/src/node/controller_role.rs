@@ -43,7 +43,7 @@ pub(crate) async fn start(member: &Member, control: &Handle) -> Result<DiskWatch
     let committed = member.quorum.committed.clone();
     let (settings, data_dirs) = (Arc::clone(&member.settings), Arc::clone(&member.data_dirs));
     let following = follow_metadata(settings, data_dirs, committed.clone(), id);
-    control.spawn(task::until(&member.shutdown, following));
+    control.spawn(task::critical_until("metadata applier", &member.shutdown, following));
     let watches = member.watch(control)?;
     member.startup.end(Arc::new(ControllerProbe {
         members: member.members.clone(),

@@ -131,18 +131,20 @@ impl Work {
     pub(crate) fn spawn(self, tasks: &mut JoinSet<()>, shutdown: &CancellationToken) {
         let stop = || shutdown.clone();
         let Self { raft, state, .. } = self;
-        tasks.spawn(task::of(groups::remove_orphans(self.groups, self.controller, self.committed, stop())));
-        tasks.spawn(task::of(transactions::run(self.proposed, raft.clone(), stop())));
-        tasks.spawn(task::of(self.terms.run(stop())));
-        tasks.spawn(task::of(self.offsets_topic.run(stop())));
-        tasks.spawn(task::of(groups::run(
-            self.calls,
-            raft,
-            state.groups,
-            self.settings,
-            self.catalogs,
-            stop(),
-        )));
+        tasks.spawn(task::critical(
+            "offsets of deleted topics",
+            groups::remove_orphans(self.groups, self.controller, self.committed, stop()),
+        ));
+        tasks.spawn(task::critical(
+            "transaction proposer",
+            transactions::run(self.proposed, raft.clone(), stop()),
+        ));
+        tasks.spawn(task::critical("transaction coordinator", self.terms.run(stop())));
+        tasks.spawn(task::critical("offsets topic", self.offsets_topic.run(stop())));
+        tasks.spawn(task::critical(
+            "group coordinator",
+            groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()),
+        ));
     }
 }
 

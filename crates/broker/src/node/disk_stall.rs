@@ -59,9 +59,17 @@ impl DiskStall {
         control: &Handle,
     ) {
         for group in groups {
-            control.spawn(task::until(shutdown, hand_over(group, liveness.clone(), self.stalled.clone())));
+            control.spawn(task::critical_until(
+                "hand-over after a disk stall",
+                shutdown,
+                hand_over(group, liveness.clone(), self.stalled.clone()),
+            ));
         }
-        control.spawn(task::until(shutdown, report(liveness.clone(), self.stalled.clone())));
+        control.spawn(task::critical_until(
+            "disk stall reports",
+            shutdown,
+            report(liveness.clone(), self.stalled.clone()),
+        ));
     }
 }
 

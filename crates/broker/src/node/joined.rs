@@ -87,19 +87,19 @@ impl Joined {
         if let (Some(peering), Some(peers)) = (&peering, &quorum.peers) {
             let (committed, addresses) = (quorum.committed.clone(), peering.join_service.addresses.clone());
             let following = peer_addresses::follow(committed, addresses, peers.clone());
-            control.spawn(task::until(&peering.closing, following));
+            control.spawn(task::critical_until("peer addresses", &peering.closing, following));
             let (committed, node) = (quorum.committed.clone(), peering.join_service.node);
             peering.authorize_by(&committed);
             let (configured, data_dir) = (config.peer_security().parse().ok(), Arc::clone(&data_dirs[0]));
             let store = move |is_required| data_dir.write_peers_protected(is_required);
             let following = peer_mode::follow(committed, node, peers.clone(), configured, store);
-            control.spawn(task::until(&peering.closing, following));
+            control.spawn(task::critical_until("peer security", &peering.closing, following));
         }
         if let Some(peering) = &peering
             && let Some(identity) = peering.identity()
         {
             let guarding = levels::guard(quorum.committed.clone(), identity);
-            control.spawn(task::until(&peering.closing, guarding));
+            control.spawn(task::critical_until("level guard", &peering.closing, guarding));
         }
         let members = Members {
             groups: [quorum.cluster.handle(), quorum.coordination.handle()],
@@ -117,7 +117,7 @@ impl Joined {
                 if membership.founders.is_empty() {
                     request.gain(config, peering, control).await?;
                 }
-                control.spawn(task::of(request.keep(peering.closing.clone())));
+                control.spawn(task::critical("quorum membership", request.keep(peering.closing.clone())));
             }
             None if quorum.cluster.status().voters.len() > 1 => {
                 return Err(StartError::NoPeers { node: config.node_id() });
@@ -149,7 +149,7 @@ impl MembershipRequest {
     ) -> Result<(), StartError> {
         let announced = formation::announce(config.clone(), Arc::clone(&peering.join_service));
         if self.members.is_member() {
-            control.spawn(task::of(announced));
+            control.spawn(task::critical("announcement to the cluster", announced));
             return Ok(());
         }
         info!(node = %peering.join_service.node, "asking to be a member of the quorum");

@@ -94,7 +94,7 @@ impl Member {
             && let Some(identity) = peering.identity()
         {
             peering.routes.add_balance(identity, balancer.clone());
-            tasks.spawn(task::until(&shutdown, Arc::clone(&balancer).run()));
+            tasks.spawn(task::critical_until("balancer", &shutdown, Arc::clone(&balancer).run()));
         }
         let commands = Arc::clone(&quorum.committed.applied_commands);
         let timeline = Arc::new(Timeline::new(meta.node_id, data_dirs.first().root(), commands));
@@ -135,29 +135,30 @@ impl Member {
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        control.spawn(task::until(shutdown, raising));
+        control.spawn(task::critical_until("level upgrade", shutdown, raising));
         let requiring = peer_mode::require_when_possible(
             self.members.clone(),
             quorum.committed.clone(),
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        control.spawn(task::until(shutdown, requiring));
+        control.spawn(task::critical_until("peer security upgrade", shutdown, requiring));
         let removing = expired_tokens::remove(
             self.members.clone(),
             quorum.committed.clone(),
             self.controller.with_own_queue(),
             Arc::clone(&self.settings),
         );
-        control.spawn(task::until(shutdown, removing));
+        control.spawn(task::critical_until("token expiry", shutdown, removing));
         let keeper = ShareQuorumTask {
             store: quorum.shares.clone(),
             coordination: quorum.coordination.clone(),
             coordinated: quorum.coordinated.clone(),
             members: self.members.clone(),
         };
-        control.spawn(task::until(shutdown, keeper.run()));
-        control.spawn(task::until(
+        control.spawn(task::critical_until("share quorum", shutdown, keeper.run()));
+        control.spawn(task::critical_until(
+            "schema quorum",
             shutdown,
             milena_registry_manager::form(self.members.clone(), self.controller.with_own_queue()),
         ));
@@ -165,13 +166,16 @@ impl Member {
         let Some(liveness) = &self.liveness else { return Ok(DiskWatches { space, stall: None }) };
         let settings = Arc::clone(&self.settings);
         let tasks = ControllerTasks::new(&quorum.cluster, &quorum.committed, liveness, settings);
-        control.spawn(task::of(tasks.run(shutdown.clone())));
-        control.spawn(task::of(coordination_voters::maintain_voters(
-            quorum.coordination.handle(),
-            quorum.cluster.handle(),
-            quorum.committed.clone(),
-            shutdown.clone(),
-        )));
+        control.spawn(task::critical("controller", tasks.run(shutdown.clone())));
+        control.spawn(task::critical(
+            "coordination voters",
+            coordination_voters::maintain_voters(
+                quorum.coordination.handle(),
+                quorum.cluster.handle(),
+                quorum.committed.clone(),
+                shutdown.clone(),
+            ),
+        ));
         space.follow(liveness, shutdown, control);
         let stall = DiskStall::watch(data_dirs.all().iter().map(|dir| &**dir), config);
         let stall = stall.map_err(StartError::DiskWatch)?;

@@ -91,18 +91,24 @@ impl Replicas {
                 epoch,
                 ended: lost_dirs.clone(),
             };
-            tasks.spawn(task::of(losing.run(shutdown.clone())));
+            tasks.spawn(task::critical("lost directories", losing.run(shutdown.clone())));
         }
-        tasks.spawn(task::of(isr_updater.run(shutdown.clone())));
-        tasks.spawn(task::of(applier.run(topics_deleted(services), shutdown.clone())));
+        tasks.spawn(task::critical("ISR updater", isr_updater.run(shutdown.clone())));
+        tasks.spawn(task::critical(
+            "metadata applier",
+            applier.run(topics_deleted(services), shutdown.clone()),
+        ));
         let strays = StrayReview {
             data_dirs: Arc::clone(&data_dirs),
             partitions: Arc::clone(&partitions),
             peers: member.members.peers.clone(),
             broker,
         };
-        tasks.spawn(task::until(shutdown, strays.run()));
-        tasks.spawn(task::of(Housekeeping { partitions, data_dirs, settings }.run(shutdown.clone())));
+        tasks.spawn(task::critical_until("stray logs", shutdown, strays.run()));
+        tasks.spawn(task::critical(
+            "log housekeeping",
+            Housekeeping { partitions, data_dirs, settings }.run(shutdown.clone()),
+        ));
         lost_dirs
     }
 
@@ -176,7 +182,7 @@ fn topics_deleted(services: &Services) -> impl Fn(Vec<TopicId>) -> Task + use<> 
     let (groups, transactions) = (services.coordination.clone(), services.transactions.clone());
     move |deleted| {
         let (groups, transactions) = (groups.clone(), transactions.clone());
-        task::of(async move {
+        Box::pin(async move {
             transactions.topics_deleted(&deleted).await;
             groups.topics_deleted(deleted);
         })

@@ -24,12 +24,13 @@ use crate::node::import;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
 
-/// A running node.
+/// A running node. A panic in a task that it needs ends the process.
 pub struct Server {
     member: Member,
     role: Role,
     /// The ports that have no pages yet.
     ports: Vec<ApiPort>,
+    _exit_on_panic: task::ExitOnPanic,
 }
 
 /// The role of a node besides being a voter or observer of the quorums.
@@ -52,6 +53,7 @@ impl Server {
 
     async fn start_node(loaded: Loaded, control: &Handle) -> Result<Self, StartError> {
         let began = Instant::now();
+        let exit_on_panic = task::ExitOnPanic::enable();
         let is_broker = loaded.broker.roles().broker;
         // Bound first, so that a port that is in use is reported at once.
         let bound = if is_broker { sockets::bind(&loaded.broker)? } else { Vec::new() };
@@ -72,7 +74,7 @@ impl Server {
                 if first_users::create(controller, data_dir, &users).await?.is_none() {
                     let waiting =
                         first_users::await_level(controller.clone(), Arc::clone(&member.data_dirs), users);
-                    tokio::spawn(task::until(&member.shutdown, waiting));
+                    tokio::spawn(task::critical_until("first users", &member.shutdown, waiting));
                 }
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 info!(elapsed_ms, "controller started");
@@ -80,8 +82,12 @@ impl Server {
             }
         };
         debug!(event = "node", release = env!("CARGO_PKG_VERSION"), "node started");
-        member.tasks.spawn(task::until(&member.shutdown, member.timeline.clone().start()));
-        let mut server = Self { member, role, ports };
+        member.tasks.spawn(task::critical_until(
+            "timeline",
+            &member.shutdown,
+            member.timeline.clone().start(),
+        ));
+        let mut server = Self { member, role, ports, _exit_on_panic: exit_on_panic };
         if let Role::Broker(broker) = &server.role {
             server.serve(HttpApi::Registry, Arc::new(RegistryPages(Arc::clone(&broker.services.registry))));
         }
@@ -118,9 +124,11 @@ impl Server {
         if let (Role::Broker(broker), Some(port)) =
             (&self.role, self.ports.extract_if(.., |it| it.api == api).next())
         {
-            self.member
-                .tasks
-                .spawn(task::until(&self.member.shutdown, port.serve(Arc::clone(&broker.services), pages)));
+            self.member.tasks.spawn(task::critical_until(
+                "HTTP listener",
+                &self.member.shutdown,
+                port.serve(Arc::clone(&broker.services), pages),
+            ));
         }
     }
 

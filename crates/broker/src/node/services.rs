@@ -73,10 +73,14 @@ pub(crate) fn start(
         cleaner: Arc::default(),
     });
     for certificate in &services.certificates {
-        member.tasks.spawn(task::until(&member.shutdown, Arc::clone(certificate).watch()));
+        member.tasks.spawn(task::critical_until(
+            "listener certificates",
+            &member.shutdown,
+            Arc::clone(certificate).watch(),
+        ));
     }
     for tokens in &services.tokens {
-        member.tasks.spawn(task::until(&member.shutdown, Arc::clone(tokens).watch()));
+        member.tasks.spawn(task::critical_until("token keys", &member.shutdown, Arc::clone(tokens).watch()));
     }
     services
 }
@@ -92,8 +96,14 @@ pub(crate) fn monitor(
     let tiers = store.map(|store| start_tiers(member, services, store));
     let monitor = Arc::new(BrokerMonitor::new(Arc::clone(services), balancer, timeline, mirrors, tiers));
     member.balancer.sampler.get_or_init(|| load_samples::sampler(services));
-    member.tasks.spawn(task::of(Arc::clone(&monitor.group_lags).run(member.shutdown.clone())));
-    member.tasks.spawn(task::until(&member.shutdown, traffic::record(Arc::clone(&monitor))));
+    member
+        .tasks
+        .spawn(task::critical("group lag", Arc::clone(&monitor.group_lags).run(member.shutdown.clone())));
+    member.tasks.spawn(task::critical_until(
+        "traffic meter",
+        &member.shutdown,
+        traffic::record(Arc::clone(&monitor)),
+    ));
     monitor
 }
 
@@ -123,7 +133,7 @@ fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Pa
         let service = PartitionService { shares: Arc::clone(&shares), runtime: Handle::current() };
         peering.routes.add_share_partitions(identity, Arc::new(service));
     }
-    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&shares).run()));
+    member.tasks.spawn(task::critical_until("share manager", &member.shutdown, Arc::clone(&shares).run()));
     shares
 }
 
@@ -135,7 +145,7 @@ fn start_tiers(member: &mut Member, services: &Services, store: Arc<Downloads>) 
         (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
         services.access.has_rules(),
     ));
-    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&tiers).run()));
+    member.tasks.spawn(task::critical_until("tier manager", &member.shutdown, Arc::clone(&tiers).run()));
     tiers
 }
 
@@ -152,6 +162,6 @@ fn start_mirrors(member: &mut Member, services: &Services) -> Arc<MirrorManager>
     {
         peering.routes.add_mirrors(identity, Arc::clone(&mirrors).reporter(Handle::current()));
     }
-    member.tasks.spawn(task::until(&member.shutdown, Arc::clone(&mirrors).run()));
+    member.tasks.spawn(task::critical_until("mirror manager", &member.shutdown, Arc::clone(&mirrors).run()));
     mirrors
 }

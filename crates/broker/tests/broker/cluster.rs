@@ -23,7 +23,7 @@ use milena_wire::{ErrorCode, Uuid};
 use tempfile::TempDir;
 
 /// Settings of node `id`. The peer listener of node n is at `ports[n - 1]`.
-fn settings(id: usize, ports: &[SocketAddr], voters: &[usize]) -> Vec<String> {
+pub fn settings(id: usize, ports: &[SocketAddr], voters: &[usize]) -> Vec<String> {
     let voters: Vec<_> = voters.iter().map(|id| format!("{id}@{}", ports[id - 1])).collect();
     vec![
         format!("node.id={id}"),
@@ -36,13 +36,13 @@ fn settings(id: usize, ports: &[SocketAddr], voters: &[usize]) -> Vec<String> {
     ]
 }
 
-fn try_start(dir: &Path, settings: &[String], cluster_id: Option<&str>) -> Result<Broker, StartError> {
+pub fn try_start(dir: &Path, settings: &[String], cluster_id: Option<&str>) -> Result<Broker, StartError> {
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
     Broker::try_start(dir, &settings, cluster_id)
 }
 
 /// Starts nodes 1, 2, .. at the same time: none is ready before the others run.
-fn start_together(dirs: &[TempDir], ports: &[SocketAddr], voters: &[usize]) -> Vec<Broker> {
+pub fn start_together(dirs: &[TempDir], ports: &[SocketAddr], voters: &[usize]) -> Vec<Broker> {
     std::thread::scope(|threads| {
         let started: Vec<_> = (1..=dirs.len())
             .map(|id| {

@@ -5,4 +5,5 @@ mod common;
 mod data_path;
 mod dispatch;
 mod http;
+mod panics;
 mod transactions;

@@ -25,6 +25,7 @@ use milena_quorum::{GroupHandle, Proposer};
 use milena_reports::BrokerCondition;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use milena_wire::describe_cluster::{BalanceReport, DescribeClusterResponse};
 use milena_wire::{Message, Reader, Uuid, Writer};
 use tokio::runtime::Handle;
@@ -198,7 +199,10 @@ impl Balancer {
         act: impl FnOnce(&mut Rounds) -> T + Send + 'static,
     ) -> Option<T> {
         let rounds = Arc::clone(&self.rounds);
-        self.runtime.spawn_blocking(move || act(&mut rounds.lock().unwrap())).await.ok()
+        self.runtime
+            .spawn_blocking(task::critical_thread("balancer", move || act(&mut rounds.lock().unwrap())))
+            .await
+            .ok()
     }
 }
 

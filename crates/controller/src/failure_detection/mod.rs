@@ -36,14 +36,16 @@ pub fn start(
     let groups: Vec<_> = groups.into_iter().collect();
     let following =
         members::follow(liveness.clone(), committed.clone(), cluster, groups.clone(), shutdown.clone());
-    control.spawn(task::of(following));
-    control.spawn(task::of(members::announce_applied(liveness.clone(), Arc::clone(view), shutdown.clone())));
+    control.spawn(task::critical("failure detection", following));
+    control.spawn(task::critical(
+        "metadata progress",
+        members::announce_applied(liveness.clone(), Arc::clone(view), shutdown.clone()),
+    ));
     for group in groups {
-        control.spawn(task::of(successor::replace_dead_leaders(
-            liveness.beats().clone(),
-            group,
-            shutdown.clone(),
-        )));
+        control.spawn(task::critical(
+            "Raft successor",
+            successor::replace_dead_leaders(liveness.beats().clone(), group, shutdown.clone()),
+        ));
     }
 }
 

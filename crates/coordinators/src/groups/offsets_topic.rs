@@ -17,6 +17,7 @@ use milena_replica::{Acks, FetchFrom, FetchRead};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
+use milena_server_common::task;
 use milena_server_common::view::View;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -135,12 +136,12 @@ impl OffsetsTopic {
             let is_new = led.values().any(|it| it.written.is_none());
             if !is_new || self.has_applied_its_log().await {
                 let (this, mut work) = (Arc::clone(&self), led);
-                let round = tokio::task::spawn_blocking(move || {
+                let round = task::blocking(move || {
                     let changes = this.moved.take();
                     work.values_mut().for_each(|it| this.catch_up(it, &changes));
                     work
                 });
-                let Ok(done) = round.await else { return };
+                let Some(done) = round.await else { return };
                 led = done;
             }
             let is_behind = led.values().any(|it| it.written.is_none());

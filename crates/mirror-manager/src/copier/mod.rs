@@ -84,7 +84,8 @@ pub(crate) async fn run(manager: &Arc<MirrorManager>, running: &Arc<Running>) {
                     let (sender, routes) = watch::channel(routes);
                     let (manager, running, rerouting) =
                         (Arc::clone(manager), Arc::clone(running), Arc::clone(&rerouting));
-                    tasks.spawn(task::of(
+                    tasks.spawn(task::critical(
+                        "mirror fetcher",
                         Fetcher { manager, running, source, broker, routes, rerouting }.run(),
                     ));
                     fetchers.insert(broker, sender);

@@ -77,7 +77,7 @@ pub fn open(
     };
     let tls = encryption(config)?;
     if let Some(tls) = tls.clone() {
-        tasks.spawn(task::until(shutdown, tls.watch()));
+        tasks.spawn(task::critical_until("HTTP certificates", shutdown, tls.watch()));
     }
     let viewers = Viewers::new(config, !address.ip().to_canonical().is_loopback(), tls.is_some())?;
     let routes = Arc::new(Routes::new(Arc::new(NodePages { node: startup.clone(), viewers })));
@@ -88,7 +88,11 @@ pub fn open(
     });
     for socket in sockets {
         match Listener::new(socket) {
-            Ok(socket) => drop(tasks.spawn(task::until(shutdown, Arc::clone(&server).serve(socket)))),
+            Ok(socket) => drop(tasks.spawn(task::critical_until(
+                "HTTP listener",
+                shutdown,
+                Arc::clone(&server).serve(socket),
+            ))),
             Err(error) => warn!(%error, "milena.http.listener failed"),
         }
     }

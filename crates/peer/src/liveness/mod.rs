@@ -71,12 +71,15 @@ impl Liveness {
         let stop = CancellationToken::new();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let running = run(shared.clone(), identity.clone(), addresses.clone(), stop.clone());
-        std::thread::Builder::new().name("liveness".to_owned()).spawn(move || {
-            urgent();
-            runtime.block_on(running);
-            // The resolution of a name may hang; it is not waited for.
-            runtime.shutdown_background();
-        })?;
+        std::thread::Builder::new().name("liveness".to_owned()).spawn(milena_critical::thread(
+            "heartbeats",
+            move || {
+                urgent();
+                runtime.block_on(running);
+                // The resolution of a name may hang; it is not waited for.
+                runtime.shutdown_background();
+            },
+        ))?;
         let probes = Arc::default();
         Ok(Liveness { shared, identity, addresses, probes, _running: Arc::new(stop.drop_guard()) })
     }
@@ -199,7 +202,7 @@ async fn run(shared: Arc<SharedState>, identity: Identity, addresses: Addresses,
                 dialling.retain(|node, task| peers.contains_key(node) || { task.abort(); false });
                 for node in peers.into_keys() {
                     let attend = || dial::attend(shared.clone(), identity.clone(), addresses.clone(), node, beats);
-                    dialling.entry(node).or_insert_with(|| tokio::spawn(attend()));
+                    dialling.entry(node).or_insert_with(|| tokio::spawn(milena_critical::task("heartbeats", attend())));
                 }
             }
         }

@@ -8,11 +8,9 @@
 //! `crates/sim` has the simulations that use it.
 
 mod process;
-mod runtime;
+pub(crate) mod runtime;
 mod watch;
 mod wire;
-
-pub(crate) use runtime::Runtime;
 
 pub use crate::sim_disk::{Fault, SimDisk};
 pub use process::{Place, Process};

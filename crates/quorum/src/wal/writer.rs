@@ -11,10 +11,13 @@ use std::time::Instant;
 
 /// Starts the writer of a log; it ends when the log is closed.
 pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<thread::JoinHandle<()>> {
-    thread::Builder::new().name("raft-log".to_owned()).stack_size(256 << 10).spawn(move || {
-        let mut writer = Writer::new(shared);
-        while writer.write_next() {}
-    })
+    thread::Builder::new().name("raft-log".to_owned()).stack_size(256 << 10).spawn(milena_critical::thread(
+        "Raft log writer",
+        move || {
+            let mut writer = Writer::new(shared);
+            while writer.write_next() {}
+        },
+    ))
 }
 
 pub(super) struct Writer {

@@ -21,6 +21,7 @@ use milena_disk::SpaceLevel;
 use milena_log::CleaningError;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
+use milena_server_common::task;
 use tracing::{error, info, warn};
 
 use crate::data_dirs::DataDirs;
@@ -106,7 +107,10 @@ impl LogCleaner {
             }
             let this = Arc::clone(self);
             let name = format!("log-cleaner-{index}");
-            match std::thread::Builder::new().name(name).spawn(move || this.work(index)) {
+            match std::thread::Builder::new()
+                .name(name)
+                .spawn(task::critical_thread("log cleaner", move || this.work(index)))
+            {
                 Ok(thread) => state.threads.push(thread),
                 Err(error) => return warn!(%error, "log cleaner thread not started"),
             }

@@ -14,6 +14,7 @@ use milena_peer::replica::message::{Batches, Key, PartitionBatches, Positions};
 use milena_quorum::NodeId;
 use milena_replica::{Follower, FollowerRead, Position, PositionResult, Response};
 use milena_server_common::latencies::RequestTimes;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tracing::debug;
@@ -75,7 +76,7 @@ impl Leader for Feeder {
             held_until: None,
             size: ResponseSize::default(),
         };
-        self.runtime.spawn(stream.run(positions, outgoing));
+        self.runtime.spawn(task::critical("replication to a follower", stream.run(positions, outgoing)));
         timed(batches, Arc::clone(&self.partitions))
     }
 }

@@ -17,6 +17,7 @@ use milena_peer::replica::fetch;
 use milena_peer::replica::message::{Batches, PartitionBatches, Position, Positions};
 use milena_quorum::{NodeId, Unreachable};
 use milena_replica::FollowStep;
+use milena_server_common::task;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -345,7 +346,7 @@ impl FetchSession<'_> {
 
 /// Flushes on a blocking thread; false if the flush failed.
 async fn flushed(flush: FlushHandle) -> bool {
-    match tokio::task::spawn_blocking(move || flush.run()).await {
+    match tokio::task::spawn_blocking(task::critical_thread("replica fetcher", move || flush.run())).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => {
             error!(%error, "flush failed on a follower");

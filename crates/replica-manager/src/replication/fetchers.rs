@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use milena_metadata::BrokerId;
 use milena_partition::Transition;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +62,7 @@ impl Fetchers {
     fn start(&self, leader: BrokerId) -> Arc<Followed> {
         let followed = Arc::<Followed>::default();
         let fetcher = Fetcher { context: Arc::clone(&self.context), leader, followed: Arc::clone(&followed) };
-        self.runtime.spawn(fetcher.run(self.shutdown.clone()));
+        self.runtime.spawn(task::critical("replica fetcher", fetcher.run(self.shutdown.clone())));
         followed
     }
 }

@@ -13,8 +13,8 @@ use milena_metadata::BrokerId;
 use milena_peer::Peers;
 use milena_peer::replica::message::{CompareRequest, CompareResponse, Coverage, StrayEnd};
 use milena_quorum::NodeId;
+use milena_server_common::task;
 use milena_wire::Uuid;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -82,10 +82,10 @@ impl StrayReview {
 
     async fn review(&self, dir: &Arc<DataDir>) {
         let listed = Arc::clone(dir);
-        let strays = match spawn_blocking(move || listed.find_strays()).await {
-            Ok(Ok(strays)) => strays,
-            Ok(Err(error)) => return warn!(%error, "stray logs not listed"),
-            Err(_) => return,
+        let strays = match task::blocking(move || listed.find_strays()).await {
+            Some(Ok(strays)) => strays,
+            Some(Err(error)) => return warn!(%error, "stray logs not listed"),
+            None => return,
         };
         let (mut kept, mut covered) = (Vec::new(), Vec::new());
         for (reason, stray) in self.reasons(&strays).await.into_iter().zip(strays) {
@@ -97,7 +97,7 @@ impl StrayReview {
         log_kept(dir, &kept);
         dir.keep_strays(kept);
         let dir = Arc::clone(dir);
-        let _ = spawn_blocking(move || remove(&dir, &covered)).await;
+        task::blocking(move || remove(&dir, &covered)).await;
     }
 
     /// For each stray log why it stays; `None` if it may go.

@@ -67,7 +67,11 @@ impl Peering {
         let Proving { port, credentials, certificates } =
             proving.map_err(|error| ListenError::Credentials(Box::new(error)))?;
         if let Some(certificates) = &certificates {
-            tokio::spawn(task::until(&closing, Arc::clone(certificates).watch()));
+            tokio::spawn(task::critical_until(
+                "peer certificates",
+                &closing,
+                Arc::clone(certificates).watch(),
+            ));
         }
         let security = protection(config, port, credentials);
         let join_service =
@@ -80,7 +84,7 @@ impl Peering {
         let serving = sockets.into_iter().map(|socket| {
             let (routes, closing, bulk) = (routes.clone(), closing.clone(), bulk.clone());
             let security = security.clone();
-            control.spawn(task::of(async move {
+            control.spawn(task::critical("peer listener", async move {
                 if let Err(error) = serve_on(socket, security, routes, &bulk, closing).await {
                     error!(%error, "peer listener failed");
                 }

@@ -150,10 +150,15 @@ impl Connection {
 
     /// Creates a topic; fails the test unless it is created.
     pub fn create_topic(&mut self, name: &str, partitions: i32) {
+        self.create_replicated_topic(name, partitions, 1);
+    }
+
+    /// The same with several replicas.
+    pub fn create_replicated_topic(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = CreatableTopic {
             name: name.into(),
             num_partitions: partitions,
-            replication_factor: 1,
+            replication_factor,
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };

@@ -11,6 +11,7 @@ use std::time::Duration;
 use milena_config::BrokerConfig;
 use milena_security::Client;
 use milena_server_common::clock::monotonic_ms;
+use milena_server_common::task;
 use milena_wire::ErrorCode;
 
 pub use super::eviction::Usage;
@@ -120,7 +121,7 @@ impl FetchSessions {
         state.usage = state.usage.with(partitions);
         state.by_id.insert(id, entry);
         if !std::mem::replace(&mut state.is_swept, true) {
-            tokio::spawn(Arc::clone(self).sweep());
+            tokio::spawn(task::critical("fetch session expiry", Arc::clone(self).sweep()));
         }
         Some(OpenSession { sessions: Some(Arc::clone(self)), id })
     }
