@@ -2,10 +2,12 @@
 
 import json
 import pathlib
+import subprocess
 import tarfile
+from collections.abc import Iterable
 from typing import Any
 
-from harness.broker import REPO
+from harness.broker import MILENA, REPO
 from harness.cluster import Cluster
 from harness.golden import brokers, tool
 
@@ -26,8 +28,16 @@ def unpacked(archive: pathlib.Path, folder: pathlib.Path) -> tuple[Cluster, dict
     cluster = brokers(folder, expected.pop("nodes"))
     for node, broker in cluster.brokers.items():
         (folder / f"node{node}").rename(broker.data)
+        if (folder / "store").exists():
+            broker.settings["milena.tier.store"] = f"file://{folder}/store"
     del expected["killed"], expected["build"]
     return cluster, expected
+
+
+def schemas(cluster: Cluster, subjects: Iterable[str]) -> dict[str, str]:
+    """The latest schema of each subject, as `schemas` in expected.json."""
+    command = [MILENA, "schema", "get", "-b", cluster.bootstrap]
+    return {subject: subprocess.check_output([*command, subject], text=True, timeout=60) for subject in subjects}
 
 
 def access(cluster: Cluster) -> dict[str, list[Any]]:

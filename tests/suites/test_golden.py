@@ -7,7 +7,7 @@ tests/upgrades/README.md says how a further one is made.
 import pytest
 from harness.broker import KIND
 from harness.golden import consumer_group, enable_authorizer, security, share_group
-from harness.golden_archives import ARCHIVES, access, unpacked
+from harness.golden_archives import ARCHIVES, access, schemas, unpacked
 from harness.golden_queues import check_delayed_records, streams_group
 from harness.inventory import differences, inventory
 
@@ -27,11 +27,13 @@ def test_everything_in_the_directory_of_a_released_build_is_read(tmp_path, archi
     unfinished = expected.pop("share_group", None)
     streams = expected.pop("streams_group", None)
     has_delayed_records = expected.pop("delayed_records", False)
+    subjects = expected.pop("schemas", {})
     with cluster:
         # First, as its members leave after their session timeout.
         if streams:
             assert streams_group(cluster) == streams
         assert differences(expected, inventory(cluster.bootstrap)) == []
+        assert schemas(cluster, subjects) == subjects
         if users:
             assert security(cluster) == users
         if listings:

@@ -9,7 +9,7 @@ from harness.broker import MILENA
 from harness.cluster import Cluster
 from harness.drivers import until
 from harness.golden import Writer, add_consumer_group, enable_authorizer, share_group, static_consumer, tool
-from harness.golden_archives import cluster_archive, unpacked
+from harness.golden_archives import cluster_archive, schemas, unpacked
 from harness.golden_queues import add_delayed_records, add_streams_group, check_delayed_records
 from harness.inventory import differences, inventory
 from harness.releases import FIRST, LAST, released
@@ -21,7 +21,8 @@ pytestmark = pytest.mark.full
 def test_a_release_takes_its_directory_back(tmp_path, commit):
     """This build has changed a little of everything meanwhile."""
     release = released(commit)
-    cluster, _ = unpacked(cluster_archive(commit), tmp_path)
+    cluster, archived = unpacked(cluster_archive(commit), tmp_path)
+    subjects = archived.get("schemas", {})
     with cluster:
         Writer(cluster.bootstrap, len(cluster.brokers), "later-").fill()
         expected = inventory(cluster.bootstrap)
@@ -30,6 +31,7 @@ def test_a_release_takes_its_directory_back(tmp_path, commit):
             broker.binary = release
         cluster.start()
         assert differences(expected, inventory(cluster.bootstrap)) == []
+        assert schemas(cluster, subjects) == subjects
 
 
 def test_share_group_of_level_5_keeps_its_records_when_it_gets_order_and_delays(tmp_path):
@@ -44,10 +46,10 @@ def test_share_group_of_level_5_keeps_its_records_when_it_gets_order_and_delays(
 
 
 def test_stray_log_stays_until_its_leader_can_confirm_it(tmp_path):
-    """A leader of release 0.5.0 does not know the question."""
+    """A leader of the first release does not know the question."""
     cluster = Cluster(tmp_path)
     leader, away = cluster.brokers[1], cluster.brokers[3]
-    leader.binary = cluster.brokers[2].binary = released("012b59e")
+    leader.binary = cluster.brokers[2].binary = released(FIRST)
 
     def said(words):
         return words in away.log.read_text()
