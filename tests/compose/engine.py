@@ -44,25 +44,11 @@ def runs(*command):
         return False
 
 
-def install(*packages):
-    """Debian's packages, where this is root on a Debian; whether they are there now."""
-    if os.geteuid() != 0 or not shutil.which("apt-get"):
-        return False
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *packages]
-    for before in (None, ["apt-get", "update", "-q"]):
-        if before:
-            sh(*before, check=False, env=environment)
-        if sh(*command, check=False, env=environment).returncode == 0:
-            return True
-    return False
-
-
 class Engine:
     """A running engine. `docker` and `compose` run its commands."""
 
     def __init__(self):
-        if not shutil.which("docker") and not install("docker.io"):
+        if not shutil.which("docker"):
             raise Missing("docker is not installed (Debian: apt-get install docker.io)")
         self.is_ours = not runs("docker", "info")
         if self.is_ours:
@@ -97,7 +83,7 @@ class Engine:
             self.docker("network", "rm", name)
 
     def _start(self):
-        if not shutil.which("dockerd") and not install("docker.io"):
+        if not shutil.which("dockerd"):
             raise Missing("no Docker engine runs, and none is installed (Debian: apt-get install docker.io)")
         if os.geteuid() != 0:
             raise Missing("no Docker engine runs, and only root can start one")
@@ -122,13 +108,9 @@ class Engine:
         self.process.wait(60)
 
     def _find_compose(self):
-        candidates = (["docker", "compose"], ["docker-compose"])
-        for attempt in range(2):
-            for command in candidates:
-                if runs(*command, "version"):
-                    return command
-            if attempt == 0 and not (install("docker-compose-v2") or install("docker-compose")):
-                break
+        for command in (["docker", "compose"], ["docker-compose"]):
+            if runs(*command, "version"):
+                return command
         raise Missing("docker compose is not installed (Debian: apt-get install docker-compose)")
 
     def has_image(self, name):
@@ -156,7 +138,7 @@ class Engine:
             return False
 
     def _debootstrap(self):
-        if not shutil.which("debootstrap") and not install("debootstrap"):
+        if not shutil.which("debootstrap"):
             raise RuntimeError(f"{DEBIAN} cannot be pulled, and debootstrap is not there to make it")
         with tempfile.TemporaryDirectory(prefix="milena-base-", dir=CACHE) as root:
             sh("debootstrap", "--variant=minbase", "bookworm", root, "http://deb.debian.org/debian")
