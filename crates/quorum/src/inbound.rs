@@ -12,6 +12,7 @@ use futures_util::future;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use milena_state::{GroupId, NodeId};
 use openraft::Snapshot;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -100,7 +101,7 @@ impl Inbound {
         if request.leadership_transfer {
             // openraft wants the leader that allowed the election, which the message does not name. That is the one
             // leader of the term before, so a leader of any earlier term has been replaced and needs no lease either.
-            let own = answered(&raft, raft.with_raft_state(|state| *state.vote_ref())).await?;
+            let own = raft.server_metrics().borrow_watched().vote;
             rpc.leadership_transfer_from = (own.leader_id().term < rpc.vote.leader_id().term).then_some(own);
         }
         let answer = match request.pre_vote {
@@ -177,7 +178,7 @@ impl Inbound {
 }
 
 /// The core's answer. An error or no answer means that the core has stopped.
-pub(crate) async fn answered<T, E: Display>(
+async fn answered<T, E: Display>(
     raft: &Raft,
     call: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Refused> {
