@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{time, upgrade};
+use milena_levels::Level;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Align, Format, Table};
 use milena_wire::describe_cluster::{Upgrade, UpgradeMember};
@@ -44,8 +45,10 @@ struct Status {
     next_level: Option<i16>,
     /// What the next level unlocks.
     unlocks: Vec<String>,
-    /// Whether the earlier release can still be started.
+    /// Whether releases that do not know the newest level can still be started.
     way_back: bool,
+    /// The first release that knows the cluster's level; `None` if this tool does not know that level.
+    earliest_release: Option<&'static str>,
     /// `auto` or `manual`: `milena.upgrade.finalize` of the broker that answered.
     finalize: String,
     /// What keeps the cluster from the next level, each a sentence.
@@ -127,6 +130,7 @@ impl Status {
             next_level,
             unlocks: texts(upgrade.unlocks),
             way_back: next_level.is_some(),
+            earliest_release: Level(upgrade.level).row().map(|row| row.release),
             finalize: upgrade.finalize.to_string(),
             in_the_way: texts(upgrade.in_the_way),
             nodes: upgrade.members.into_iter().map(node).collect(),
@@ -164,7 +168,12 @@ fn tables(status: &Status) -> Vec<Table> {
         ]);
     }
     let mut tables = vec![summary, nodes];
-    for (title, lines) in [("THE NEXT LEVEL UNLOCKS", &status.unlocks), ("IN THE WAY", &status.in_the_way)] {
+    let earliest = Vec::from_iter(status.earliest_release.map(str::to_owned));
+    for (title, lines) in [
+        ("THE NEXT LEVEL UNLOCKS", &status.unlocks),
+        ("IN THE WAY", &status.in_the_way),
+        ("EARLIEST RELEASE THAT CAN BE STARTED", &earliest),
+    ] {
         if !lines.is_empty() {
             let mut table = Table::new([(title, Align::Left)]);
             lines.iter().for_each(|line| table.row([line.clone()]));
@@ -215,12 +224,16 @@ mod tests {
             next_level: Some(2),
             unlocks: vec!["something".to_owned()],
             way_back: true,
+            earliest_release: Some("0.1.0"),
             finalize: "auto".to_owned(),
             in_the_way: Vec::new(),
             nodes,
         };
         assert_eq!(open, want);
         let closed = Status::new(upgrade(2), 2_000);
-        assert_eq!((closed.way_back, closed.next_level), (false, None));
+        assert_eq!(
+            (closed.way_back, closed.next_level, closed.earliest_release),
+            (false, None, Some("0.2.0"))
+        );
     }
 }
