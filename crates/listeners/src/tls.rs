@@ -84,7 +84,8 @@ impl ListenerTls {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let (tls, files, before) = (Arc::clone(&self), files.clone(), seen.clone());
             // The files may be on a network file system that hangs.
-            let looked = tokio::task::spawn_blocking(move || tls.reload_if_changed(&files, before)).await;
+            let looked =
+                milena_server_common::task::blocking(move || tls.reload_if_changed(&files, before)).await;
             seen = looked.unwrap_or(seen);
         }
     }

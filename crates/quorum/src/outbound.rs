@@ -1,6 +1,6 @@
 //! openraft's network interface: turns its calls into messages for the [`Network`].
 //!
-//! openraft cancels no call, so each one must end by itself.
+//! openraft cancels only the sending of a snapshot, so every other call must end by itself.
 
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};

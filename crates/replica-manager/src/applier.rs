@@ -27,7 +27,7 @@ use tracing::{debug, error, info, warn};
 
 use super::applier_queue::{ApplierQueue, ApplierTask};
 use crate::data_dirs::DataDirs;
-use crate::in_parallel::in_parallel;
+use crate::in_parallel::{in_background, in_parallel};
 use crate::partitions::{Loss, Partitions};
 use crate::replica::{RemoteReader, Replica};
 use crate::replication::{Fetchers, IsrQueue, PartitionKey};
@@ -83,7 +83,7 @@ impl Applier {
         }
         self.view.publish(image);
         let data_dirs = Arc::clone(&self.data_dirs);
-        std::thread::spawn(move || data_dirs.clear_leftovers());
+        in_background(move || data_dirs.clear_leftovers());
         std::mem::take(&mut *self.damaged.lock().unwrap())
     }
 
@@ -198,7 +198,7 @@ impl Applier {
         );
         if !removed_dirs.is_empty() {
             let data_dirs = Arc::clone(&self.data_dirs);
-            std::thread::spawn(move || removed_dirs.iter().for_each(|path| data_dirs.remove(path)));
+            in_background(move || removed_dirs.iter().for_each(|path| data_dirs.remove(path)));
         }
         delta.deleted.iter().map(|topic| TopicId(topic.id.0)).collect()
     }
@@ -213,7 +213,7 @@ impl Applier {
             return;
         }
         let data_dirs = Arc::clone(&self.data_dirs);
-        std::thread::spawn(move || data_dirs.make_durable(&replicas));
+        in_background(move || data_dirs.make_durable(&replicas));
     }
 
     fn drop_topic(&self, topic: &Topic) -> Vec<PathBuf> {

@@ -1,6 +1,7 @@
 //! File work for many partitions at once: at a start, at a stop, and for a large new topic.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::Builder;
 
 /// More than most brokers have cores, because the threads also wait for the disk.
 const THREADS: usize = 8;
@@ -12,11 +13,20 @@ pub fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync)
         std::iter::from_fn(|| items.get(next.fetch_add(1, Ordering::Relaxed))).map(&work).collect::<Vec<_>>()
     };
     std::thread::scope(|scope| {
-        let others: Vec<_> = (1..THREADS.min(items.len())).map(|_| scope.spawn(run)).collect();
+        // At the limit of threads, fewer of them do the work.
+        let start = |_| Builder::new().spawn_scoped(scope, run).ok();
+        let others: Vec<_> = (1..THREADS.min(items.len())).filter_map(start).collect();
         let own = run();
         let others = others
             .into_iter()
             .flat_map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         others.chain(own).collect()
     })
+}
+
+/// Calls `work` on a thread of its own, or on this one at the limit of threads.
+pub(crate) fn in_background(work: impl FnOnce() + Clone + Send + 'static) {
+    if Builder::new().spawn(work.clone()).is_err() {
+        work();
+    }
 }
