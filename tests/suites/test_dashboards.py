@@ -67,9 +67,10 @@ def test_queries_of_public_dashboards_find_their_series(brokers):
         elif line[:1].isdigit():
             count, *needed = line.split()
             lacking = [series for series in needed if not has(pages[path], series)]
-            missing.update(lacking)
+            missing.update(f"{path} {series}" for series in lacking)
             boards.setdefault(board, []).extend([not lacking] * int(count))
     print(*(f"{board}: {sum(found)} of {len(found)}" for board, found in boards.items()), *sorted(missing), sep="\n")
+    assert missing == set((REPO / "tests/dashboards/missing.txt").read_text().splitlines()[1:])
     assert (sum(map(sum, boards.values())), sum(map(len, boards.values()))) == (356, 395)
 
 
