@@ -13,6 +13,7 @@ import time
 import uuid
 
 from harness import probe_consumer_groups, probe_share_groups, wire
+from harness.broker import SHORT
 from harness.drivers import BY_NAME
 from harness.probe_expectations import decompressed_sizes, expected_nodes
 from harness.probe_transactions import transactions
@@ -743,5 +744,7 @@ def clients(o):
         _, refusal = librdkafka.attempt(*arguments)
         code = re.search(r"code=(\w+)", refusal or "")
         o.note(f"librdkafka/{label}", code.group(1) if code else refusal)
+    if SHORT:
+        return
     listing = subprocess.run(["kcat", "-b", o.address, "-L", "-J", "-t", "plain"], capture_output=True, text=True, timeout=30)
     o.note("kcat -L", json.dumps(json.loads(listing.stdout)["topics"], sort_keys=True) if listing.returncode == 0 else listing.stderr)

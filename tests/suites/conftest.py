@@ -27,9 +27,10 @@ def pytest_collection_modifyitems(config, items):
 
 def is_for_the_full_run(item):
     """Whether a test is marked `full`, or needs a browser or a client that the gate does not prepare."""
-    if item.get_closest_marker("full") or "browser" in item.fixturenames:
-        return True
     parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    is_marked = any(mark.kwargs.get("unless") not in map(str, parameters) for mark in item.iter_markers("full"))
+    if is_marked or "browser" in item.fixturenames:
+        return True
     return any(not BY_NAME[str(it)].available() for it in parameters if str(it) in BY_NAME)
 
 

@@ -86,6 +86,7 @@ def test_records_come_back_as_sent(broker, topic, driver, codec):
 
 
 @pytest.mark.parametrize("acks", ["0", "1"])
+@pytest.mark.full(unless="confluent-kafka")
 def test_acks(broker, topic, driver, acks):
     produce_and_read(broker, topic, driver, acks=acks)
 
@@ -94,6 +95,7 @@ def test_idempotent_producer(broker, topic, driver):
     produce_and_read(broker, topic, driver, codec="lz4", idempotent="1")
 
 
+@pytest.mark.full(unless="confluent-kafka")
 def test_topic_made_configured_and_deleted(broker, topic, driver):
     needs(driver, "create")
     driver.run("create", broker.address, topic, 3, "retention.ms=7200000")
@@ -117,6 +119,7 @@ def test_topic_made_configured_and_deleted(broker, topic, driver):
     assert described["configs"]["retention.ms"] == "604800000", "a topic made again remembers its old configs"
 
 
+@pytest.mark.full(unless="confluent-kafka")
 def test_offsets_by_timestamp(broker, topic, driver):
     make(broker, topic, partitions=1)
     base_ms = int(time.time() * 1000) - 60_000
@@ -186,6 +189,7 @@ def already_read(survivors, already, partition):
     return max((offset + 1 for m in survivors for owned, offset, _ in m.read[: already[m]] if owned == partition), default=0)
 
 
+@pytest.mark.full
 def test_every_client_reads_what_every_other_wrote(broker):
     topic = "interchange"
     make(broker, topic, partitions=1)

@@ -236,6 +236,7 @@ def test_a_zombie_acknowledges_nothing(cluster):
 
 
 @pytest.mark.parametrize("driver", drivers())
+@pytest.mark.full(unless="confluent-kafka")
 def test_clients_of_a_stopped_leader_go_on_with_its_successor(cluster, driver):
     """The controller fences it within moments. Clients with requests under way there wait, and go on when it answers again."""
     topic = f"stopped-{driver.name}"

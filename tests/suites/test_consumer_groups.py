@@ -118,7 +118,8 @@ def test_partitions_move_once_and_stay_when_the_coordinator_dies_or_hangs(
     assert group.read_twice(records) == 0
 
 
-@pytest.mark.parametrize("classic", ["eager", pytest.param("cooperative", marks=pytest.mark.full)])
+@pytest.mark.parametrize("classic", ["eager", "cooperative"])
+@pytest.mark.full
 def test_group_migrates_there_and_back_under_load(cluster, topic, group, load, classic):
     members = [group.start(client, topic, classic) for client in CLIENTS]
     group.wait_shared({topic: PARTITIONS}, *members)

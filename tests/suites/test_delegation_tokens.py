@@ -180,6 +180,7 @@ def properties(path, module, options):
     return path
 
 
+@pytest.mark.full
 def test_tools_make_a_token_and_java_writes_by_it(node, topic, tmp_path):
     user = properties(tmp_path / "user", "PlainLoginModule", 'username="admin" password="admin-secret"')
     apache = Tools()

@@ -1,4 +1,4 @@
-# suite: differential, part broker, needs java, alone
+# suite: differential, part broker, needs java, needs kcat in full, alone in full
 """Milena beside Apache Kafka 4.4.0: everything that a client sees, compared; each difference is explained in docs/compatibility.md.
 
 differences.py has the patterns: a difference that none covers fails, and so does a pattern that covers nothing.
@@ -14,7 +14,7 @@ import re
 import pytest
 
 from differences import PATTERNS
-from harness.broker import KIND, Broker
+from harness.broker import KIND, SHORT, Broker
 from harness.portable import portable
 from harness.probe import observe
 from harness.recorded import LIVE, RECORD, Recording
@@ -67,6 +67,8 @@ def differences(tmp_path_factory):
     else:
         theirs = RECORDING.read()
         shared = theirs.pop("settings")
+        if SHORT:
+            del theirs["kcat -L"]
     with Broker(tmp_path_factory.mktemp("milena"), shared, kind="milena") as milena:
         ours = observe(milena.address)
     if not LIVE:

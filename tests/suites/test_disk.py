@@ -219,6 +219,7 @@ def test_leader_that_finds_rot_leaves_it_to_others_and_is_copied_anew(disks):
         load.kill()
 
 
+@pytest.mark.full
 def test_single_broker_on_a_full_disk_answers_in_time(tmp_path):
     """Its metadata waits for room, and nobody else could go on: clients hear so, and everything goes on when there is room."""
     broker = Broker(tmp_path, {"offsets.commit.timeout.ms": "1000"})

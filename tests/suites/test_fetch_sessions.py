@@ -196,6 +196,7 @@ def test_revoked_permission_ends_the_records_of_a_session(tmp_path):
 
 
 @only_milena
+@pytest.mark.full
 def test_sessions_are_limited_and_shared_fairly(tmp_path):
     settings = {"max.incremental.fetch.session.cache.slots": "3", "milena.fetch.session.partitions": "12"}
     with with_http(Broker(tmp_path, settings)) as broker:

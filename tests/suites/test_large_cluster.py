@@ -61,6 +61,7 @@ def test_new_topic_is_known_to_all_brokers_when_its_creation_is_answered(large):
             assert topic["error_code"] == 0
 
 
+@pytest.mark.full
 def test_kills_a_pause_and_a_rolling_restart_lose_nothing(large):
     large.create("load", assignment=[[node, node % SIZE + 1, (node + 1) % SIZE + 1] for node in large.brokers])
     load = Load(BY_NAME["confluent-kafka"], large, "load", SIZE, every_ms=100)

@@ -84,6 +84,7 @@ def test_json_serializer(script, before):
     check_all_but_the_last(got, before["json-post"], sent)
 
 
+@pytest.mark.full(unless=VENV)
 def test_group_reads_once_and_goes_on_where_it_was(script):
     topic, group = ("grouped-old", "readers-old") if script.old else ("grouped", "readers")
 

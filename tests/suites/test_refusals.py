@@ -1,4 +1,4 @@
-# suite: refusals, part broker, needs java, alone
+# suite: refusals, part broker, needs java, alone in full
 """What a client with few permissions is told, beside Apache Kafka 4.4.0: every API, with each permission alone.
 
 Both brokers take the same bytes from two addresses of this machine: from 127.0.0.1 everything is allowed, from 127.0.0.2 what the

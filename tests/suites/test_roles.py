@@ -133,6 +133,7 @@ def test_any_one_node_may_die(cluster):
         load.kill()
 
 
+@pytest.mark.full
 def test_all_controllers_restart_and_nothing_is_forgotten(cluster):
     """While none of them runs brokers serve what needs no decision, and afterwards go on."""
     cluster.create("kept", 1)
@@ -175,6 +176,7 @@ def test_one_controller_and_one_broker_that_are_told_an_address_only(tmp_path):
 
 
 @pytest.mark.skipif(KIND == "apache", reason="the script that starts Apache Kafka gives its nodes both roles")
+@pytest.mark.full
 def test_kafkas_own_files_for_a_controller_and_a_broker_are_a_pair_on_one_machine(tmp_path):
     """The broker comes first, and would meet other nodes at the controller's port: both files leave that at 9093."""
     controller, broker = Broker(tmp_path / "controller"), Broker(tmp_path / "broker")

@@ -191,6 +191,7 @@ def drill(cluster, *faults):
         assert it.membership() == before
 
 
+@pytest.mark.full
 def test_groups_lose_nothing_when_brokers_die_and_hang(tmp_path):
     drill(Cluster(tmp_path, SETTINGS), "kill", "pause")
 
@@ -222,6 +223,7 @@ def test_follower_names_the_leader_only_if_its_metadata_is_current(tmp_path):
         cluster.make_whole()
 
 
+@pytest.mark.full
 def test_state_of_a_share_group_follows_the_voters(tmp_path):
     with Cluster(tmp_path, SETTINGS) as cluster:
         cluster.create(TOPIC, 1)

@@ -207,6 +207,7 @@ def test_delayed_records_outlast_restarts_and_their_deletion_is_an_event(cluster
     session.disconnect()
 
 
+@pytest.mark.full
 def test_batch_that_inflates_to_300_mib_does_not_stop_the_group(cluster, group):
     group.configure(ORDERED)
     packer = zstandard.ZstdCompressor(1).compressobj()

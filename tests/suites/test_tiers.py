@@ -184,6 +184,7 @@ def test_retention_and_deletion_remove_only_the_clusters_own_objects(tmp_path):
         assert store.overwritten == []
 
 
+@pytest.mark.full
 def test_store_that_is_away_or_rotten_loses_nothing_and_is_reported(tmp_path):
     with FaultyS3() as store, with_http(Broker(tmp_path, EAGER | store.settings)) as node:
         create(node, "t", **TIERED)

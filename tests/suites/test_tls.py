@@ -214,6 +214,7 @@ def test_renewed_certificate_is_used_without_a_restart_and_a_damaged_one_is_not(
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.full
 def test_large_request_that_arrives_slowly_is_answered_and_one_that_stops_is_idle(tmp_path, authority, version):
     """The broker lets the kernel collect the bytes of large requests, once a connection has delivered a MiB."""
     port = free_port(1)

@@ -44,6 +44,7 @@ def test_quickstart_of_the_documentation(tools, at):
     assert topic in tools.run("kafka-topics", "--list", *at).splitlines()
 
 
+@pytest.mark.full
 def test_console_producer_creates_the_topic_it_names(tools, at):
     topic = f"made-on-demand-{tools.version}"
     tools.run("kafka-console-producer", "--topic", topic, *at, "--property", "parse.key=true", "--property", "key.separator=:", stdin="a:1\nb:2\n")
@@ -55,6 +56,7 @@ def test_console_producer_creates_the_topic_it_names(tools, at):
     assert sorted(records) == ["Partition:0\tOffset:0\ta\t1", "Partition:0\tOffset:1\tb\t2"], out
 
 
+@pytest.mark.full
 def test_topic_refusals_are_readable(tools, at, topic):
     for arguments, words in [
         (("--create", "--topic", "bad name!"), "InvalidTopicException"),
@@ -67,6 +69,7 @@ def test_topic_refusals_are_readable(tools, at, topic):
         assert code != 0 and words in out + error, f"{arguments}: {code} {(out + error)[-300:]}"
 
 
+@pytest.mark.full
 def test_partitions_are_added(tools, at, topic):
     tools.run("kafka-topics", "--create", "--topic", topic, "--partitions", "2", *at)
     tools.run("kafka-topics", "--alter", "--topic", topic, "--partitions", "5", *at)
@@ -77,6 +80,7 @@ def test_partitions_are_added(tools, at, topic):
     assert topic not in tools.run("kafka-topics", "--list", *at).splitlines()
 
 
+@pytest.mark.full
 def test_only_overridden_configs_are_described(tools, at, topic):
     tools.run("kafka-topics", "--create", "--topic", topic, "--config", "retention.ms=3600000", "--config", "cleanup.policy=compact", *at)
     line = tools.run("kafka-topics", "--describe", "--topic", topic, *at).splitlines()[0]
@@ -85,6 +89,7 @@ def test_only_overridden_configs_are_described(tools, at, topic):
     assert listed - {"min.insync.replicas=1"} == {"retention.ms=3600000", "cleanup.policy=compact"}, line
 
 
+@pytest.mark.full(unless=LATEST.version)
 def test_configs_of_a_topic(tools, at, topic):
     tools.run("kafka-topics", "--create", "--topic", topic, *at)
     entity = ("--entity-type", "topics", "--entity-name", topic)
@@ -117,6 +122,7 @@ def test_configs_of_a_broker(at, broker):
     assert code != 0 and "log.dirs" in out + error, out + error
 
 
+@pytest.mark.full
 def test_groups_listed_described_reset_deleted(tools, at, broker, topic):
     filled(broker, topic)
     group = f"group-{topic}"
@@ -152,6 +158,7 @@ def test_groups_listed_described_reset_deleted(tools, at, broker, topic):
     assert group not in tools.run("kafka-consumer-groups", *at, "--list").split()
 
 
+@pytest.mark.full(unless=LATEST.version)
 def test_members_of_a_group_are_described(tools, at, broker, topic):
     filled(broker, topic, partitions=2)
     member = NEUTRAL.start("member", broker.address, topic, f"m-{topic}")
@@ -217,6 +224,7 @@ def test_log_dirs(tools, at, broker, topic):
     assert partition["size"] == (broker.data / f"{topic}-0/00000000000000000000.log").stat().st_size
 
 
+@pytest.mark.full
 def test_leader_election(tools, at, broker, topic):
     filled(broker, topic)
     code, out, error = tools.attempt("kafka-leader-election", *at, "--election-type", "PREFERRED", "--topic", topic, "--partition", "0")
@@ -225,6 +233,7 @@ def test_leader_election(tools, at, broker, topic):
     assert "UnknownTopicOrPartition" in out + error or "not-there-0" in out + error, out + error
 
 
+@pytest.mark.full
 def test_performance_tools(tools, at, broker, topic):
     NEUTRAL.run("create", broker.address, topic, 3)
     out = tools.run(
@@ -237,6 +246,7 @@ def test_performance_tools(tools, at, broker, topic):
     assert re.search(r", 20\d{3}, ", out), out
 
 
+@pytest.mark.full
 def test_verifiable_clients(tools, at, broker, topic):
     NEUTRAL.run("create", broker.address, topic, 2)
     server = ("--broker-list", broker.address) if tools.version == "2.8.0" else at

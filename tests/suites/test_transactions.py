@@ -14,13 +14,15 @@ import time
 import pytest
 from confluent_kafka import Producer
 
+from harness.broker import SHORT
 from harness.committed import Tail
 from harness.drivers import BY_NAME, until
 from harness.histories import PARTITIONS, Moved, Numbers, Writer, judge_history, stable
 from harness.tools import Tools
 
 TOOLS = Tools()
-CHOSEN = os.environ.get("MILENA_TRANSACTION_CLIENTS", "confluent-kafka,kafka-python,aiokafka,java").split(",")
+CLIENTS = "confluent-kafka,java" if SHORT else "confluent-kafka,kafka-python,aiokafka,java"
+CHOSEN = os.environ.get("MILENA_TRANSACTION_CLIENTS", CLIENTS).split(",")
 TRANSFORMERS = [name for name in CHOSEN if "transform" not in BY_NAME[name].lacks and BY_NAME[name].available()]
 WRITERS = [name for name in CHOSEN if "transact" not in BY_NAME[name].lacks and BY_NAME[name].available()]
 pytestmark = pytest.mark.usefixtures("whole_again")
