@@ -172,6 +172,7 @@ async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
         let group = node.start(GroupId::CLUSTER, found.clone()).await.unwrap();
         let next = group.propose(Bytes::from_static(b"the next word")).await.unwrap();
         assert!(next.index > index, "{behind}: {next:?}");
+        assert_eq!(next.term, 3, "term 2 has had its leader");
         assert_eq!(found.0.lock().unwrap().len(), 6, "{behind}");
         node.shutdown().await;
     }

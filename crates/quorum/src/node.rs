@@ -22,7 +22,7 @@ use crate::state::{
 };
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
-use crate::wal::{Position, Recovery, Wal};
+use crate::wal::{Position, Recovery, StoredVote, Wal};
 use futures_util::future::BoxFuture;
 use milena_state::{GroupId, NodeId};
 use openraft::{Config, SnapshotPolicy};
@@ -361,6 +361,7 @@ impl NodeInner {
         }
         if let Some(have) = have {
             self.cut_overtaken(group, have).map_err(failed)?;
+            self.raise_vote(group, have.committed_leader_id().term).map_err(failed)?;
         }
         Ok(Loaded { tree, applied, snapshot })
     }
@@ -382,6 +383,16 @@ impl NodeInner {
         let kept = self.wal.read(group.0, below, have.index(), usize::MAX)?;
         let kept = kept.first().map(|entry| Position { term: entry.term, index: entry.index });
         self.wal.truncate_after(group.0, kept.or(log.purged))
+    }
+
+    /// Raises the vote to the term of the applied state: a leader's vote reaches the disk only with its entries. The node
+    /// would otherwise follow a replaced leader, or campaign in a term that has had one. A vote for itself for which it
+    /// asks no other node elects no one.
+    fn raise_vote(&self, group: GroupId, term: u64) -> std::io::Result<()> {
+        if self.wal.positions(group.0).vote.map_or(0, |vote| vote.term) >= term {
+            return Ok(());
+        }
+        self.wal.note_vote(group.0, StoredVote { term, node: self.config.node_id.0, committed: false })
     }
 
     /// Writes a snapshot if some entries are only in the applied state: they were applied before they were on this
