@@ -2,6 +2,7 @@
 """`milena export`: Apache Kafka starts on what it writes, and clients see there what they saw on Milena."""
 
 import pathlib
+import re
 import shutil
 import signal
 from typing import Any, NamedTuple
@@ -43,6 +44,8 @@ HARMLESS = (
     # The machine is busy.
     "Exceptionally slow controller event",
 )
+# Kafka's controller may ask itself for its registration before it is active. It does so again.
+EARLY_REGISTRATION = re.compile(r"(?m)^.*apiKey=CONTROLLER_REGISTRATION.*\n.*NotControllerException.*")
 
 
 class Stopped(NamedTuple):
@@ -92,7 +95,7 @@ def refusal(*arguments: object) -> str:
 
 def assert_no_complaint(apache: Cluster) -> None:
     for broker in apache.brokers.values():
-        errors = [line for line in broker.said().splitlines() if " ERROR " in line]
+        errors = [line for line in EARLY_REGISTRATION.sub("", broker.said()).splitlines() if " ERROR " in line]
         assert [line for line in errors if not any(it in line for it in HARMLESS)] == []
 
 
