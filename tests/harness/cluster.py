@@ -53,7 +53,6 @@ class Cluster:
     def stop(self):
         for broker in self.brokers.values():
             if broker.pid and broker.alive():
-                broker.freeze(False)
                 broker.kill()
 
     def __enter__(self):
