@@ -28,6 +28,18 @@ macro_rules! bugs {
 bugs! {
     /// A follower cuts its log to its high watermark when the leader changes (KIP-101, KAFKA-1211).
     TruncateToHighWatermark;
+    /// A read believes the offsets of a batch, which no checksum covers.
+    TrustBatchOffsets;
+    /// A segment that is missing at a start counts as removed by retention or compaction.
+    TrustListOfSegments;
+    /// With `flush.messages=1`, records are committed that a replica has not flushed.
+    CommitUnflushed;
+    /// After a loss of power everywhere, a log is elected although another one is longer.
+    ElectShorterLog;
+    /// A peer counts as alive although only its own connections work.
+    TrustOneWayHeartbeats;
+    /// A node goes by its own clock although the majority has another time.
+    TrustOwnClock;
     /// The leader sends without looking whether the follower's log diverges (KIP-101).
     SkipDivergenceCheck;
     /// A follower takes the end of another epoch for the end of its own (KIP-279, KAFKA-6361).

@@ -54,6 +54,10 @@ pub enum Ability {
     ShareQueues,
     /// Address ranges as hosts of ACLs, and the other records and settings of Apache Kafka 4.4.
     Kafka44,
+    /// Checksums of checkpoints, the summaries of logs, repairs between replicas, and the election of the longest log.
+    SelfRepair,
+    /// A topic keeps its default minimum of in-sync replicas when its settings are replaced.
+    DefaultMinIsr,
 }
 
 /// What a level is made of.
@@ -145,13 +149,27 @@ pub static LEVELS: &[Row] = &[
             ),
         ],
     },
+    Row {
+        level: Level(10),
+        release: "0.10.0",
+        unlocks: &[
+            (
+                Ability::SelfRepair,
+                "repairs between replicas, and checksums of the files around logs, which an earlier release would not update",
+            ),
+            (
+                Ability::DefaultMinIsr,
+                "a default of min.insync.replicas for each topic, which an earlier release would ignore",
+            ),
+        ],
+    },
 ];
 
 impl Level {
     /// The level of the first release.
     pub const FIRST: Level = Level(1);
     /// The newest level that this release knows.
-    pub const NEWEST: Level = Level(9);
+    pub const NEWEST: Level = Level(10);
 
     /// The level that a finalized [`FEATURE`] stands for; 0 where there is none.
     pub fn of_feature(finalized: i16) -> Level {
@@ -238,9 +256,9 @@ mod tests {
 
     #[test]
     fn later_release_is_named_with_what_to_do() {
-        let later = |found: &str| LaterRelease { cluster: Level(10), found: found.to_owned() }.to_string();
+        let later = |found: &str| LaterRelease { cluster: Level(11), found: found.to_owned() }.to_string();
         let rest = format!(
-            "the cluster writes at level 10, this release ({RELEASE}) knows levels up to 9: start a later release here, \
+            "the cluster writes at level 11, this release ({RELEASE}) knows levels up to 10: start a later release here, \
              nothing was changed or lost"
         );
         assert_eq!(later(""), rest);
