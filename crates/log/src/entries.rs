@@ -5,6 +5,7 @@
 //! log again. Nothing else is kept in memory: a look-up is a binary search by positioned reads.
 
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 
 use crate::fs::{File, read_exact_at, read_up_to, write_all_at};
 
@@ -163,6 +164,25 @@ impl<E: Entry> Entries<E> {
         read_up_to(file, &mut bytes, (low * E::SIZE) as u64, (high - low) * E::SIZE)?;
         let block: Vec<E> = bytes.chunks_exact(E::SIZE).map(E::decode).collect();
         Ok(low + block.partition_point(holds))
+    }
+
+    /// The last entry for which `holds` is true. In a damaged or shortened file it may be an earlier one, or none.
+    pub fn last_with(
+        &self,
+        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
+        holds: impl Fn(&E) -> bool,
+    ) -> io::Result<Option<E>> {
+        if self.last.is_none_or(|last| holds(&last)) {
+            return Ok(self.last);
+        }
+        let file = open()?;
+        let found = self
+            .partition_point(&*file, &holds)
+            .and_then(|after| after.checked_sub(1).map(|at| self.get(&*file, at)).transpose());
+        match found {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            found => Ok(found?.filter(holds)),
+        }
     }
 
     /// Keeps the first `len` entries.

@@ -86,7 +86,7 @@ pub enum Damage {
     #[error("records that cannot be read: {0}")]
     Records(String),
     /// A whole batch, but not one that belongs here.
-    #[error("batch at offset {found}, expected {expected} or later")]
+    #[error("batch at offset {found}, expected {expected} or later without overlapping the next")]
     Misplaced {
         /// Least base offset that may come here.
         expected: Offset,
@@ -155,6 +155,12 @@ impl Error {
     pub(crate) fn is_out_of_resources(&self) -> bool {
         let is_sync = matches!(self, Self::Io { action: "sync", .. });
         self.is_out_of_descriptors() || (self.is_full() && !is_sync)
+    }
+
+    /// The base offset of the segment, if one of its files is damaged.
+    pub fn damaged_segment(&self) -> Option<Offset> {
+        let Self::Damaged { path, .. } = self else { return None };
+        Some(crate::names::parse(path.file_name()?.to_str()?)?.0)
     }
 
     /// The system's answer, if it was the system that refused.

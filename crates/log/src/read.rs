@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use milena_records::{BatchHeader, CrcMismatch, Offset};
+use milena_records::{BatchHeader, Offset};
 
 use crate::error::{Damage, Error, ReadError};
-use crate::fs::{File, read_up_to};
+use crate::fs::{File, read_exact_at, read_up_to};
 use crate::log::Log;
 use crate::names::{self, LOG};
-use crate::scan::{Found, Scanner};
+use crate::scan::{Found, Scanner, base_offset_in, check_batch};
 
 /// Batches of one segment, as they are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,15 @@ pub(crate) struct Hints {
 struct Hint {
     offset: Offset,
     segment: Offset,
+    start: BatchStart,
+}
+
+/// Where a batch begins.
+#[derive(Clone, Copy, Debug)]
+struct BatchStart {
     position: u64,
+    /// The least base offset that it may have.
+    least: Offset,
 }
 
 /// Readers of a partition that are remembered at once.
@@ -62,9 +70,9 @@ impl Hints {
         self.known = Vec::new();
     }
 
-    fn find(&self, offset: Offset, segment: Offset) -> Option<u64> {
+    fn find(&self, offset: Offset, segment: Offset) -> Option<BatchStart> {
         let hint = self.known.iter().flatten().find(|hint| hint.offset == offset && hint.segment == segment);
-        hint.map(|hint| hint.position)
+        hint.map(|hint| hint.start)
     }
 
     fn put(&mut self, read @ [from, to]: [Hint; 2]) {
@@ -94,6 +102,7 @@ pub struct ReadPlan {
     hints: Arc<Mutex<Hints>>,
     generation: u64,
     segment: Offset,
+    segment_end: Offset,
     start: Start,
     end: u64,
     from: Offset,
@@ -107,9 +116,9 @@ pub struct ReadPlan {
 #[derive(Clone, Copy, Debug)]
 enum Start {
     /// Here.
-    Exact(u64),
-    /// At the first batch from here on that is not wholly before the offset.
-    Floor(u64),
+    Exact(BatchStart),
+    /// At the first batch from this index entry on that is not wholly before the offset.
+    Floor(Option<(Offset, u64)>),
 }
 
 impl Log {
@@ -165,9 +174,9 @@ impl Log {
         };
         let nothing = from >= upper || from >= self.log_end;
         let start = match hint {
-            _ if nothing => Start::Exact(segment.size),
-            Some(position) => Start::Exact(position),
-            None => Start::Floor(segment.floor_position(place, from)?),
+            _ if nothing => Start::Exact(BatchStart { position: segment.size, least: from }),
+            Some(start) => Start::Exact(start),
+            None => Start::Floor(segment.floor_entry(place, from)?),
         };
         Ok(ReadPlan {
             file: segment.log_file(place)?,
@@ -175,6 +184,7 @@ impl Log {
             hints: Arc::clone(&self.hints),
             generation,
             segment: segment.base_offset,
+            segment_end: self.segment_end(at),
             start,
             end: segment.size,
             from,
@@ -195,7 +205,10 @@ impl ReadPlan {
 
     /// Whether [`ReadPlan::run`] will probably not wait for the disk: the first and the last byte are in the page cache.
     pub fn is_cached(&self) -> bool {
-        let (Start::Exact(first) | Start::Floor(first)) = self.start;
+        let first = match self.start {
+            Start::Exact(start) => start.position,
+            Start::Floor(entry) => entry.map_or(0, |(_, position)| position),
+        };
         let end = self.end.min(first.saturating_add(self.max_bytes.max(1) as u64));
         let is_one_page = first / PAGE_BYTES == end.saturating_sub(1) / PAGE_BYTES;
         first >= end || (self.file.is_cached(end - 1) && (is_one_page || self.file.is_cached(first)))
@@ -204,7 +217,7 @@ impl ReadPlan {
     /// Reads. Empty if the segment holds nothing from the offset on; `next_offset` then says up to where the
     /// segment was found empty.
     pub fn run(self) -> Result<Slice, Error> {
-        let Some((position, first_size)) = self.locate()? else {
+        let Some((start @ BatchStart { position, .. }, first_size)) = self.locate()? else {
             return Ok(Slice::empty(self.from.max(self.upper)));
         };
         let want = match (self.at_least_one, first_size) {
@@ -217,12 +230,12 @@ impl ReadPlan {
         if self.at_least_one {
             self.complete_first(&mut bytes, position, available)?;
         }
-        self.trim(bytes, position)
+        self.trim(bytes, start)
     }
 
     /// Reads only the header of the first batch; `None` if the segment holds nothing from the offset on.
     pub fn header(self) -> Result<Option<BatchHeader>, Error> {
-        let Some((position, _)) = self.locate()? else { return Ok(None) };
+        let Some((BatchStart { position, .. }, _)) = self.locate()? else { return Ok(None) };
         let mut bytes = Vec::new();
         self.fill(&mut bytes, position, BatchHeader::SIZE)?;
         let header = BatchHeader::parse(&bytes);
@@ -230,23 +243,35 @@ impl ReadPlan {
     }
 
     /// Where the first batch begins, and its size if it was looked at; `None` if there is none.
-    fn locate(&self) -> Result<Option<(u64, Option<usize>)>, Error> {
-        let floor = match self.start {
-            Start::Exact(position) if position >= self.end => return Ok(None),
-            Start::Exact(position) => return Ok(Some((position, None))),
-            Start::Floor(position) => position,
+    fn locate(&self) -> Result<Option<(BatchStart, Option<usize>)>, Error> {
+        let entry = match self.start {
+            Start::Exact(start) => return Ok((start.position < self.end).then_some((start, None))),
+            Start::Floor(entry) => entry,
         };
-        let mut scanner = Scanner::new(&*self.file, floor, self.end, self.segment);
-        loop {
-            match scanner.next(|_, _| false).map_err(|error| self.failed(error))? {
-                Found::Batch { header, position } if header.last_offset() >= self.from => {
-                    return Ok(Some((position, Some(header.total_size()))));
-                }
-                Found::Batch { .. } => {}
-                Found::End => return Ok(None),
-                Found::Bad(damage) => return Err(self.damaged(scanner.position(), damage)),
+        let mut scanner = Scanner::new(&*self.file, 0, self.end, self.segment);
+        scanner.seek_entry(entry).map_err(|error| self.failed(error))?;
+        let next = |scanner: &mut Scanner<'_>, verifies: bool| match scanner
+            .next(|_, _| verifies)
+            .map_err(|error| self.failed(error))?
+        {
+            Found::Batch { header, .. } => Ok(Some(header)),
+            Found::End => Ok(None),
+            Found::Bad(damage) => Err(self.damaged(scanner.position(), damage)),
+        };
+        let mut skipped = None;
+        let (start, first) = loop {
+            let start = BatchStart { position: scanner.position(), least: scanner.expected() };
+            match next(&mut scanner, false)? {
+                Some(header) if header.last_offset() < self.from => skipped = Some(start),
+                first => break (start, first),
             }
+        };
+        // A damaged length or count in the batch before would look like a gap of compaction.
+        if let Some(skipped) = skipped.filter(|_| first.is_none_or(|it| it.base_offset > self.from)) {
+            scanner.seek(skipped.position, skipped.least);
+            next(&mut scanner, true)?;
         }
+        Ok(first.map(|header| (start, Some(header.total_size()))))
     }
 
     /// Makes sure that the first batch is whole.
@@ -266,30 +291,25 @@ impl ReadPlan {
     }
 
     /// Cuts the bytes after the last whole batch that may be seen, and remembers where that is.
-    fn trim(&self, mut bytes: Vec<u8>, position: u64) -> Result<Slice, Error> {
+    fn trim(&self, mut bytes: Vec<u8>, start: BatchStart) -> Result<Slice, Error> {
         let mut slice = Slice::empty(self.from);
-        let mut len = 0;
-        while bytes.len() - len >= BatchHeader::SIZE {
-            let header = match BatchHeader::parse(&bytes[len..]) {
-                Ok(header) => header,
-                // What lies before the damage is still good.
-                Err(_) if len > 0 => break,
-                Err(error) => return Err(self.damaged(position, Damage::Header(error.to_string()))),
-            };
-            let end = len + header.total_size();
-            let may_grow = len == 0 && self.at_least_one;
-            if header.last_offset() >= self.upper || (end > self.max_bytes && !may_grow) {
+        let (mut len, mut next) = (0, start);
+        loop {
+            // Batches from the upper bound on are not verified in vain.
+            if len > 0 && next.least >= self.upper {
                 break;
             }
-            let Some(batch) = bytes.get(len..end) else { break };
-            match header.verify_crc(batch) {
-                Ok(()) => {}
-                Err(_) if len > 0 => break,
-                Err(CrcMismatch { stored, computed }) => {
-                    let damage = Damage::Crc { offset: header.base_offset, stored, found: computed };
-                    return Err(self.damaged(position, damage));
-                }
+            let header = match self.sound_batch(&bytes[len..], next, len == 0 && self.at_least_one) {
+                Ok(Some(header)) if header.last_offset() < self.upper => header,
+                Err(damage) if len == 0 => return Err(self.damaged(start.position, damage)),
+                // What lies before the damage is still good.
+                _ => break,
+            };
+            let end = len + header.total_size();
+            if end > self.max_bytes && !(len == 0 && self.at_least_one) {
+                break;
             }
+            next = BatchStart { position: start.position + end as u64, least: header.next_offset() };
             if len == 0 {
                 slice.base_offset = header.base_offset;
             }
@@ -301,13 +321,34 @@ impl ReadPlan {
         }
         let mut hints = self.hints.lock().expect("no panic while the lock is held");
         if hints.generation == self.generation {
-            let hint = |offset, position| Hint { offset, segment: self.segment, position };
-            hints.put([hint(self.from, position), hint(slice.next_offset, position + len as u64)]);
+            let hint = |offset, start| Hint { offset, segment: self.segment, start };
+            hints.put([hint(self.from, start), hint(slice.next_offset, next)]);
         }
         drop(hints);
         bytes.truncate(len);
         slice.bytes = Bytes::from(bytes);
         Ok(slice)
+    }
+
+    /// The verified batch with which `bytes` begin; `None` if they hold only a part of it, unless it `must_be_whole`.
+    fn sound_batch(
+        &self,
+        bytes: &[u8],
+        start: BatchStart,
+        must_be_whole: bool,
+    ) -> Result<Option<BatchHeader>, Damage> {
+        if bytes.len() < BatchHeader::SIZE && !must_be_whole {
+            return Ok(None);
+        }
+        let header = BatchHeader::parse(bytes).map_err(|error| Damage::Header(error.to_string()))?;
+        let end = start.position + header.total_size() as u64;
+        let Some((batch, rest)) = bytes.split_at_checked(header.total_size()) else {
+            let len = if must_be_whole { start.position + bytes.len() as u64 } else { self.end };
+            return if end > len { Err(Damage::Short { len, missing: end - len }) } else { Ok(None) };
+        };
+        let read = || base_offset_in(&read_exact_at(&*self.file, end, BatchHeader::SIZE).ok()?);
+        let following = || (end < self.end).then(|| base_offset_in(rest).or_else(read))?;
+        check_batch(&header, batch, start.least..self.segment_end, following).map(|()| Some(header))
     }
 
     fn failed(&self, source: std::io::Error) -> Error {

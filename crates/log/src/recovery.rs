@@ -197,7 +197,9 @@ impl Recovery<'_> {
         };
         let verify = |header: &BatchHeader, position: u64| {
             let undurable = header.base_offset >= options.recovery_point;
-            dirty && (position >= tail || (undurable && options.shutdown == LastShutdown::Unclean))
+            // One bit of a marker decides between commit and abort.
+            (header.is_control() && header.base_offset >= transactions_from)
+                || (dirty && (position >= tail || (undurable && options.shutdown == LastShutdown::Unclean)))
         };
         let mut scanner = Scanner::new(&*file, start, end, segment.base_offset);
         // End of the previous batch. Unknown if the scan starts inside a segment.
@@ -261,7 +263,9 @@ impl Recovery<'_> {
         // A segment closed cleanly has its newest time as the last entry, unless no batch has a time.
         let is_last = at + 1 == self.log.segments.len();
         let times_missing = segment.times.len() == 0 && segment.size > 0 && !is_last;
-        !(padded || beyond || missing || times_padded || times_missing)
+        // Damaged batches prove nothing about the index; their next read reports them.
+        let is_contradicted = || segment.has_wrong_newest(self.log.place(), !is_last).unwrap_or(false);
+        !(padded || beyond || missing || times_padded || times_missing || is_contradicted())
     }
 
     pub fn remove_segment(&mut self, at: usize) -> Result<(), Error> {

@@ -62,7 +62,7 @@ impl Log {
         for segment in &self.segments[self.segment_of(from)..] {
             let start = segment.floor_position(self.place(), from)?;
             let batches = segment.batches(self.place())?;
-            batches.find(start, segment.size, |header, position| {
+            batches.find_verifying(start..segment.size, BatchHeader::is_control, |header, position| {
                 if header.base_offset >= from {
                     let control = read_control(&*batches.file, &header, position)
                         .map_err(Error::io("read", &batches.path))?;

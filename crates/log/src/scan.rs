@@ -1,11 +1,13 @@
 //! Walking the batches of a `.log` file, with or without reading their records.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use crc_fast::{CrcAlgorithm, Digest};
-use milena_records::{BatchHeader, Offset};
+use milena_bugs::{Bug, is_on};
+use milena_records::{BatchHeader, CrcMismatch, Offset};
 
 use crate::error::{Damage, Error};
 use crate::fs::{File, read_up_to};
@@ -13,6 +15,36 @@ use crate::fs::{File, read_up_to};
 /// CRC-32C, the checksum of batches and producer snapshots.
 pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
+}
+
+/// Checks a whole batch, whose offsets must lie within `allowed`.
+///
+/// No checksum covers the base offset. One that has fallen overlaps the batch before it. One that has risen looks like a
+/// gap of compaction, but overlaps the next batch: `following` reads the base offset of that, if there is one.
+pub(crate) fn check_batch(
+    header: &BatchHeader,
+    batch: &[u8],
+    allowed: Range<Offset>,
+    following: impl FnOnce() -> Option<Offset>,
+) -> Result<(), Damage> {
+    let base = header.base_offset;
+    header.verify_crc(batch).map_err(|CrcMismatch { stored, computed }| Damage::Crc {
+        offset: base,
+        stored,
+        found: computed,
+    })?;
+    let fits = allowed.contains(&base)
+        && header.last_offset() < allowed.end
+        && (base == allowed.start || following().is_none_or(|next| next > header.last_offset()));
+    match fits || is_on(Bug::TrustBatchOffsets) {
+        true => Ok(()),
+        false => Err(Damage::Misplaced { expected: allowed.start, found: base }),
+    }
+}
+
+/// The base offset of the batch with which `bytes` begin.
+pub(crate) fn base_offset_in(bytes: &[u8]) -> Option<Offset> {
+    BatchHeader::parse(bytes).ok().map(|header| header.base_offset)
 }
 
 /// What the next position holds.
@@ -51,12 +83,43 @@ impl<'a> Scanner<'a> {
     /// Walks the file of the segment at `base` from `position`, where a batch begins, up to `end`.
     pub fn new(file: &'a dyn File, position: u64, end: u64, base: Offset) -> Self {
         let last_possible = Offset(base.0.saturating_add(i64::from(i32::MAX)));
-        Self { file, position, end, expected: base, last_possible, buffer: Vec::new(), buffer_at: position }
+        Self {
+            file,
+            position: position.min(end),
+            end,
+            expected: base,
+            last_possible,
+            buffer: Vec::new(),
+            buffer_at: position,
+        }
     }
 
     /// Where the next batch begins: after a `Bad`, where the good part ends.
     pub fn position(&self) -> u64 {
         self.position
+    }
+
+    /// Goes to `position`, where a batch of `expected` or a later offset begins.
+    pub fn seek(&mut self, position: u64, expected: Offset) {
+        (self.position, self.expected) = (position.min(self.end), expected);
+    }
+
+    /// Goes to the position of an index entry if the batches there have its `offset`, and else stays. Indexes have no
+    /// checksum. Apache Kafka notes the last offset of several batches, and its early releases the first one.
+    pub fn seek_entry(&mut self, entry: Option<(Offset, u64)>) -> io::Result<()> {
+        let Some((offset, position)) = entry else { return Ok(()) };
+        let (mut start, expected) = (self.position, self.expected);
+        self.seek(position, expected);
+        while let Found::Batch { header, position: at } = self.next(|_, _| false)? {
+            if header.last_offset() == offset || (at == position && header.base_offset == offset) {
+                start = position;
+            }
+            if header.last_offset() >= offset {
+                break;
+            }
+        }
+        self.seek(start, expected);
+        Ok(())
     }
 
     /// Least offset that the next batch may have.
@@ -144,8 +207,9 @@ impl<'a> Scanner<'a> {
         while at < position + size {
             let want = (position + size - at).min(CHUNK as u64) as usize;
             let bytes = self.bytes(at, want, CHUNK)?;
+            // The file was shortened, so the checksum differs.
             if bytes.is_empty() {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                break;
             }
             digest.update(bytes);
             at += bytes.len() as u64;
@@ -186,11 +250,21 @@ impl Batches {
         &self,
         start: u64,
         end: u64,
+        visit: impl FnMut(BatchHeader, u64) -> Result<Option<T>, Error>,
+    ) -> Result<Option<T>, Error> {
+        self.find_verifying(start..end, |_| false, visit)
+    }
+
+    /// The same, and computes the checksums of the batches that `verify` selects.
+    pub fn find_verifying<T>(
+        &self,
+        Range { start, end }: Range<u64>,
+        verify: impl Fn(&BatchHeader) -> bool,
         mut visit: impl FnMut(BatchHeader, u64) -> Result<Option<T>, Error>,
     ) -> Result<Option<T>, Error> {
         let mut scanner = Scanner::new(&*self.file, start, end, self.base);
         loop {
-            match scanner.next(|_, _| false).map_err(Error::io("read", &self.path))? {
+            match scanner.next(|header, _| verify(header)).map_err(Error::io("read", &self.path))? {
                 Found::Batch { header, position } => {
                     if let Some(answer) = visit(header, position)? {
                         return Ok(Some(answer));

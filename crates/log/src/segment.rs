@@ -11,10 +11,10 @@ use crate::aborted::AbortedTransaction;
 use crate::cache::FileKey;
 use crate::config::LogConfig;
 use crate::entries::{Entries, Entry, IndexEntry, TimeEntry};
-use crate::error::Error;
+use crate::error::{Damage, Error};
 use crate::fs::{File, Open, read_exact_at};
 use crate::names::{self, DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX};
-use crate::scan::Batches;
+use crate::scan::{Batches, Scanner};
 use crate::storage::Storage;
 
 /// A record time and the offset it belongs to.
@@ -215,45 +215,39 @@ impl Segment {
 
     /// Byte from which a walk finds the first batch that ends at or after `offset`.
     pub fn floor_position(&self, place: Place<'_>, offset: Offset) -> Result<u64, Error> {
-        if self.index.len() == 0 {
-            return Ok(0);
-        }
+        self.confirmed(place, self.floor_entry(place, offset)?)
+    }
+
+    /// Offset and position in the last index entry up to `offset`, for [`Scanner::seek_entry`].
+    pub fn floor_entry(&self, place: Place<'_>, offset: Offset) -> Result<Option<(Offset, u64)>, Error> {
         let target = self.relative(offset);
-        let search = || {
-            let file = self.index_file(place)?;
-            let after = self.index.partition_point(&*file, |entry| entry.relative <= target)?;
-            after.checked_sub(1).map(|at| self.index.get(&*file, at)).transpose()
-        };
-        let entry = search().map_err(Error::io("look up in", &place.path(self.base_offset, INDEX)))?;
-        Ok(entry.map_or(0, |entry| u64::from(entry.position)))
+        self.last_entry_with(place, |entry| entry.relative <= target)
     }
 
     /// Where the last indexed batch at or before byte `limit` begins.
     pub fn floor_of_byte(&self, place: Place<'_>, limit: u64) -> Result<u64, Error> {
-        if self.index.len() == 0 {
-            return Ok(0);
-        }
-        let search = || {
-            let file = self.index_file(place)?;
-            let after = self.index.partition_point(&*file, |entry| u64::from(entry.position) <= limit)?;
-            after.checked_sub(1).map(|at| self.index.get(&*file, at)).transpose()
-        };
-        let entry = search().map_err(Error::io("look up in", &place.path(self.base_offset, INDEX)))?;
-        Ok(entry.map_or(0, |entry| u64::from(entry.position)))
+        self.confirmed(place, self.last_entry_with(place, |entry| u64::from(entry.position) <= limit)?)
     }
 
-    /// An offset before which no record is as new as `timestamp`, by the time index.
-    pub fn floor_of_time(&self, place: Place<'_>, timestamp: i64) -> Result<Offset, Error> {
-        if self.times.len() == 0 {
-            return Ok(self.base_offset);
+    fn last_entry_with(
+        &self,
+        place: Place<'_>,
+        holds: impl Fn(&IndexEntry) -> bool,
+    ) -> Result<Option<(Offset, u64)>, Error> {
+        let entry = self.index.last_with(|| self.index_file(place), holds);
+        let entry = entry.map_err(Error::io("look up in", &place.path(self.base_offset, INDEX)))?;
+        Ok(entry.map(|it| (self.absolute(it.relative), u64::from(it.position))))
+    }
+
+    /// The position of an index entry, or 0 if the batches there do not confirm it.
+    fn confirmed(&self, place: Place<'_>, entry: Option<(Offset, u64)>) -> Result<u64, Error> {
+        if entry.is_none() {
+            return Ok(0);
         }
-        let search = || {
-            let file = self.time_file(place)?;
-            let after = self.times.partition_point(&*file, |entry| entry.timestamp <= timestamp)?;
-            after.checked_sub(1).map(|at| self.times.get(&*file, at)).transpose()
-        };
-        let entry = search().map_err(Error::io("look up in", &place.path(self.base_offset, TIME_INDEX)))?;
-        Ok(entry.map_or(self.base_offset, |entry| self.absolute(entry.relative)))
+        let Batches { file, path, base } = self.batches(place)?;
+        let mut scanner = Scanner::new(&*file, 0, self.size, base);
+        scanner.seek_entry(entry).map_err(Error::io("read", &path))?;
+        Ok(scanner.position())
     }
 
     /// Whether enough index entries have gathered to be written.
@@ -422,7 +416,12 @@ impl Segment {
     pub fn log_file(&self, place: Place<'_>) -> Result<Arc<dyn File>, Error> {
         self.open(place, self.log_key, LOG).map_err(|error| {
             let path = place.path(self.base_offset, LOG);
-            Error::Io { action: "open", path, offset: None, source: error }
+            match error.kind() {
+                io::ErrorKind::NotFound if self.size > 0 => {
+                    Error::Damaged { path, position: 0, damage: Damage::Short { len: 0, missing: self.size } }
+                }
+                _ => Error::Io { action: "open", path, offset: None, source: error },
+            }
         })
     }
 
@@ -492,7 +491,7 @@ impl Segment {
         (offset.0 - self.base_offset.0).clamp(0, i64::from(u32::MAX)) as u32
     }
 
-    fn absolute(&self, relative: u32) -> Offset {
+    pub fn absolute(&self, relative: u32) -> Offset {
         self.base_offset + i64::from(relative)
     }
 

@@ -6,8 +6,9 @@ use milena_records::{BatchHeader, BatchRecords, Offset, RecordsError, Rules};
 use crate::error::{Damage, Error};
 use crate::fs::read_exact_at;
 use crate::log::Log;
+use crate::names::TIME_INDEX;
 use crate::scan::Batches;
-use crate::segment::TimestampOffset;
+use crate::segment::{BatchExtent, Place, Segment, TimestampOffset};
 
 /// Which record is looked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,12 +71,16 @@ impl TimeSearch {
             Wanted::Since(timestamp) => record.timestamp >= timestamp && record.offset >= self.log_start,
             Wanted::Exactly(known) => record.timestamp == known.timestamp,
         };
-        self.batches.find(self.start, self.end, |header, position| {
-            if header.last_offset() < self.from || !is_candidate(&header) {
-                return Ok(None);
-            }
-            first_in_batch(&self.batches, header, position, &is_wanted)
-        })
+        self.batches.find_verifying(
+            self.start..self.end,
+            |it| it.last_offset() >= self.from,
+            |header, position| {
+                if header.last_offset() < self.from || !is_candidate(&header) {
+                    return Ok(None);
+                }
+                first_in_batch(&self.batches, header, position, &is_wanted)
+            },
+        )
     }
 }
 
@@ -126,6 +131,41 @@ impl Log {
     pub fn find_by_time(&self, wanted: RecordTime, upper: Offset) -> Result<Option<TimestampOffset>, Error> {
         let found = TimeSearch::run(|at| self.time_search(wanted, at))?;
         Ok(found.filter(|record| record.offset < upper && record.offset >= self.log_start))
+    }
+}
+
+impl Segment {
+    /// An offset before which no record is as new as `timestamp`, by the time index.
+    fn floor_of_time(&self, place: Place<'_>, timestamp: i64) -> Result<Offset, Error> {
+        let entry = self.times.last_with(|| self.time_file(place), |entry| entry.timestamp <= timestamp);
+        let entry = entry.map_err(Error::io("look up in", &place.path(self.base_offset, TIME_INDEX)))?;
+        match entry.map(|it| (it.timestamp, self.absolute(it.relative))) {
+            Some((timestamp, offset)) if self.time_at(place, offset)? == Some(timestamp) => Ok(offset),
+            _ => Ok(self.base_offset),
+        }
+    }
+
+    /// Whether the batches contradict the newest time of the time index, which has no checksum. It reads the batch that
+    /// the index names, and the last ones of a closed segment.
+    pub fn has_wrong_newest(&self, place: Place<'_>, is_closed: bool) -> Result<bool, Error> {
+        if self.times.len() == 0 {
+            return Ok(false);
+        }
+        if self.time_at(place, self.newest.offset)? != Some(self.newest.timestamp) {
+            return Ok(true);
+        }
+        let is_newer = |header: &BatchHeader| BatchExtent::from(header).max_timestamp > self.newest.timestamp;
+        let tail = if is_closed { self.floor_of_byte(place, self.size)? } else { self.size }..self.size;
+        let found =
+            self.batches(place)?.find_verifying(tail, is_newer, |it, _| Ok(is_newer(&it).then_some(())))?;
+        Ok(found.is_some())
+    }
+
+    /// The largest time in the batch of `offset`.
+    fn time_at(&self, place: Place<'_>, offset: Offset) -> Result<Option<i64>, Error> {
+        let holds = |header: &BatchHeader| header.last_offset() >= offset;
+        let part = self.floor_position(place, offset)?..self.size;
+        self.batches(place)?.find_verifying(part, holds, |it, _| Ok(holds(&it).then_some(it.max_timestamp)))
     }
 }
 

@@ -285,8 +285,13 @@ impl Cleaning {
         };
         let mut dropped_marker = None;
         for view in &replaced {
-            let mut source =
-                BatchSource::open(&self.storage, &self.dir, view.base, view.size, self.options.io_bytes)?;
+            let mut source = BatchSource::open(
+                &self.storage,
+                &self.dir,
+                view.base..view.end,
+                view.size,
+                self.options.io_bytes,
+            )?;
             while let Some((header, batch)) = source.next(pace)? {
                 let outcome = rules.judge(header, &batch);
                 let outcome = outcome.map_err(|error| source.damaged(Damage::Records(error.to_string())))?;
@@ -324,7 +329,7 @@ impl Cleaning {
     }
 
     fn source(&self, view: &View) -> Result<BatchSource, Error> {
-        BatchSource::open(&self.storage, &self.dir, view.base, view.size, self.options.io_bytes)
+        BatchSource::open(&self.storage, &self.dir, view.base..view.end, view.size, self.options.io_bytes)
     }
 
     /// Aborted transactions that begin in the segments to be cleaned, wherever their markers are.

@@ -1,15 +1,17 @@
 //! Reads a segment batch by batch, in large chunks. Every checksum is verified, because damage could go unnoticed after
 //! a batch is rewritten.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_records::{BatchHeader, CrcMismatch, Offset};
+use milena_records::{BatchHeader, Offset};
 
 use crate::cleaner::{CleaningError, Pace, log_path};
 use crate::error::{Damage, Error};
 use crate::fs::{File, Open, read_up_to};
+use crate::scan::{base_offset_in, check_batch};
 use crate::storage::Storage;
 
 /// The batches of a segment from its start.
@@ -21,23 +23,24 @@ pub(crate) struct BatchSource {
     end: u64,
     chunk: Bytes,
     chunk_bytes: usize,
-    expected: Offset,
+    /// The offsets that the next batch may have.
+    allowed: Range<Offset>,
     /// Where the current batch begins.
     batch_at: u64,
 }
 
 impl BatchSource {
-    /// The segment at `base`, of which `size` bytes are batches, read `chunk_bytes` at a time.
+    /// The segment with `offsets`, of which `size` bytes are batches, read `chunk_bytes` at a time.
     ///
     /// Bypasses the cache of open files, so that a cleaning does not evict other files.
     pub fn open(
         storage: &Storage,
         dir: &Path,
-        base: Offset,
+        offsets: Range<Offset>,
         size: u64,
         chunk_bytes: usize,
     ) -> Result<Self, Error> {
-        let path = log_path(dir, base);
+        let path = log_path(dir, offsets.start);
         let file = storage.fs.open(&path, Open::Existing).map_err(Error::io("open", &path))?;
         let chunk_bytes = chunk_bytes.max(BatchHeader::SIZE);
         Ok(Self {
@@ -47,7 +50,7 @@ impl BatchSource {
             end: size,
             chunk: Bytes::new(),
             chunk_bytes,
-            expected: base,
+            allowed: offsets,
             batch_at: 0,
         })
     }
@@ -62,21 +65,16 @@ impl BatchSource {
         let header = BatchHeader::parse(&self.chunk);
         let header = header.map_err(|error| self.damaged(Damage::Header(error.to_string())))?;
         let size = header.total_size();
-        if header.base_offset < self.expected {
-            let damage = Damage::Misplaced { expected: self.expected, found: header.base_offset };
-            return Err(self.damaged(damage).into());
-        }
-        self.fill(size, pace)?;
+        self.fill(size + BatchHeader::SIZE, pace)?;
         if self.chunk.len() < size {
             let missing = (size - self.chunk.len()) as u64;
             return Err(self.damaged(Damage::Short { len: self.end, missing }).into());
         }
         let batch = self.chunk.split_to(size);
         self.position += size as u64;
-        self.expected = header.next_offset();
-        header.verify_crc(&batch).map_err(|CrcMismatch { stored, computed }| {
-            self.damaged(Damage::Crc { offset: header.base_offset, stored, found: computed })
-        })?;
+        check_batch(&header, &batch, self.allowed.clone(), || base_offset_in(&self.chunk))
+            .map_err(|damage| self.damaged(damage))?;
+        self.allowed.start = header.next_offset();
         Ok(Some((header, batch)))
     }
 
@@ -87,7 +85,7 @@ impl BatchSource {
 
     /// Buffers at least `want` bytes, fewer only at the end.
     fn fill(&mut self, want: usize, pace: &mut Pace<'_>) -> Result<(), CleaningError> {
-        if self.chunk.len() >= want {
+        if self.chunk.len() >= want.min((self.end - self.position) as usize) {
             return Ok(());
         }
         let held = self.chunk.len();
