@@ -11,11 +11,13 @@ use std::sync::Arc;
 use milena_partition::CompletedTransaction;
 use milena_records::{BatchHeader, ControlRecord, Offset, ProducerId};
 
-use crate::entries::{Entries, Entry};
+use crate::checkpoint::damaged;
+use crate::entries::{Entries, Entry, SUMMED};
 use crate::error::Error;
-use crate::fs::{File, read_exact_at, read_up_to};
+use crate::fs::{File, Open, read_exact_at};
 use crate::log::Log;
 use crate::names::TXN_INDEX;
+use crate::segment::Place;
 
 /// An aborted transaction, as reported to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,7 @@ const VERSION: i16 = 0;
 
 impl Entry for AbortedTransaction {
     const SIZE: usize = 2 + 4 * 8;
+    const HAS_SUMS: bool = true;
 
     fn encode(self, into: &mut Vec<u8>) {
         into.extend_from_slice(&VERSION.to_be_bytes());
@@ -87,8 +90,7 @@ impl AbortedTransaction {
 pub struct AbortedIndex {
     file: Arc<dyn File>,
     path: PathBuf,
-    written: usize,
-    pending: Vec<AbortedTransaction>,
+    entries: Entries<AbortedTransaction>,
     /// Markers before this offset have been looked at. The log may grow between two steps of a search, and the same
     /// index is then asked again.
     from: Offset,
@@ -126,45 +128,26 @@ impl AbortedIndex {
             }
             entry.last_stable_offset >= to
         };
-        let size = AbortedTransaction::SIZE;
-        let mut search = || -> io::Result<bool> {
-            let mut at = self.first_behind(self.from)?;
-            while at < self.written {
-                let (count, mut bytes) = ((self.written - at).min(BLOCK), Vec::new());
-                read_up_to(&*self.file, &mut bytes, (at * size) as u64, count * size)?;
-                if bytes.len() < count * size {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-                if bytes.chunks_exact(size).map(AbortedTransaction::decode).any(|entry| visit(&entry)) {
-                    return Ok(true);
-                }
-                at += count;
-            }
-            Ok(self.pending.iter().any(&mut visit))
-        };
-        let complete = search().map_err(Error::io("look up in", &self.path))?;
-        Ok((!complete).then_some(self.next))
-    }
-
-    /// Number of the first written entry whose marker is at or after `from`.
-    fn first_behind(&self, from: Offset) -> io::Result<usize> {
-        let (mut low, mut high) = (0, self.written);
-        while high - low > BLOCK {
+        let blocks = self.entries.len().div_ceil(SUMMED);
+        let (mut low, mut high) = (0, blocks);
+        while high - low > 1 {
             let middle = low + (high - low) / 2;
-            let size = AbortedTransaction::SIZE;
-            let bytes = read_exact_at(&*self.file, (middle * size) as u64, size)?;
-            if AbortedTransaction::decode(&bytes).last_offset < from {
-                low = middle + 1
-            } else {
-                high = middle
+            if self.block(middle)?[0].last_offset < self.from { low = middle } else { high = middle }
+        }
+        for number in low..blocks {
+            if self.block(number)?.iter().any(&mut visit) {
+                return Ok(None);
             }
         }
-        Ok(low)
+        Ok(Some(self.next))
+    }
+
+    fn block(&self, number: usize) -> Result<Vec<AbortedTransaction>, Error> {
+        let entries =
+            self.entries.verified(&*self.file, number).map_err(Error::io("look up in", &self.path))?;
+        entries.ok_or_else(|| damaged(&self.path, "its entries are not those that were written"))
     }
 }
-
-/// Entries read at once.
-const BLOCK: usize = 128;
 
 impl Log {
     /// Adds aborted transactions whose markers have been appended to the index of their segments, and writes it. An
@@ -173,7 +156,7 @@ impl Log {
     pub fn note_aborted(&mut self, aborted: AbortedTransaction) -> Result<(), Error> {
         let at = self.segment_of(aborted.last_offset);
         let (storage, dir) = (Arc::clone(&self.storage), self.dir.clone());
-        let place = crate::segment::Place { storage: &storage, dir: &dir };
+        let place = Place { storage: &storage, dir: &dir };
         let segment = &mut self.segments[at];
         let is_first = segment.aborted.len() == 0;
         segment.aborted.push(aborted);
@@ -188,7 +171,7 @@ impl Log {
     /// them.
     pub(crate) fn write_aborted(&mut self) -> Result<(), Error> {
         let (storage, dir) = (Arc::clone(&self.storage), self.dir.clone());
-        let place = crate::segment::Place { storage: &storage, dir: &dir };
+        let place = Place { storage: &storage, dir: &dir };
         self.segments.iter_mut().try_for_each(|segment| segment.write_aborted(place))
     }
 
@@ -204,9 +187,13 @@ impl Log {
         let (segment, place) = (&self.segments[at], self.place());
         let path = place.path(segment.base_offset, TXN_INDEX);
         let file = segment.aborted_file(place).map_err(Error::io("open", &path))?;
-        let (written, pending) = segment.aborted.parts();
-        let (pending, next) = (pending.to_vec(), self.segment_end(at));
-        Ok(Some(AbortedIndex { file, path, written, pending, from, next }))
+        Ok(Some(AbortedIndex {
+            file,
+            path,
+            entries: segment.aborted.clone(),
+            from,
+            next: self.segment_end(at),
+        }))
     }
 
     /// Aborted transactions that overlap `from..to`, by the offsets of their markers.
@@ -215,10 +202,25 @@ impl Log {
     }
 }
 
-/// The first `count` entries of an index.
-pub(crate) fn read_all(file: &dyn File, count: usize) -> io::Result<Vec<AbortedTransaction>> {
-    let bytes = read_exact_at(file, 0, count * AbortedTransaction::SIZE)?;
-    Ok(bytes.chunks_exact(AbortedTransaction::SIZE).map(AbortedTransaction::decode).collect())
+/// All `entries` of the segment at `base`, verified.
+pub(crate) fn read_all(
+    place: Place<'_>,
+    base: Offset,
+    entries: &Entries<AbortedTransaction>,
+) -> Result<Vec<AbortedTransaction>, Error> {
+    let (path, end, mut all) = (place.path(base, TXN_INDEX), Offset(i64::MAX), Vec::new());
+    match place.storage.fs.open(&path, Open::Existing) {
+        _ if entries.written_bytes() == 0 => all.extend_from_slice(entries.pending()),
+        Ok(file) => {
+            _ = AbortedIndex { file, path, entries: entries.clone(), from: Offset::ZERO, next: end }
+                .collect(end, &mut all)?
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(damaged(&path, "the file is missing"));
+        }
+        Err(error) => return Err(Error::io("open", &path)(error)),
+    }
+    Ok(all)
 }
 
 /// Reads the control record of the batch at `position`; `None` for a data batch or an unreadable record.

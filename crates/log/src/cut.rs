@@ -39,6 +39,7 @@ impl Recovery<'_> {
         while self.log.segments.len() > cut.at + 1 {
             self.remove_segment(self.log.segments.len() - 1)?;
         }
+        self.log.forget_summary()?;
         self.log.sync_segments_before(cut.at)?;
         let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
         let place = Place { storage: &storage, dir: &dir };

@@ -5,6 +5,7 @@
 //! log again. Nothing else is kept in memory: a look-up is a binary search by positioned reads.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::fs::{File, read_exact_at, read_up_to, write_all_at};
@@ -16,6 +17,9 @@ pub(crate) const PENDING_ENTRIES: usize = 32;
 pub(crate) trait Entry: Copy {
     /// Bytes of an entry.
     const SIZE: usize;
+    /// Whether checksums are kept, because a wrong entry would show nowhere else.
+    const HAS_SUMS: bool = false;
+
     /// Appends the entry's bytes.
     fn encode(self, into: &mut Vec<u8>);
     /// Reads an entry from exactly [`Entry::SIZE`] bytes.
@@ -70,23 +74,41 @@ fn big_endian(bytes: &[u8]) -> u32 {
 }
 
 /// The entries: some in the file, the newest in memory.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Entries<E> {
     written: usize,
     pending: Vec<E>,
     last: Option<E>,
+    /// The [`sum_of`] each [`SUMMED`] entries.
+    sums: Vec<u32>,
+}
+
+/// Entries that share a checksum.
+pub(crate) const SUMMED: usize = 128;
+
+/// A checksum to which entries can be added, and from which they can be taken.
+pub(crate) fn sum_of<E: Entry>(entries: &[E]) -> u32 {
+    let mut bytes = Vec::with_capacity(E::SIZE);
+    entries.iter().fold(0, |sum, entry| {
+        bytes.clear();
+        entry.encode(&mut bytes);
+        sum.wrapping_add(crate::scan::crc32c(&bytes))
+    })
 }
 
 impl<E: Entry> Entries<E> {
     /// No entries; the file is empty.
     pub fn new() -> Self {
-        Self { written: 0, pending: Vec::new(), last: None }
+        Self { written: 0, pending: Vec::new(), last: None, sums: Vec::new() }
     }
 
     /// The entries of an existing file of `len` bytes; what follows the last whole entry is ignored.
     pub fn open(file: &dyn File, len: u64) -> io::Result<Self> {
         let written = len as usize / E::SIZE;
-        let mut entries = Self { written, pending: Vec::new(), last: None };
+        let mut entries = Self { written, ..Self::new() };
+        if E::HAS_SUMS {
+            entries.sums = entries.read(file, 0..written)?.chunks(SUMMED).map(sum_of).collect();
+        }
         if written > 0 {
             entries.last = Some(entries.get(file, written - 1)?);
         }
@@ -103,9 +125,28 @@ impl<E: Entry> Entries<E> {
         self.last
     }
 
-    /// How many entries are in the file, and those that are not yet.
-    pub fn parts(&self) -> (usize, &[E]) {
-        (self.written, &self.pending)
+    /// The entries that are not in the file yet.
+    pub fn pending(&self) -> &[E] {
+        &self.pending
+    }
+
+    /// The [`sum_of`] all entries.
+    pub fn sum(&self) -> u32 {
+        self.sums.iter().fold(0, |sum, it| sum.wrapping_add(*it))
+    }
+
+    /// The entries with these numbers; fewer if the file was shortened.
+    pub fn read(&self, file: &dyn File, numbers: Range<usize>) -> io::Result<Vec<E>> {
+        let (mut bytes, in_file) = (Vec::new(), numbers.start..numbers.end.min(self.written));
+        read_up_to(file, &mut bytes, (numbers.start * E::SIZE) as u64, in_file.len() * E::SIZE)?;
+        let pending = (self.written..).zip(&self.pending).filter(|(at, _)| numbers.contains(at));
+        Ok(bytes.chunks_exact(E::SIZE).map(E::decode).chain(pending.map(|(_, it)| *it)).collect())
+    }
+
+    /// The `number`th [`SUMMED`] entries; `None` if they do not have their checksum.
+    pub fn verified(&self, file: &dyn File, number: usize) -> io::Result<Option<Vec<E>>> {
+        let entries = self.read(file, number * SUMMED..(number + 1) * SUMMED)?;
+        Ok(Some(entries).filter(|it| !it.is_empty() && sum_of(it) == self.sums[number]))
     }
 
     /// Whether so many entries wait that they should be written.
@@ -125,6 +166,11 @@ impl<E: Entry> Entries<E> {
 
     /// Adds an entry in memory.
     pub fn push(&mut self, entry: E) {
+        if E::HAS_SUMS {
+            let number = self.len() / SUMMED;
+            self.sums.resize(number + 1, 0);
+            self.sums[number] = self.sums[number].wrapping_add(sum_of(&[entry]));
+        }
         self.pending.push(entry);
         self.last = Some(entry);
     }
@@ -160,10 +206,7 @@ impl<E: Entry> Entries<E> {
             let middle = low + (high - low) / 2;
             if holds(&self.get(file, middle)?) { low = middle + 1 } else { high = middle }
         }
-        let mut bytes = Vec::new();
-        read_up_to(file, &mut bytes, (low * E::SIZE) as u64, (high - low) * E::SIZE)?;
-        let block: Vec<E> = bytes.chunks_exact(E::SIZE).map(E::decode).collect();
-        Ok(low + block.partition_point(holds))
+        Ok(low + self.read(file, low..high)?.partition_point(holds))
     }
 
     /// The last entry for which `holds` is true. In a damaged or shortened file it may be an earlier one, or none.
@@ -190,9 +233,16 @@ impl<E: Entry> Entries<E> {
         if len >= self.len() {
             return Ok(());
         }
+        // Subtracted, so that damage in the entries that stay does not get a valid checksum.
+        let removed =
+            if E::HAS_SUMS { sum_of(&self.read(file, len..len.next_multiple_of(SUMMED))?) } else { 0 };
         if len < self.written {
             file.set_len((len * E::SIZE) as u64)?;
             self.written = len;
+        }
+        self.sums.truncate(len.div_ceil(SUMMED));
+        if let Some(sum) = self.sums.last_mut() {
+            *sum = sum.wrapping_sub(removed);
         }
         self.pending.truncate(len - self.written);
         self.last = if len == 0 { None } else { Some(self.get(file, len - 1)?) };

@@ -45,6 +45,7 @@ mod segment;
 mod snapshot;
 mod storage;
 mod stray;
+mod summary;
 pub mod tiering;
 mod times;
 mod truncate;

@@ -52,6 +52,8 @@ pub struct Log {
     pub(crate) hints: Arc<Mutex<Hints>>,
     /// Everything below has been cleaned (`cleanup.policy=compact`).
     pub(crate) cleaned_to: Offset,
+    /// The log end in the file of its summary.
+    pub(crate) summarized_to: Offset,
     /// See [`Log::removals`].
     pub(crate) removals: u64,
     /// See [`Log::keep_snapshots`].
@@ -101,6 +103,7 @@ impl Log {
             flush: Arc::new(Mutex::new(FlushState::new(Offset::ZERO, true))),
             hints: Arc::default(),
             cleaned_to: Offset::ZERO,
+            summarized_to: Offset::NONE,
             removals: 0,
             keeps_snapshots: false,
             offline: false,
@@ -196,6 +199,7 @@ impl Log {
         self.snapshots.retain(|known| *known != offset);
         self.snapshots.push(offset);
         self.snapshots.sort_unstable();
+        self.summarize();
         // After a power failure the state after the recovery point is derived from the log again, open transactions
         // included, so the newest snapshot below it stays.
         let recovery_point = self.recovery_point();
@@ -242,6 +246,9 @@ impl Log {
         let end = self.log_end;
         if !self.snapshots.contains(&end) && (end > self.log_start || !entries.is_empty()) {
             self.take_snapshot(entries, end)?;
+        }
+        if self.summarized_to != end {
+            self.summarize();
         }
         self.save_epochs(Durability::Later)?;
         let place = Place { storage: &self.storage, dir: &self.dir };

@@ -13,6 +13,7 @@ use crate::log::{EPOCHS, PARTITION_METADATA};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties};
 use crate::names::{self, TopicId};
 use crate::open::read_topic_id;
+use crate::summary::SUMMARY;
 
 pub(crate) const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -377,7 +378,7 @@ impl LogDir {
     fn is_all_ours(&self, dir: &Path) -> Result<bool, Error> {
         let is_ours = |name: &str| {
             let name = name.strip_suffix(names::TEMPORARY).unwrap_or(name);
-            name == PARTITION_METADATA || name == EPOCHS || names::parse(name).is_some()
+            [PARTITION_METADATA, EPOCHS, SUMMARY].contains(&name) || names::parse(name).is_some()
         };
         let entries = self.fs.list(dir).map_err(Error::io("list", dir))?;
         Ok(entries.iter().all(|entry| !entry.stat.is_dir && is_ours(&entry.name)))

@@ -22,7 +22,9 @@ use crate::log_dir::LastShutdown;
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
 use crate::recovery::Recovery;
 use crate::replay::ReplayEvent;
+use crate::segment::Place;
 use crate::storage::Storage;
+use crate::summary::{SUMMARY, Summary};
 
 /// What the owner knows before a log is opened.
 #[derive(Clone, Debug)]
@@ -133,7 +135,8 @@ impl Log {
             cleaner::finish_swaps(storage, dir)?;
             files = Files::list(storage, dir)?;
         }
-        let epochs = read_epochs(storage, dir);
+        let summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
+        let epochs = read_epochs(storage, dir, &summary);
         let mut log = Self {
             storage: Arc::clone(storage),
             dir: dir.into(),
@@ -154,6 +157,7 @@ impl Log {
             ))),
             hints: Arc::default(),
             cleaned_to: Offset::ZERO,
+            summarized_to: summary.end,
             removals: 0,
             keeps_snapshots: false,
             offline: false,
@@ -166,6 +170,7 @@ impl Log {
             options,
             report: OpenReport::default(),
             saved_epochs: epochs,
+            summary,
             transactions: OpenTransactions::default(),
             replay_from: Offset::ZERO,
         };
@@ -210,7 +215,7 @@ impl Files {
                 continue;
             }
             let Some((offset, suffix)) = names::parse(&entry.name) else {
-                files.has_others |= entry.name != PARTITION_METADATA && entry.name != EPOCHS;
+                files.has_others |= ![PARTITION_METADATA, EPOCHS, SUMMARY].contains(&&*entry.name);
                 continue;
             };
             match suffix {
@@ -240,11 +245,14 @@ pub(crate) fn read_topic_id(fs: &dyn FileSystem, dir: &Path) -> Result<TopicId, 
 }
 
 /// The epochs' file, or `None` if it cannot be used and must be rebuilt from the batches.
-fn read_epochs(storage: &Storage, dir: &Path) -> Option<EpochCache> {
+fn read_epochs(storage: &Storage, dir: &Path, summary: &Summary) -> Option<EpochCache> {
     let path = dir.join(EPOCHS);
     match checkpoint::read(&*storage.fs, &path) {
         Ok(Some(text)) => match epochs::decode(&text) {
-            Ok(epochs) => return Some(epochs),
+            Ok(epochs) if summary.agrees_with(&epochs) => return Some(epochs),
+            Ok(_) => {
+                tracing::warn!(path = %path.display(), "damaged leader epochs are gathered from the log")
+            }
             Err(_) if is_on(Bug::SkipEpochFileSync) => return Some(EpochCache::default()),
             Err(why) => {
                 tracing::warn!(path = %path.display(), why, "leader epochs are gathered from the log")

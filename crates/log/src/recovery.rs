@@ -1,5 +1,6 @@
 //! From files to a log: which segments are walked, and what in them is verified.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_partition::{EpochCache, OpenTransactions};
@@ -18,12 +19,15 @@ use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
 use crate::replay::{ReplayEvent, newest_snapshot};
 use crate::scan::{Found, Scanner};
 use crate::segment::{Place, Segment, TimestampOffset};
+use crate::summary::Summary;
 
 /// A log being recovered.
 pub(crate) struct Recovery<'a> {
     pub log: Log,
     pub options: &'a OpenOptions,
     pub report: OpenReport,
+    /// What the log is known to have held.
+    pub summary: Summary,
     /// The epochs in their file; `None` if they are lost and must be gathered from all batches.
     pub saved_epochs: Option<EpochCache>,
     /// Transactions without a marker, as far as the walk has come.
@@ -56,6 +60,10 @@ impl Recovery<'_> {
             replay(ReplayEvent::Snapshot(entries, *offset));
         }
         self.replay_from = offset;
+        if self.log.storage.keeps_summaries() && self.options.shutdown == LastShutdown::ProcessCrash {
+            // Nothing confirms the newer epochs in their file, and the walk sees their batches anyway.
+            self.log.epochs_changed |= self.log.epochs.truncate_from_end(offset.max(self.summary.end));
+        }
         let transactions_from = if aborted_are_right { offset } else { Offset::ZERO };
         if !aborted_are_right {
             self.begin_rebuilding_aborted()?;
@@ -64,6 +72,7 @@ impl Recovery<'_> {
         self.walk_all(files, transactions_from, replay)?;
         if !aborted_are_right {
             self.finish_rebuilding_aborted()?;
+            self.log.summarized_to = Offset::NONE;
         }
         let (log, report) = self.finish()?;
         if offset > log.log_end() {
@@ -78,11 +87,14 @@ impl Recovery<'_> {
     fn load_segments(&mut self, files: &Files) -> Result<(), Error> {
         let (storage, dir) = (Arc::clone(&self.log.storage), self.log.dir.clone());
         let place = Place { storage: &storage, dir: &dir };
-        for (base, stat) in &files.logs {
+        let bases: BTreeSet<&Offset> = files.logs.keys().chain(self.summary.segments.keys()).collect();
+        for base in bases {
             let mut segment = Segment::new(place, *base, self.options.now_ms);
-            segment.size = stat.len;
+            if let Some(stat) = files.logs.get(base) {
+                (segment.size, segment.modified_ms) = (stat.len, stat.modified_ms);
+            }
             (segment.may_be_linked, segment.indexes_may_be_linked) = (true, true);
-            segment.modified_ms = stat.modified_ms;
+
             let mut load = || -> std::io::Result<()> {
                 if let Some(len) = files.indexes.get(base).filter(|len| **len > 0) {
                     segment.index = Entries::open(&*segment.index_file(place)?, *len)?;
@@ -96,6 +108,17 @@ impl Recovery<'_> {
             if let Some(last) = segment.times.last() {
                 segment.newest =
                     TimestampOffset { timestamp: last.timestamp, offset: *base + i64::from(last.relative) };
+            }
+            if let Some(known) = self.summary.segments.get(base).filter(|it| it.size > segment.size) {
+                if !known.is_closed {
+                    let damage = Damage::Short { len: segment.size, missing: known.size - segment.size };
+                    return Err(Error::Damaged {
+                        path: place.path(*base, LOG),
+                        position: segment.size,
+                        damage,
+                    });
+                }
+                (segment.size, segment.newest, segment.is_incomplete) = (known.size, known.newest, true);
             }
             self.log.segments.push(segment);
         }
@@ -142,6 +165,14 @@ impl Recovery<'_> {
             let wanted_by_replay =
                 next_base.is_none_or(|next| next > transactions_from) || self.saved_epochs.is_none();
             let dirty = at >= dirty_from;
+            if self.log.segments[at].is_incomplete {
+                expected = next_base.unwrap_or(self.summary.end);
+                if wanted_by_replay {
+                    return Err(self.damaged(at, 0, Damage::Gap { from: base, to: expected }));
+                }
+                at += 1;
+                continue;
+            }
             // Index writes survive a process crash, but may not survive a power failure.
             let rebuild = (dirty && self.options.shutdown == LastShutdown::Unclean)
                 || files.lacks_indexes(base)
@@ -218,7 +249,13 @@ impl Recovery<'_> {
                         }
                     }
                     let begins = previous_end.unwrap_or(header.base_offset);
-                    self.log.epochs_changed |= epochs::recover(&mut self.log.epochs, &header, begins);
+                    // No checksum covers the epoch of a batch, but the summary has confirmed the file.
+                    if self.log.epochs.epoch_of(begins).is_none()
+                        || self.saved_epochs.is_none()
+                        || begins >= self.summary.end
+                    {
+                        self.log.epochs_changed |= epochs::recover(&mut self.log.epochs, &header, begins);
+                    }
                     previous_end = Some(header.next_offset());
                     if header.base_offset >= transactions_from {
                         let control = aborted::read_control(&*file, &header, position)
@@ -263,8 +300,12 @@ impl Recovery<'_> {
         // A segment closed cleanly has its newest time as the last entry, unless no batch has a time.
         let is_last = at + 1 == self.log.segments.len();
         let times_missing = segment.times.len() == 0 && segment.size > 0 && !is_last;
-        // Damaged batches prove nothing about the index; their next read reports them.
-        let is_contradicted = || segment.has_wrong_newest(self.log.place(), !is_last).unwrap_or(false);
+        let is_contradicted = || match self.summary.segments.get(&segment.base_offset) {
+            Some(known) if known.size == segment.size && known.newest == segment.newest => false,
+            Some(known) if known.is_closed => true,
+            // Damaged batches prove nothing about the index; their next read reports them.
+            _ => segment.has_wrong_newest(self.log.place(), !is_last).unwrap_or(false),
+        };
         !(padded || beyond || missing || times_padded || times_missing || is_contradicted())
     }
 
@@ -291,6 +332,15 @@ impl Recovery<'_> {
             let len = log.segments[at].size;
             let damage = Damage::Gap { from: end, to: options.recovery_point };
             return Err(self.damaged(at, len, damage));
+        }
+        let known = self.summary.segments.get(&log.active().base_offset);
+        if end > self.summary.end && known.is_some_and(|it| !it.is_closed && it.size == log.active().size) {
+            let (at, position) = (log.segments.len() - 1, log.active().last_indexed());
+            let why = format!("its last batch ends at offset {end}, and ended at {}", self.summary.end);
+            return Err(self.damaged(at, position, Damage::Header(why)));
+        }
+        if options.shutdown == LastShutdown::Unclean || options.damage == DamagePolicy::CutThere {
+            log.forget_summary()?;
         }
         let state = &log.flush;
         let mut flush = state.lock().expect("the log is not shared yet");
@@ -324,6 +374,13 @@ impl Recovery<'_> {
         let has_only_grown = !saved.is_empty() && log.epochs.entries().starts_with(saved);
         if !(has_only_grown && options.shutdown == LastShutdown::ProcessCrash) {
             log.save_epochs(Durability::Later)?;
+        }
+        let has_rebuilt = !self.report.indexes_rebuilt.is_empty();
+        // A single segment needs none before its next snapshot, and a start with many logs would wait for the files.
+        if (log.summarized_to <= Offset::ZERO || has_rebuilt)
+            && (log.segments.len() > 1 || log.active().aborted.len() > 0)
+        {
+            log.summarize();
         }
         Ok((self.log, self.report))
     }

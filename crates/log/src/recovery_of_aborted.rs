@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_records::Offset;
 
 use crate::aborted;
+use crate::entries::sum_of;
 use crate::error::Error;
 use crate::fs::Open;
 use crate::log_dir::LastShutdown;
@@ -42,6 +43,19 @@ impl Recovery<'_> {
             segment.aborted = entries;
             if !whole && self.options.shutdown != LastShutdown::Unclean {
                 tracing::warn!(path = %path.display(), "aborted transactions are gathered from the log");
+                right = false;
+            }
+        }
+        for segment in &self.log.segments {
+            let Some((count @ 1.., sum)) =
+                self.summary.segments.get(&segment.base_offset).map(|it| it.aborted)
+            else {
+                continue;
+            };
+            let path = place.path(segment.base_offset, TXN_INDEX);
+            let found = segment.aborted_file(place).and_then(|file| segment.aborted.read(&*file, 0..count));
+            if sum_of(&found.map_err(Error::io("read", &path))?) != sum {
+                tracing::warn!(path = %path.display(), "a damaged index of aborted transactions is built again");
                 right = false;
             }
         }

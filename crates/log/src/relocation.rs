@@ -80,6 +80,7 @@ impl Log {
         (self.storage, self.dir) = (copy.storage, dir.into());
         self.deleted.clear();
         self.removals += 1;
+        self.summarize();
         Ok(())
     }
 }

@@ -128,6 +128,10 @@ impl Log {
     }
 
     fn remove_oldest(&mut self, count: usize, now_ms: i64) -> Result<Vec<Offset>, Error> {
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        self.forget_summary()?;
         let mut removed = Vec::with_capacity(count);
         for _ in 0..count {
             // Move the log start first, so that no reader is sent to a file being removed.
@@ -143,9 +147,8 @@ impl Log {
                 self.remove_snapshot(0)?;
             }
         }
-        if count > 0 {
-            self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
-        }
+        self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
+        self.summarize();
         Ok(removed)
     }
 }

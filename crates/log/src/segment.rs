@@ -86,6 +86,8 @@ pub(crate) struct Segment {
     pub aborted_were_cut: bool,
     /// The files could not be created for lack of space, and are created on first use.
     pub lacks_files: bool,
+    /// The `.log` file was missing or too short when the log was opened. Size and time are those of the summary.
+    pub is_incomplete: bool,
     /// The `.log` file was there when the log was opened, so it may have a second name.
     pub may_be_linked: bool,
     /// The same for the index files, until they are first written.
@@ -128,6 +130,7 @@ impl Segment {
             aborted: Entries::new(),
             aborted_were_cut: false,
             lacks_files: false,
+            is_incomplete: false,
             may_be_linked: false,
             indexes_may_be_linked: false,
             since_index_entry: 0,
@@ -511,7 +514,7 @@ impl Segment {
     }
 }
 
-fn remove_if_there(place: Place<'_>, path: &Path) -> Result<(), Error> {
+pub(crate) fn remove_if_there(place: Place<'_>, path: &Path) -> Result<(), Error> {
     match place.storage.fs.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),

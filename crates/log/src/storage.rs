@@ -1,5 +1,6 @@
 //! What the logs of one data directory share: the file system and the bounded set of open files.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::cache::FileCache;
@@ -13,6 +14,7 @@ pub struct Storage {
     pub(crate) files: FileCache,
     /// The settings that a log was given last.
     latest_config: Mutex<Arc<LogConfig>>,
+    keeps_summaries: AtomicBool,
 }
 
 impl Storage {
@@ -21,7 +23,22 @@ impl Storage {
 
     /// Storage on `fs` that keeps at most `open_files` descriptors, whatever the number of partitions.
     pub fn new(fs: Arc<dyn FileSystem>, open_files: usize) -> Arc<Self> {
-        Arc::new(Self { fs, files: FileCache::new(open_files), latest_config: Mutex::default() })
+        Arc::new(Self {
+            fs,
+            files: FileCache::new(open_files),
+            latest_config: Mutex::default(),
+            keeps_summaries: AtomicBool::new(false),
+        })
+    }
+
+    /// Makes the logs keep summaries, by which they notice lost files. Every later process must call this too before it
+    /// opens them.
+    pub fn keep_summaries(&self) {
+        self.keeps_summaries.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn keeps_summaries(&self) -> bool {
+        self.keeps_summaries.load(Ordering::Relaxed)
     }
 
     /// An equal value, which the partitions of a topic share when they are configured one after the other.

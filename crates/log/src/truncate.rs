@@ -25,12 +25,16 @@ impl Log {
         }
         let has_records = offset < self.log_end;
         if has_records {
+            self.forget_summary()?;
             self.cut(offset)?;
         }
         if has_records || !is_on(Bug::KeepEpochsAfterTruncation) {
             self.epochs_changed |= self.epochs.truncate_from_end(offset);
         }
         self.save_epochs(Durability::Synced)?;
+        if has_records {
+            self.summarize();
+        }
         Ok(self.log_end)
     }
 
@@ -55,6 +59,7 @@ impl Log {
     fn start_over(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         // Until files and memory agree again.
         self.offline = true;
+        self.forget_summary()?;
         self.forget_positions(offset);
         // Newest first, so that a crash in between leaves a log without a hole.
         while let Some(segment) = self.segments.last() {

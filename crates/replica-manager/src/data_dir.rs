@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 use milena_config::TopicConfig;
 use milena_disk::Health;
-use milena_levels::Level;
+use milena_levels::{Ability, Level};
 use milena_log::fs::{RealFs, WatchedFs};
 use milena_log::{
     Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
@@ -162,12 +162,15 @@ impl DataDir {
 
     /// Notes at which level the cluster writes, if that is news.
     pub(crate) fn write_at(&self, level: Level) -> Result<(), Error> {
-        match self.meta()? {
-            Some(meta) if meta.level < level => {
-                self.root.write_meta_properties(&MetaProperties { level, ..meta })
-            }
-            _ => Ok(()),
+        let Some(meta) = self.meta()? else { return Ok(()) };
+        let newest = meta.level.max(level);
+        if meta.level < level {
+            self.root.write_meta_properties(&MetaProperties { level, ..meta })?;
         }
+        if newest.allows(Ability::SelfRepair) {
+            self.storage.keep_summaries();
+        }
+        Ok(())
     }
 
     /// The voters with which this node began to form a cluster, if that is unfinished.

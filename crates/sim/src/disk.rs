@@ -47,7 +47,9 @@ impl Disk {
         let found = root.partitions().expect("the directory is readable");
         let exists = |partition| found.iter().any(|it| it.path == path(&root, partition));
         let logs = (0..self.checkpoints.len()).map(|it| exists(it).then_some(last_run.shutdown)).collect();
-        self.open = Some(OpenDir { root, storage: Storage::new(fs, 16), logs });
+        let storage = Storage::new(fs, 16);
+        storage.keep_summaries();
+        self.open = Some(OpenDir { root, storage, logs });
         milena_replica::kept(&last_run)
     }
 

@@ -26,11 +26,11 @@ use milena_records::{BatchRecords, Offset, ProducerEpoch};
 use crate::aborted::{self, AbortedTransaction};
 use crate::cache::FileKey;
 use crate::config::LogConfig;
+use crate::entries::Entries;
 use crate::error::{Damage, Error};
-use crate::fs::Open;
 use crate::log::Log;
-use crate::names::{self, LOG, TXN_INDEX};
-use crate::segment::Segment;
+use crate::names::{self, LOG};
+use crate::segment::{Place, Segment};
 use crate::storage::Storage;
 
 use offset_map::OffsetMap;
@@ -106,8 +106,7 @@ struct View {
     index_bytes: usize,
     time_index_bytes: usize,
     modified_ms: i64,
-    /// Entries in the file of its aborted transactions, and those that could not be written.
-    aborted: (usize, Vec<AbortedTransaction>),
+    aborted: Entries<AbortedTransaction>,
     /// Identifies the segment. A replacement has a different key.
     key: FileKey,
 }
@@ -182,10 +181,7 @@ impl Log {
             index_bytes: segment.index_bytes(),
             time_index_bytes: segment.time_index_bytes(),
             modified_ms: segment.modified_ms,
-            aborted: {
-                let (written, pending) = segment.aborted.parts();
-                (written, pending.to_vec())
-            },
+            aborted: segment.aborted.clone(),
             key: segment.key(),
         };
         let views = self.segments.iter().enumerate().map(|(at, segment)| view(at, segment));
@@ -336,14 +332,11 @@ impl Cleaning {
     fn find_aborted(&self) -> Result<Vec<AbortedTransaction>, Error> {
         let mut found = Vec::new();
         for view in self.segments.iter().chain(&self.behind) {
-            let (written, pending) = &view.aborted;
-            let mut all = Vec::new();
-            if *written > 0 {
-                let path = names::file(&self.dir, view.base, TXN_INDEX);
-                let read = || aborted::read_all(&*self.storage.fs.open(&path, Open::Existing)?, *written);
-                all = read().map_err(Error::io("read", &path))?;
-            }
-            all.extend_from_slice(pending);
+            let all = aborted::read_all(
+                Place { storage: &self.storage, dir: &self.dir },
+                view.base,
+                &view.aborted,
+            )?;
             found.extend(all.iter().filter(|it| it.first_offset < self.range.end));
             if view.base >= self.range.end && all.iter().any(|it| it.last_stable_offset >= self.range.end) {
                 break;

@@ -76,6 +76,7 @@ impl Log {
     }
 
     fn rename_all(&mut self, group: &mut CleanedGroup, at: usize, now_ms: i64) -> Result<(), Error> {
+        self.forget_summary()?;
         let (first, count) = (group.replaced[0].base, group.replaced.len());
         let rename = |from: &str, to: &str| {
             let (from, to) = (names::file(&self.dir, first, from), names::file(&self.dir, first, to));
@@ -101,6 +102,7 @@ impl Log {
         let cleaned = std::mem::replace(&mut group.cleaned.segment, empty);
         self.segments.splice(at..at + count, [cleaned]);
         self.removals += 1;
+        self.summarize();
         self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         Ok(())
     }

@@ -400,7 +400,11 @@ fn whatever_change_a_crash_interrupts_the_log_reads_the_same() {
             let mut log = worth_cleaning(&rig);
             let end = log.log_end();
             rig.fs.fail_at(nth, Fault::Crash { after_bytes: 100 });
-            assert!(clean(&mut log, &how).is_err());
+            // The last changes write the summary, whose failure ends no cleaning.
+            assert!(
+                clean(&mut log, &how).is_err() || (rig.fs.is_dead() && changes - nth <= 3),
+                "{nth} of {changes}"
+            );
             drop(log);
             let shutdown = if power {
                 rig.fs.lose_power(|_, synced, _| synced);

@@ -52,6 +52,7 @@ impl Rig {
     pub fn new(config: LogConfig) -> Self {
         let fs = MemoryFs::new();
         let storage = Storage::new(Arc::new(fs.clone()), 4);
+        storage.keep_summaries();
         Self { fs, storage, config: Arc::new(config) }
     }
 

@@ -1,0 +1,129 @@
+//! `segment-summary`: what a log held at one moment, with a checksum. Kafka's files cannot tell a lost segment from a
+//! compacted one, nor a lost index of aborted transactions from a segment without any.
+//!
+//! Appends leave a summary true. It is deleted before anything leaves the log, and written again afterwards; names change
+//! in order, so a crash leaves a true one or none. A log without a readable summary is believed as it is found.
+//!
+//! The file holds big-endian numbers of eight bytes: the log end, the count of segments, six for each segment, and two for
+//! each leader epoch. A CRC-32C follows.
+
+use std::collections::BTreeMap;
+
+use milena_bugs::{Bug, is_on};
+use milena_partition::{EpochCache, EpochEntry};
+use milena_records::{LeaderEpoch, Offset};
+
+use crate::checkpoint::{self, Durability};
+use crate::error::Error;
+use crate::fs::{Open, read_exact_at};
+use crate::log::Log;
+use crate::log_dir::LastShutdown;
+use crate::open::{DamagePolicy, OpenOptions};
+use crate::scan::crc32c;
+use crate::segment::{Place, TimestampOffset, remove_if_there};
+
+pub(crate) const SUMMARY: &str = "segment-summary";
+
+/// The part of the file that must still be true.
+#[derive(Debug, Default)]
+pub(crate) struct Summary {
+    /// It says nothing about offsets from here on.
+    pub end: Offset,
+    pub segments: BTreeMap<Offset, SegmentSummary>,
+    epochs: EpochCache,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SegmentSummary {
+    /// Otherwise it may have grown since.
+    pub is_closed: bool,
+    pub size: u64,
+    pub newest: TimestampOffset,
+    /// Count and checksum of its first aborted transactions.
+    pub aborted: (usize, u32),
+}
+
+impl Summary {
+    pub fn read(place: Place<'_>, options: &OpenOptions) -> Option<Self> {
+        if !place.storage.keeps_summaries()
+            || options.damage == DamagePolicy::CutThere
+            || is_on(Bug::TrustListOfSegments)
+        {
+            return None;
+        }
+        let file = place.storage.fs.open(&place.dir.join(SUMMARY), Open::Existing).ok()?;
+        let bytes = read_exact_at(&*file, 0, file.len().ok()? as usize).ok()?;
+        let is_unclean = options.shutdown == LastShutdown::Unclean;
+        Self::decode(&bytes, if is_unclean { options.recovery_point } else { Offset(i64::MAX) })
+    }
+
+    fn decode(bytes: &[u8], durable: Offset) -> Option<Self> {
+        let (bytes, _) =
+            bytes.split_last_chunk().filter(|(bytes, crc)| crc32c(bytes).to_be_bytes() == **crc)?;
+        let numbers: Vec<i64> = bytes.as_chunks().0.iter().copied().map(i64::from_be_bytes).collect();
+        let ([end, count], rest) = numbers.split_first_chunk()?;
+        let (rows, epochs) = rest.split_at_checked(usize::try_from(*count).ok()?.checked_mul(6)?)?;
+        let (rows, mut segments) = (rows.as_chunks::<6>().0, BTreeMap::new());
+        for (at, &[base, size, timestamp, offset, count, sum]) in rows.iter().enumerate() {
+            let next = rows.get(at + 1).map(|it| it[0]);
+            if size > 0 && next.unwrap_or(*end) <= durable.0 {
+                let (newest, aborted) =
+                    (TimestampOffset { timestamp, offset: Offset(offset) }, (count as usize, sum as u32));
+                segments.insert(
+                    Offset(base),
+                    SegmentSummary { is_closed: next.is_some(), size: size as u64, newest, aborted },
+                );
+            }
+        }
+        let entry = |&[epoch, start]: &[i64; 2]| EpochEntry {
+            epoch: LeaderEpoch(epoch as i32),
+            start_offset: Offset(start),
+        };
+        let epochs = EpochCache::from_entries(epochs.as_chunks().0.iter().map(entry).collect())?;
+        Some(Self { end: durable.min(Offset(*end)), segments, epochs })
+    }
+
+    /// Whether `epochs` give each offset that both know the same epoch.
+    pub fn agrees_with(&self, epochs: &EpochCache) -> bool {
+        let starts = self.epochs.entries().iter().chain(epochs.entries()).map(|it| it.start_offset);
+        starts
+            .filter(|it| *it < self.end)
+            .filter_map(|it| epochs.epoch_of(it).zip(self.epochs.epoch_of(it)))
+            .all(|(one, other)| one == other)
+    }
+}
+
+impl Log {
+    /// Writes the summary. After an error the earlier one stays, which is still true.
+    pub(crate) fn summarize(&mut self) {
+        if !self.storage.keeps_summaries() || self.size_bytes() == 0 {
+            return;
+        }
+        let mut numbers = vec![self.log_end.0, self.segments.len() as i64];
+        for it in &self.segments {
+            numbers.extend([it.base_offset.0, it.size as i64, it.newest.timestamp, it.newest.offset.0]);
+            numbers.extend([it.aborted.len() as i64, it.aborted.sum().into()]);
+        }
+        numbers.extend(self.epochs.entries().iter().flat_map(|it| [it.epoch.0.into(), it.start_offset.0]));
+        let mut bytes: Vec<u8> = numbers.into_iter().flat_map(i64::to_be_bytes).collect();
+        bytes.extend(crc32c(&bytes).to_be_bytes());
+        match checkpoint::replace(&*self.storage.fs, &self.dir.join(SUMMARY), &bytes, Durability::Later) {
+            Ok(()) => self.summarized_to = self.log_end,
+            Err(error) => tracing::warn!(%error, "summary of a log not written"),
+        }
+    }
+
+    /// Deletes the summary, before a segment is removed, replaced or truncated.
+    pub(crate) fn forget_summary(&mut self) -> Result<(), Error> {
+        if !self.storage.keeps_summaries() {
+            return Ok(());
+        }
+        self.summarized_to = Offset::NONE;
+        remove_if_there(self.place(), &self.dir.join(SUMMARY))
+    }
+
+    /// Base offsets of the segments whose files were missing or too short when the log was opened.
+    pub fn incomplete_segments(&self) -> impl Iterator<Item = Offset> {
+        self.segments.iter().filter(|it| it.is_incomplete).map(|it| it.base_offset)
+    }
+}
