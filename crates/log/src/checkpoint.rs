@@ -59,6 +59,38 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<String>, E
     }
 }
 
+/// Replaces `path` durably, and keeps its checksum in `<path>.crc`. That file is written first and also has the checksum of
+/// the former text, which a crash may leave.
+pub(crate) fn replace_summed(fs: &dyn FileSystem, path: &Path, text: &str) -> Result<(), Error> {
+    let before = match read_summed(fs, path) {
+        Ok(before) => before,
+        Err(Error::Damaged { .. }) => text.to_owned(),
+        Err(error) => return Err(error),
+    };
+    // An empty or missing file never has a valid checksum: it would hide the loss of a later text.
+    let sums = format!("{}\n{}\n", sum_of(text), sum_of(if before.is_empty() { text } else { &before }));
+    let sums_path = path.with_extension(SUMS);
+    if !read(fs, &sums_path).is_ok_and(|known| known.is_some_and(|it| it.starts_with(&sum_of(text)))) {
+        replace(fs, &sums_path, sums.as_bytes(), Durability::Synced)?;
+    }
+    replace(fs, path, text.as_bytes(), Durability::Synced)
+}
+
+/// The text of `path`, which is empty without a file. It must have its checksum, if one was kept.
+pub(crate) fn read_summed(fs: &dyn FileSystem, path: &Path) -> Result<String, Error> {
+    let text = read(fs, path)?.unwrap_or_default();
+    match read(fs, &path.with_extension(SUMS))? {
+        Some(sums) if !sums.contains(&sum_of(&text)) => Err(damaged(path, "its checksum differs")),
+        _ => Ok(text),
+    }
+}
+
+const SUMS: &str = "crc";
+
+fn sum_of(text: &str) -> String {
+    format!("{:08x}", crate::scan::crc32c(text.as_bytes()))
+}
+
 /// A text file that does not parse.
 pub(crate) fn damaged(path: &Path, why: impl Into<String>) -> Error {
     Error::Damaged { path: path.into(), position: 0, damage: Damage::Text(why.into()) }

@@ -4,12 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use milena_levels::Ability;
 use milena_records::Offset;
 
 use crate::checkpoint::{self, Durability, damaged, decode_lines, encode_lines, parse_offset};
 use crate::error::Error;
 use crate::fs::{FileSystem, Volume};
-use crate::log::{EPOCHS, PARTITION_METADATA};
+use crate::log::{EPOCHS, PARTITION_METADATA, write_topic_id};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties};
 use crate::names::{self, TopicId};
 use crate::open::read_topic_id;
@@ -257,13 +258,13 @@ impl LogDir {
 
     /// How the last run ended, for a reader that changes nothing.
     pub fn last_run(&self) -> Result<LastRun, Error> {
-        if let Some(text) = checkpoint::read(&*self.fs, &self.root.join(CLEAN_SHUTDOWN))? {
+        if let Some(text) = self.mark(CLEAN_SHUTDOWN)? {
             // Old brokers wrote an empty file: clean all the same.
             let content: Option<serde_json::Value> = serde_json::from_str(&text).ok();
             let broker_epoch = content.and_then(|content| content.get("brokerEpoch")?.as_i64());
             return Ok(LastRun { shutdown: LastShutdown::Clean, broker_epoch, registering: Vec::new() });
         }
-        let text = checkpoint::read(&*self.fs, &self.root.join(RUNNING))?.unwrap_or_default();
+        let text = self.mark(RUNNING)?.unwrap_or_default();
         let values = |key: &'static str| {
             text.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
         };
@@ -288,7 +289,7 @@ impl LogDir {
     ///
     /// Does nothing without the last run's marker: that run may have lost data.
     pub fn mark_registering(&self, incarnation: &str) -> Result<(), Error> {
-        let Some(text) = checkpoint::read(&*self.fs, &self.root.join(RUNNING))? else { return Ok(()) };
+        let Some(text) = self.mark(RUNNING)? else { return Ok(()) };
         let (before, last): (Vec<_>, Vec<_>) = text.lines().partition(|line| !line.starts_with(REGISTERING));
         // Dropping an incarnation is safe: it then counts as having lost its log tail.
         let kept = &last[(last.len() + 1).saturating_sub(MAX_REGISTERING)..];
@@ -319,8 +320,12 @@ impl LogDir {
     /// Offsets of a checkpoint; none if there is no file yet.
     pub fn read_checkpoint(&self, kind: Checkpoint) -> Result<Vec<CheckpointEntry>, Error> {
         let path = self.root.join(kind.file());
-        let text = checkpoint::read(&*self.fs, &path)?.unwrap_or_default();
-        Checkpoint::parse(&text).map_err(|why| damaged(&path, why))
+        Checkpoint::parse(&checkpoint::read_summed(&*self.fs, &path)?).map_err(|why| damaged(&path, why))
+    }
+
+    /// The same, or `None` for a damaged file. Without its offsets a log keeps more records and verifies more of them.
+    pub fn sound_checkpoint(&self, kind: Checkpoint) -> Result<Option<Vec<CheckpointEntry>>, Error> {
+        unless_damaged(self.read_checkpoint(kind))
     }
 
     /// Replaces a checkpoint as a whole; durable on return.
@@ -328,7 +333,13 @@ impl LogDir {
         let text = encode_lines(entries, |text, entry| {
             text.push_str(&format!("{} {} {}", entry.topic, entry.partition, entry.offset.0));
         });
-        self.replace(kind.file(), &text)
+        // A damaged meta.properties must not end the checksums.
+        match self.meta_properties() {
+            Ok(meta) if meta.as_ref().is_none_or(|it| !it.level.allows(Ability::SelfRepair)) => {
+                self.replace(kind.file(), &text)
+            }
+            _ => checkpoint::replace_summed(&*self.fs, &self.root.join(kind.file()), &text),
+        }
     }
 
     /// All directories of partitions, in order of their names: the [folders](LogDir::folders) that are
@@ -372,6 +383,27 @@ impl LogDir {
     /// The topic to which the partition in `dir` belongs.
     pub fn topic_id(&self, dir: &Path) -> Result<TopicId, Error> {
         read_topic_id(&*self.fs, dir)
+    }
+
+    /// The same, after correcting an id that differs from `expected` in one character: random ids never do. The log would
+    /// count as that of a deleted topic.
+    pub fn corrected_topic_id(&self, dir: &Path, expected: TopicId) -> Result<TopicId, Error> {
+        let found = self.topic_id(dir)?;
+        if found
+            .to_string()
+            .bytes()
+            .zip(expected.to_string().bytes())
+            .filter(|(one, other)| one != other)
+            .count()
+            != 1
+        {
+            return Ok(found);
+        }
+        tracing::warn!(dir = %dir.display(), %found, %expected, event = "disk", "a damaged topic id is corrected");
+        if let Err(error) = write_topic_id(&*self.fs, dir, expected, Durability::Synced) {
+            tracing::warn!(%error, "topic id not written");
+        }
+        Ok(expected)
     }
 
     /// Whether a partition has nothing in its directory but what a log keeps there.
@@ -446,6 +478,11 @@ impl LogDir {
         self.fs.sync_dir(&self.root).map_err(Error::io("sync", &self.root))
     }
 
+    /// A damaged mark counts as missing, so the last run counts as unclean.
+    fn mark(&self, name: &str) -> Result<Option<String>, Error> {
+        Ok(unless_damaged(checkpoint::read(&*self.fs, &self.root.join(name)))?.flatten())
+    }
+
     fn path_with_suffix(&self, name: &str, unique: u128, suffix: &str) -> PathBuf {
         let ending = format!(".{unique:032x}{suffix}");
         // Topic names are ASCII, so a long name can be cut at any byte.
@@ -482,6 +519,14 @@ pub(crate) fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool, Err
     let entries = fs.list(dir).map_err(Error::io("list", dir))?;
     let is_log = |name: &str| names::parse(name).is_some_and(|(_, suffix)| suffix == names::LOG);
     Ok(!entries.iter().any(|entry| is_log(&entry.name) && entry.stat.len > 0))
+}
+
+fn unless_damaged<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    if let Err(Error::Damaged { path, damage, .. }) = &read {
+        tracing::warn!(path = %path.display(), %damage, event = "disk", "a damaged file is ignored and written again");
+        return Ok(None);
+    }
+    read.map(Some)
 }
 
 fn create_dir_all(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {

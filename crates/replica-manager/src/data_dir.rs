@@ -17,8 +17,8 @@ use milena_disk::Health;
 use milena_levels::{Ability, Level};
 use milena_log::fs::{RealFs, WatchedFs};
 use milena_log::{
-    Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
-    TopicId,
+    Checkpoint, CheckpointEntry, Damage, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage,
+    Synced, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_replica::{OnDamage, RecoveredLog};
@@ -48,8 +48,8 @@ pub struct DataDir {
     /// each other's temporary file, and an older state could replace a newer one on which a DeleteRecords response
     /// relies.
     checkpoints: Mutex<()>,
-    /// The cleaner checkpoint as last written.
-    cleaned: Mutex<Vec<CheckpointEntry>>,
+    /// The cleaner checkpoint as last written; `None` if it is damaged.
+    cleaned: Mutex<Option<Vec<CheckpointEntry>>>,
     /// Damaged logs that were set aside since the start.
     damaged: Counter,
     strays: Mutex<Strays>,
@@ -78,7 +78,7 @@ impl DataDir {
             is_new: AtomicBool::new(false),
             existing: Mutex::new(existing),
             checkpoints: Mutex::default(),
-            cleaned: Mutex::new(root.read_checkpoint(Checkpoint::Cleaner)?),
+            cleaned: Mutex::new(root.sound_checkpoint(Checkpoint::Cleaner)?),
             damaged: Counter::default(),
             strays: Mutex::default(),
             root,
@@ -284,7 +284,7 @@ impl DataDir {
         left: &ExistingLog,
     ) -> Result<Option<OpenedLog>, Error> {
         // This check comes first: damage in a log of another topic does not matter.
-        let found = self.root.topic_id(&left.path).ok();
+        let found = self.root.corrected_topic_id(&left.path, id).ok();
         if found.is_some_and(|found| found != id) {
             let is_foreign = |path: &Path| self.root.topic_id(path).is_ok_and(|found| found != id);
             self.existing.lock().unwrap().remove_foreign(&name.0, is_foreign);
@@ -298,6 +298,7 @@ impl DataDir {
             _ => {
                 let (dir, last_run) = ((&*left.path, found), (left.shutdown, left.offsets));
                 RecoveredLog::open_with_id(&self.storage, dir, last_run, config, on_damage, clock::unix_ms())
+                    .and_then(|opened| with_committed(opened, left.shutdown, on_damage))
             }
         };
         let is_damaged = match &opened {
@@ -411,6 +412,24 @@ impl DataDir {
         self.note_new_stray();
         warn!(topic, partition = index, path = %path.display(), "directory set aside: it is no replica of this broker");
         Ok(())
+    }
+}
+
+/// Refuses a log that may lead although it has lost committed records without a power failure. A shortened last segment
+/// looks like an unfinished write, and the followers would truncate their copies to it.
+fn with_committed(
+    opened: RecoveredLog,
+    shutdown: LastShutdown,
+    on_damage: OnDamage,
+) -> Result<RecoveredLog, Error> {
+    let (from, to) = (opened.log.log_end(), opened.high_watermark);
+    match from < to && shutdown != LastShutdown::Unclean && on_damage == OnDamage::Refuse {
+        true => Err(Error::Damaged {
+            path: opened.log.dir().into(),
+            position: 0,
+            damage: Damage::Gap { from, to },
+        }),
+        false => Ok(opened),
     }
 }
 

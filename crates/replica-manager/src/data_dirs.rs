@@ -175,9 +175,12 @@ impl DataDirs {
         let begins_anew = |partition: &Partition| has_only_one && partition.replicas == [id];
         let all = image.topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)));
         let own = all.filter(|(_, (_, partition))| partition.replicas.contains(&id));
-        // If no directory is missing, the broker crashed before it created the partition's directory.
-        let doubtful = own
-            .filter(|(_, (_, partition))| (is_one_gone && !begins_anew(partition)) || partition.is_lost(id));
+        // Otherwise the broker crashed before it created the partition's directory.
+        let doubtful = own.filter(|(topic, (index, partition))| {
+            let was_deleted =
+                partition.replicas.len() > 1 && self.dirs.iter().any(|dir| dir.misses(&topic.name, *index));
+            (is_one_gone && !begins_anew(partition)) || partition.is_lost(id) || was_deleted
+        });
         let absent = doubtful
             .filter(|(topic, (index, _))| !self.dirs.iter().any(|dir| dir.has_found(&topic.name, *index)));
         absent.map(|(topic, (index, _))| (topic.id, index)).collect()

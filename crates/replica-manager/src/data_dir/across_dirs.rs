@@ -38,6 +38,16 @@ impl DataDir {
         self.existing.lock().unwrap().has(&(topic.to_owned(), index))
     }
 
+    /// Whether the checkpoints count records of a partition whose folder is gone.
+    pub(crate) fn misses(&self, topic: &str, index: i32) -> bool {
+        self.existing
+            .lock()
+            .unwrap()
+            .moved
+            .get(&(topic.to_owned(), index))
+            .is_some_and(|it| it.high_watermark.0 > 0)
+    }
+
     /// Topic id and extent of the partition of that name in this directory.
     pub(crate) fn extent(&self, topic: &str, index: i32) -> Result<(Option<TopicId>, Extent), Error> {
         let path = self.root.partition_path(topic, index);

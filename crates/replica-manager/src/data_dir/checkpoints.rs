@@ -66,7 +66,7 @@ impl DataDir {
             return Ok(());
         }
         let keep = |kind| -> Result<Vec<CheckpointEntry>, Error> {
-            let mut entries = self.root.read_checkpoint(kind)?;
+            let mut entries = self.root.sound_checkpoint(kind)?.unwrap_or_default();
             entries.retain(|it| !gone.contains(&(it.topic.clone(), it.partition)));
             Ok(entries)
         };
@@ -90,9 +90,9 @@ impl DataDir {
 
     fn write_cleaner_checkpoint(&self, cleaned: Vec<CheckpointEntry>) -> Result<(), Error> {
         let mut written = self.cleaned.lock().unwrap();
-        if *written != cleaned {
+        if written.as_ref() != Some(&cleaned) {
             self.root.write_checkpoint(Checkpoint::Cleaner, &cleaned)?;
-            *written = cleaned;
+            *written = Some(cleaned);
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl DataDir {
     /// mark does not cover them.
     pub(super) fn note_unrecovered(&self) -> Result<(), Error> {
         let unrecovered = self.existing.lock().unwrap().unrecovered();
-        if self.root.read_checkpoint(Checkpoint::Unrecovered)? != unrecovered {
+        if self.root.sound_checkpoint(Checkpoint::Unrecovered)?.as_ref() != Some(&unrecovered) {
             self.root.write_checkpoint(Checkpoint::Unrecovered, &unrecovered)?;
         }
         Ok(())

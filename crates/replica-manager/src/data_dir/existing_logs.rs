@@ -69,7 +69,7 @@ impl ExistingLogs {
     pub(super) fn read(root: &LogDir, shutdown: LastShutdown) -> Result<Self, Error> {
         let mut known = HashMap::<Name, Checkpointed>::new();
         let mut read = |kind, offset: fn(&mut Checkpointed) -> &mut Offset| -> Result<(), Error> {
-            for entry in root.read_checkpoint(kind)? {
+            for entry in root.sound_checkpoint(kind)?.unwrap_or_default() {
                 *offset(known.entry((entry.topic, entry.partition)).or_default()) = entry.offset;
             }
             Ok(())
@@ -78,8 +78,10 @@ impl ExistingLogs {
         read(Checkpoint::HighWatermark, |it| &mut it.high_watermark)?;
         read(Checkpoint::LogStart, |it| &mut it.log_start)?;
         read(Checkpoint::Cleaner, |it| &mut it.cleaned_to)?;
-        let unrecovered = root.read_checkpoint(Checkpoint::Unrecovered)?;
-        let unrecovered: HashSet<Name> = unrecovered.into_iter().map(|it| (it.topic, it.partition)).collect();
+        let unrecovered = root.sound_checkpoint(Checkpoint::Unrecovered)?;
+        let shutdown = if unrecovered.is_some() { shutdown } else { LastShutdown::Unclean };
+        let unrecovered: HashSet<Name> =
+            unrecovered.into_iter().flatten().map(|it| (it.topic, it.partition)).collect();
         let mut found = Self::default();
         let kept = in_parallel(&root.folders()?, |dir| Ok(root.keeps(dir)?.then(|| dir.clone())));
         for dir in kept.into_iter().filter_map(Result::<_, Error>::transpose) {
