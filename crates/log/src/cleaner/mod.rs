@@ -30,11 +30,11 @@ use crate::entries::Entries;
 use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::names::{self, LOG};
-use crate::segment::{Place, Segment};
+use crate::segment::Place;
 use crate::storage::Storage;
 
 use offset_map::OffsetMap;
-use rewrite::CleanedSegment;
+pub(crate) use rewrite::{CleanedSegment, remove_leftovers};
 use rules::{Outcome, Rules};
 use source::BatchSource;
 use transactions::Transactions;
@@ -98,17 +98,17 @@ pub enum CleaningError {
 
 /// A closed segment as the cleaning found it.
 #[derive(Clone, Debug)]
-struct View {
+pub(crate) struct View {
     base: Offset,
     /// Where the next one begins.
     end: Offset,
     size: u64,
     index_bytes: usize,
     time_index_bytes: usize,
-    modified_ms: i64,
-    aborted: Entries<AbortedTransaction>,
+    pub modified_ms: i64,
+    pub aborted: Entries<AbortedTransaction>,
     /// Identifies the segment. A replacement has a different key.
-    key: FileKey,
+    pub key: FileKey,
 }
 
 /// A cleaning in progress.
@@ -157,7 +157,28 @@ pub struct CleanedGroup {
     dropped_marker: Option<Offset>,
 }
 
+impl CleanedGroup {
+    /// A segment with the same batches as the one that it replaces.
+    pub(crate) fn replacing(old: View, new: CleanedSegment, generation: u64) -> Self {
+        Self { cleaned: new, replaced: vec![old], generation, relies_on: Offset::ZERO, dropped_marker: None }
+    }
+}
+
 impl Log {
+    pub(crate) fn view(&self, at: usize) -> View {
+        let segment = &self.segments[at];
+        View {
+            base: segment.base_offset,
+            end: self.segment_end(at),
+            size: segment.size,
+            index_bytes: segment.index_bytes(),
+            time_index_bytes: segment.time_index_bytes(),
+            modified_ms: segment.modified_ms,
+            aborted: segment.aborted.clone(),
+            key: segment.key(),
+        }
+    }
+
     /// Begins to clean `range`, which [`Log::cleanable`] returned. `producers` are those of the partition now: their
     /// last batches stay, if only as empty ones.
     ///
@@ -174,17 +195,7 @@ impl Log {
             Offset(..0) => LastOfProducer::Marker(entry.epoch),
             offset => LastOfProducer::Data(offset),
         };
-        let view = |at: usize, segment: &Segment| View {
-            base: segment.base_offset,
-            end: self.segment_end(at),
-            size: segment.size,
-            index_bytes: segment.index_bytes(),
-            time_index_bytes: segment.time_index_bytes(),
-            modified_ms: segment.modified_ms,
-            aborted: segment.aborted.clone(),
-            key: segment.key(),
-        };
-        let views = self.segments.iter().enumerate().map(|(at, segment)| view(at, segment));
+        let views = (0..self.segments.len()).map(|at| self.view(at));
         let (segments, behind) = views.partition(|view| view.end <= range.end);
         Ok(Cleaning {
             storage: Arc::clone(&self.storage),
@@ -210,7 +221,7 @@ impl Cleaning {
     /// The first pass: notes the newest record of each key in the dirty section. Returns where the cleaning will end:
     /// the end of the range, or before it if the table of keys is full.
     pub fn map_keys(&mut self, pace: &mut Pace<'_>) -> Result<Offset, CleaningError> {
-        rewrite::remove_leftovers(&self.storage, &self.dir)?;
+        remove_leftovers(&self.storage, &self.dir)?;
         self.aborted = self.find_aborted()?;
         let first_dirty = self.range.first_dirty;
         let mut transactions = Transactions::new(&self.aborted, first_dirty);

@@ -98,7 +98,13 @@ impl CleanedSegment {
         }
     }
 
-    fn write(&mut self, header: &BatchHeader, pieces: &[&[u8]], index_interval: u32) -> Result<(), Error> {
+    /// Appends a batch.
+    pub fn write(
+        &mut self,
+        header: &BatchHeader,
+        pieces: &[&[u8]],
+        index_interval: u32,
+    ) -> Result<(), Error> {
         if self.buffer.len() + header.total_size() > self.buffer_bytes {
             self.write_buffer()?;
         }

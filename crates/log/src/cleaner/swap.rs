@@ -36,7 +36,10 @@ impl Log {
         let at = self.segments.partition_point(|segment| segment.base_offset < first);
         let count = group.replaced.len();
         let present = self.segments.get(at..at + count).unwrap_or_default();
-        let same = present.iter().zip(&group.replaced).all(|(now, then)| now.key() == then.key);
+        let same = present
+            .iter()
+            .zip(&group.replaced)
+            .all(|(now, then)| now.key() == then.key && now.size == then.size);
         if present.len() != count || !same || at + count >= self.segments.len() {
             return Ok(false);
         }

@@ -20,6 +20,13 @@ pub use watched::WatchedFs;
 pub trait FileSystem: Debug + Send + Sync {
     /// Opens a file for positioned reads and writes.
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>>;
+    /// Up to `len` bytes of a file as the disk has them, past the page cache where that is possible. An error concerns
+    /// only these bytes, and does not make the data directory fail.
+    fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        read_up_to(&*self.open(path, Open::Existing)?, &mut bytes, position, len).map(|()| bytes)
+    }
+
     /// Length, kind and time of last change of what is at `path`.
     fn stat(&self, path: &Path) -> io::Result<Stat>;
     /// Whether the file at `path` has another name too; false if there is no such file.

@@ -2,17 +2,18 @@
 //! is known about the page cache.
 
 #[cfg(target_os = "linux")]
-pub(super) use linux::{is_cached, reserve, sync_part, sync_volume};
+pub(super) use linux::{is_cached, read_direct, reserve, sync_part, sync_volume};
 #[cfg(not(target_os = "linux"))]
-pub(super) use other::{is_cached, reserve, sync_part, sync_volume};
+pub(super) use other::{is_cached, read_direct, reserve, sync_part, sync_volume};
 
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs::File;
     use std::io;
+    use std::path::Path;
 
-    use rustix::fs::{FallocateFlags, fallocate, syncfs};
-    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+    use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, syncfs};
+    use rustix::io::{Errno, ReadWriteFlags, pread, preadv2};
     use rustix::system::uname;
 
     /// Makes everything in the directory `root` durable. `sync_tree` calls [`sync_part`] for all that is in it.
@@ -40,6 +41,20 @@ mod linux {
     pub fn is_cached(file: &File, position: u64) -> bool {
         let read = preadv2(file, &mut [io::IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
         read != Err(Errno::AGAIN)
+    }
+
+    /// Reads with `O_DIRECT`, for which memory, position and length must be multiples of the disk's block.
+    pub fn read_direct(path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
+        const BLOCK: usize = 4096;
+        let file = open(path, OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?;
+        let skipped = position as usize % BLOCK;
+        let blocks = (skipped + len).next_multiple_of(BLOCK);
+        let mut bytes = vec![0; blocks + BLOCK];
+        let start = bytes.as_ptr().align_offset(BLOCK);
+        let read = pread(&file, &mut bytes[start..start + blocks], position - skipped as u64)?;
+        bytes.truncate(start + read.clamp(skipped, skipped + len));
+        bytes.drain(..start + skipped);
+        Ok(bytes)
     }
 
     /// Whether `syncfs` reports writes that were lost, as it does from Linux 5.8 on.
@@ -74,6 +89,7 @@ mod linux {
 mod other {
     use std::fs::File;
     use std::io;
+    use std::path::Path;
 
     /// On macOS `fsync` only hands data to the drive. `sync_all` is `F_FULLFSYNC`, which takes milliseconds and empties
     /// the drive's whole cache, so one call at the end covers all files.
@@ -84,6 +100,11 @@ mod other {
 
     pub fn sync_part(file: File) -> io::Result<()> {
         Ok(rustix::fs::fsync(file)?)
+    }
+
+    /// There is no portable way.
+    pub fn read_direct(_: &Path, _position: u64, _len: usize) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::InvalidInput.into())
     }
 
     /// There is no cheap way to know.

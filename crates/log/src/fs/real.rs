@@ -28,6 +28,17 @@ impl FileSystem for RealFs {
         Ok(Arc::new(file))
     }
 
+    fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
+        match platform::read_direct(path, position, len) {
+            // Not every file system can.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                let mut bytes = Vec::new();
+                super::read_up_to(&std::fs::File::open(path)?, &mut bytes, position, len).map(|()| bytes)
+            }
+            read => read,
+        }
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         std::fs::metadata(path).map(|metadata| stat(&metadata))
     }

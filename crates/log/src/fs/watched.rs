@@ -37,6 +37,10 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
         Ok(Arc::new(WatchedFile { file, health: Arc::clone(&self.health) }))
     }
 
+    fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
+        self.inner.read_uncached(path, position, len)
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Stat> {
         self.inner.stat(path)
     }
