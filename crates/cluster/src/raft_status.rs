@@ -19,7 +19,7 @@ pub async fn of_leader(group: &GroupHandle, peers: Option<&Peers>) -> GroupStatu
     let _ = tokio::time::timeout(TIMEOUT, group.leader().wait_for(|now| now.leader.is_some())).await;
     let own = group.status();
     if let (Some(leader), Some(peers)) = (own.leader.filter(|leader| *leader != group.node_id()), peers)
-        && let Ok(reported) = peers.status(leader, StatusRequest { group: group.id().0.into() }, TIMEOUT).await
+        && let Ok(reported) = peers.status(leader, StatusRequest { verifies: false, group: group.id().0.into() }, TIMEOUT).await
         // Otherwise the node does not lead any more, or not yet.
         && reported.leader == Some(leader.0)
     {
@@ -62,6 +62,8 @@ pub fn to_message(status: &GroupStatus) -> StatusResponse {
         silent_ms: replica.silent_for.map(|silent| silent.as_millis() as u64),
     };
     StatusResponse {
+        state_sums: Default::default(),
+        damage: Vec::new(),
         leader: status.leader.map(|leader| leader.0),
         term: status.term,
         last_index: status.last_index,

@@ -141,6 +141,9 @@ pub mod read_index_response {
 pub struct StatusRequest {
     #[prost(uint32, tag = "1")]
     pub group: u32,
+    /// The node also verifies the group's files. Releases up to 0.9.0 ignore it.
+    #[prost(bool, tag = "2")]
+    pub verifies: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusResponse {
@@ -158,6 +161,11 @@ pub struct StatusResponse {
     pub learners: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "7")]
     pub members: ::prost::alloc::vec::Vec<MemberStatus>,
+    /// If it was asked to verify: the checksums of its latest applied states by their index, and the damage in its files.
+    #[prost(map = "uint64, fixed64", tag = "8")]
+    pub state_sums: ::std::collections::HashMap<u64, u64>,
+    #[prost(string, repeated, tag = "9")]
+    pub damage: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberStatus {

@@ -41,6 +41,10 @@ pub struct Beat {
     /// one of them votes, every node keeps a stream to every other one. So these two fields need no level.
     #[prost(message, optional, tag = "13")]
     pub relay_position: ::core::option::Option<RelayPosition>,
+    /// Its wall clock when it spoke, in milliseconds since 1970. Releases up to 0.9.0 neither send nor read it, and nothing
+    /// of it is stored, so it needs no level.
+    #[prost(int64, optional, tag = "14")]
+    pub unix_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayPosition {

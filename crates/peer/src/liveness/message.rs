@@ -48,6 +48,7 @@ pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
         disk_still_ms,
         disk_full,
         sent_us: micros(beat.sent),
+        unix_ms: None,
         echo: beat.echo.map(|it| proto::Echo {
             incarnation: incarnation_to(Some(it.incarnation)),
             sent_us: micros(it.sent),

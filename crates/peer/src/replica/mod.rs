@@ -5,6 +5,7 @@
 //! heartbeats. The flow control of HTTP/2 limits the leader: it reads no more from disk than its follower accepts.
 
 mod client;
+mod copies;
 mod decode;
 mod encode;
 mod server;
@@ -13,12 +14,13 @@ mod strays;
 /// The messages of `proto/replica.proto`.
 pub mod message {
     pub use crate::generated::replica::{
-        Batches, CompareRequest, CompareResponse, Coverage, Diverging, Key, PartitionBatches, Position,
-        Positions, Refusal, StrayEnd,
+        Batches, CompareRequest, CompareResponse, Coverage, Diverging, EndsRequest, EndsResponse, Key,
+        LogEnd, PartitionBatches, Position, Positions, ReadRequest, ReadResponse, Refusal, StrayEnd,
     };
 }
 
 pub use client::fetch;
+pub use copies::CopyHolder;
 pub use server::{Leader, ReplicaService, replica_service};
 pub use strays::Comparing;
 
