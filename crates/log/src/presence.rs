@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::log::Log;
+use crate::log::{Log, PARTITION_METADATA};
 use crate::names::LOG;
 use crate::storage::Storage;
 
@@ -27,6 +27,11 @@ impl Log {
 }
 
 impl Presence {
+    /// Whether the partition's folder is still there, with its topic id.
+    pub fn has_folder(&self) -> bool {
+        self.storage.fs.stat(&self.path.with_file_name(PARTITION_METADATA)).is_ok()
+    }
+
     /// What is wrong with the file; `None` if nothing is, or if the file system does not tell. A truncation since
     /// [`Log::presence`] looks the same, so the owner repeats a failed check under the lock.
     pub fn fault(&self) -> Option<String> {

@@ -160,9 +160,25 @@ impl Log {
         upper: Offset,
         at_least_one: bool,
     ) -> Result<ReadPlan, ReadError> {
+        self.plan_from(self.log_start, from, max_bytes, upper, at_least_one)
+    }
+
+    /// The same up to the log end, and also for deleted records that a segment still holds.
+    pub fn plan_stored(&self, from: Offset, max_bytes: usize) -> Result<ReadPlan, ReadError> {
+        self.plan_from(self.segments[0].base_offset, from, max_bytes, self.log_end, true)
+    }
+
+    fn plan_from(
+        &self,
+        start: Offset,
+        from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+        at_least_one: bool,
+    ) -> Result<ReadPlan, ReadError> {
         self.check_online()?;
-        if from < self.log_start || from > self.log_end {
-            let (start, end) = (self.log_start, self.log_end);
+        let end = self.log_end;
+        if from < start || from > end {
             return Err(ReadError::OutOfRange { requested: from, start, end });
         }
         let at = self.segment_of(from);

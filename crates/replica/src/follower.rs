@@ -81,6 +81,15 @@ impl Replica {
             Judgement::Retry if response.outcome == Outcome::Refused(Refusal::OffsetMovedToTier) => {
                 self.follow_moved(response.log_start, now)
             }
+            // The epoch of a batch at the end was damaged when recovery read it. No leader would ever know that epoch.
+            Judgement::Retry
+                if let Some(last) = self.log.epochs().entries().last().copied()
+                    && last.epoch > self.leader_epoch()
+                    && !self.state.is_in_sync()
+                    && response.outcome == Outcome::Refused(Refusal::OffsetOutOfRange) =>
+            {
+                self.truncate(last.start_offset, now)
+            }
             Judgement::Retry => Ok(FollowStep::SendPositionLater),
             Judgement::Append => self.take_batches(&asked, response, now),
             Judgement::Truncate { to } => self.truncate(to, now),

@@ -1,10 +1,11 @@
 //! The state of a replica, and its offsets. The other files of this crate add its behaviour.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use milena_config::TopicConfig;
-use milena_log::{Error, Log, Relocation};
+use milena_log::{EpochEnd, Error, Log, Relocation};
 use milena_partition::{LogBounds, ProducerEntry, Producers, ReplicaState, Role};
 use milena_records::{LeaderEpoch, Offset};
 
@@ -37,8 +38,8 @@ pub struct Replica {
     pub(crate) retried_ms: i64,
     /// Whether the balancer is moving the leadership away, and enough replicas are in sync for `acks=all`.
     pub(crate) is_handing_over: bool,
-    /// Whether a read has found a damaged batch.
-    pub(crate) is_damaged: bool,
+    /// See [`Replica::suspects`].
+    pub(crate) suspects: BTreeSet<Offset>,
     pub(crate) copy: Option<Box<CopyState>>,
     pub(crate) tier: Option<Box<TierState>>,
 }
@@ -53,6 +54,7 @@ impl Replica {
         Self {
             broker,
             config,
+            suspects: log.incomplete_segments().collect(),
             log,
             state: ReplicaState::new(broker, bounds, high_watermark),
             producers,
@@ -60,7 +62,7 @@ impl Replica {
             unflushed: Unflushed::default(),
             retried_ms: i64::MIN,
             is_handing_over: false,
-            is_damaged: false,
+
             copy: None,
             tier: None,
         }
@@ -114,6 +116,15 @@ impl Replica {
         self.log.log_end()
     }
 
+    /// The leader epoch of the last record, and the log end. The greater pair is the longer log.
+    pub fn end(&self) -> EpochEnd {
+        let epochs = self.log.epochs();
+        // Retention leaves the epoch of the last record at the log end.
+        let epoch = Some(self.state.last_epoch(epochs))
+            .filter(|it| *it != LeaderEpoch::NONE || self.log_end() == Offset::ZERO);
+        EpochEnd { epoch: epoch.unwrap_or(epochs.latest()), end_offset: self.log_end() }
+    }
+
     /// High watermark: consumers read below it.
     pub fn high_watermark(&self) -> Offset {
         self.state.high_watermark()
@@ -127,11 +138,6 @@ impl Replica {
             Some(first) => first.min(high_watermark).max(self.log_start()),
             None => high_watermark,
         }
-    }
-
-    /// Whether a read has found a damaged batch. Another replica may have it intact.
-    pub fn is_damaged(&self) -> bool {
-        self.is_damaged
     }
 
     /// Makes the log fail, because its files are gone. This is permanent.

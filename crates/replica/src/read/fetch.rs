@@ -115,7 +115,7 @@ impl FetchRead {
         }
     }
 
-    fn plan_batches(&mut self, replica: &Replica) -> Result<FetchStep, FetchRefusal> {
+    fn plan_batches(&mut self, replica: &mut Replica) -> Result<FetchStep, FetchRefusal> {
         let from = &self.from;
         match from.from_follower && !replica.is_leader() {
             true => replica.state.check_epoch(from.current_leader_epoch).map_err(FetchRefusal::Epoch)?,
@@ -145,7 +145,7 @@ impl FetchRead {
             return Ok(Step::Done(self.finish()));
         }
         self.removals = replica.log.removals();
-        let plan = replica.log.plan_read(self.at, from.max_bytes, upper, self.at_least_one)?;
+        let plan = replica.plan_read(self.at, from.max_bytes, upper, self.at_least_one)?;
         Ok(self.source.step(FetchPlan::Batches(plan)))
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_log::{Error, ReadPlan};
-use milena_records::Offset;
+use milena_records::{BatchHeader, Offset};
 use tracing::error;
 
 use super::{Read, Source, Step};
@@ -18,6 +18,8 @@ pub struct FollowerRead {
     /// The count of the log when the batches were planned.
     removals: u64,
     error: Option<Error>,
+    /// The first batch has an epoch that the follower would never accept.
+    has_later_epoch: bool,
     source: Source,
 }
 
@@ -30,6 +32,7 @@ impl FollowerRead {
             at: position.fetch_offset,
             removals: 0,
             error: None,
+            has_later_epoch: false,
             source: Source::PageCache,
         }
     }
@@ -43,6 +46,10 @@ impl FollowerRead {
         if !replica.is_leader() || replica.leader_epoch() != self.position.leader_epoch {
             return Err(Refusal::NotLeader);
         }
+        if self.has_later_epoch {
+            replica.suspect(self.at);
+            return Err(Refusal::StorageError);
+        }
         if self.at >= replica.log_end() {
             return Ok(None);
         }
@@ -51,7 +58,7 @@ impl FollowerRead {
             return Err(if is_tiered { Refusal::OffsetMovedToTier } else { Refusal::OffsetOutOfRange });
         }
         self.removals = replica.log.removals();
-        let plan = replica.log.plan_read(self.at, self.max_bytes, replica.log_end(), true);
+        let plan = replica.plan_read(self.at, self.max_bytes, replica.log_end(), true);
         plan.map(Some).map_err(|error| storage_error(replica, &error))
     }
 }
@@ -81,7 +88,9 @@ impl Read for FollowerRead {
             self.at = next;
             return None;
         }
-        Some(Response { outcome: Outcome::Batches(slice.bytes), ..response })
+        self.has_later_epoch = BatchHeader::parse(&slice.bytes)
+            .is_ok_and(|it| it.partition_leader_epoch > self.position.leader_epoch);
+        (!self.has_later_epoch).then_some(Response { outcome: Outcome::Batches(slice.bytes), ..response })
     }
 
     fn closed(&mut self) -> Response {

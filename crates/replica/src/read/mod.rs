@@ -9,6 +9,7 @@ mod record_time;
 
 use milena_log::{Error, ReadError, ReadPlan};
 use milena_partition::EpochRefusal;
+use milena_records::Offset;
 use milena_wire::ErrorCode;
 use tracing::error;
 
@@ -172,13 +173,22 @@ impl Replica {
     }
 
     /// End of the records that a consumer may read.
-    fn readable_end(&self, read_committed: bool) -> milena_records::Offset {
+    fn readable_end(&self, read_committed: bool) -> Offset {
         if read_committed { self.last_stable_offset() } else { self.high_watermark() }
     }
 
-    /// Handles a failed read that was planned when the log had counted `removals`. If segments have left the log since,
-    /// the data may have been overwritten during the read. Otherwise the damage is permanent.
-    fn read_failed(&mut self, error: &Error, removals: u64) {
-        self.is_damaged |= self.log.removals() == removals && matches!(error, Error::Damaged { .. });
+    /// Plans a read of batches. A segment whose file is gone is suspected.
+    fn plan_read(
+        &mut self,
+        from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+        at_least_one: bool,
+    ) -> Result<ReadPlan, ReadError> {
+        let plan = self.log.plan_read(from, max_bytes, upper, at_least_one);
+        if let Err(ReadError::Fault(error)) = &plan {
+            self.read_failed(error, self.log.removals());
+        }
+        plan
     }
 }
