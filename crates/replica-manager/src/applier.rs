@@ -276,11 +276,13 @@ impl Applier {
     }
 
     /// Whether another broker has taken over a partition whose log is damaged here, so that this replica can be copied
-    /// anew. This holds only for the former leader. A leader remembers how far each follower fetched, and might admit a
+    /// anew. That needs a new leader epoch. A leader remembers how far each follower fetched, and might admit a
     /// follower to the ISR for a log that it no longer has.
     fn is_handed_over(&self, replica: &Replica, after: &Partition) -> bool {
         let on_damage = || OnDamage::of(self.settings.broker().log_damage(), self.broker, after);
-        replica.is_damaged() && replica.is_leader() && on_damage() == OnDamage::SetAside
+        replica.needs_copy()
+            && replica.end().is_some_and(|(epoch, _)| epoch < after.leader_epoch)
+            && on_damage() == OnDamage::SetAside
     }
 
     /// Opens the log of a partition, or creates it. The replica has no role yet.

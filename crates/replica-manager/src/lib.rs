@@ -3,6 +3,7 @@
 pub mod applier;
 mod applier_queue;
 pub mod cleaner;
+pub mod copies;
 pub mod data_dir;
 pub mod data_dirs;
 pub mod dir_moves;
@@ -14,6 +15,7 @@ pub mod opened_log;
 pub mod partitions;
 pub mod replica;
 pub mod replication;
+pub mod scrubber;
 pub mod strays;
 #[cfg(test)]
 mod testing;

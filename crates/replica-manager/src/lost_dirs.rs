@@ -99,12 +99,13 @@ impl LostDirs {
         }
     }
 
-    /// Asks the controller to elect other leaders for partitions with a damaged log. If enough other replicas are in
+    /// Asks the controller to elect other leaders for partitions with a log that cannot be repaired in place.
+    /// If enough other replicas are in
     /// sync, the log is then copied anew once the metadata has changed.
     async fn hand_over_damaged(&self) {
         let config = self.settings.broker().clone();
         let replica: Vec<_> =
-            self.partitions.all().into_iter().filter(|replica| replica.is_damaged()).collect();
+            self.partitions.all().into_iter().filter(|replica| replica.needs_copy()).collect();
         let place = |it: &Arc<Replica>| ((it.topic_id, it.index), it.was_handed_over());
         let damaged: BTreeMap<_, _> = replica.iter().map(place).collect();
         let decide =
@@ -116,7 +117,7 @@ impl LostDirs {
         }
         match tokio::time::timeout(DAMAGE_REPORT_TIMEOUT, self.controller.change(decide)).await {
             Ok(Ok(_)) => {
-                warn!(event = "disk", "damaged batches found: leadership of those partitions handed over");
+                warn!(event = "disk", "damaged batches found: other replicas take over those partitions");
                 replica.iter().for_each(|replica| replica.set_handed_over());
             }
             Ok(Err(error)) => warn!(%error, "leadership of partitions with damaged batches not handed over"),

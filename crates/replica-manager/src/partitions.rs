@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::replica::Replica;
 use crate::replication::CopyQuotas;
+use crate::scrubber::Findings;
 
 /// Interval between checks of an expired lease.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -56,6 +57,8 @@ pub struct Partitions {
     pub copies: CopyQuotas,
     /// Times of the messages with batches for followers.
     pub follower_latency: RequestLatency,
+    /// What the scrubber has found in them.
+    pub findings: Findings,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -110,6 +113,7 @@ impl Partitions {
             changes: Changes::default(),
             copies: CopyQuotas::default(),
             follower_latency: RequestLatency::default(),
+            findings: Findings::default(),
         }
     }
 

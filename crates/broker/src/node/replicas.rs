@@ -9,6 +9,7 @@ use milena_peer::liveness::Lease;
 use milena_peer::replica::replica_service;
 use milena_replica_manager::applier::Applier;
 use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
+use milena_replica_manager::copies::CopyService;
 use milena_replica_manager::dir_moves::Mover;
 use milena_replica_manager::housekeeping::Housekeeping;
 use milena_replica_manager::lost_dirs::LostDirs;
@@ -17,6 +18,7 @@ use milena_replica_manager::replica::RemoteReader;
 use milena_replica_manager::replication::{
     Feeder, FetcherContext, Fetchers, IsrQueue, IsrUpdater, ReplicationQuota, Side,
 };
+use milena_replica_manager::scrubber::Scrubber;
 use milena_replica_manager::strays::{StrayReview, StrayService};
 use milena_requests::api::services::Services;
 use milena_server_common::memory;
@@ -105,6 +107,16 @@ impl Replicas {
             broker,
         };
         tasks.spawn(task::critical_until("stray logs", shutdown, strays.run()));
+        let scrubber = Scrubber {
+            broker,
+            partitions: Arc::clone(&partitions),
+            data_dirs: Arc::clone(&data_dirs),
+            settings: Arc::clone(&settings),
+            peers: member.members.peers.clone(),
+            runtime: Handle::current(),
+            shutdown: shutdown.clone(),
+        };
+        tasks.spawn(task::critical_until("scrubber", shutdown, scrubber.run()));
         tasks.spawn(task::critical(
             "log housekeeping",
             Housekeeping { partitions, data_dirs, settings }.run(shutdown.clone()),
@@ -129,6 +141,9 @@ impl Replicas {
             let feeder = Feeder::new(Arc::clone(&partitions), Arc::clone(&isr), quota(Side::Leader));
             let strays = StrayService { partitions: Arc::clone(&partitions), runtime: Handle::current() };
             peering.routes.add_strays(identity.clone(), Arc::new(strays));
+            let copies =
+                CopyService { partitions: Arc::clone(&partitions), epoch, runtime: Handle::current() };
+            peering.routes.add_copies(identity.clone(), Arc::new(copies));
             peering.routes.add(replica_service(identity, feeder, peering.closing.clone()));
         }
         let fetchers = FetcherContext {

@@ -36,6 +36,8 @@ settings! { BrokerConfig part 9 MILENA:
     /// damage on. With `refetch`, a log that has lost only unflushed records in a power failure is truncated before
     /// them, if it is the only copy or another broker leads.
     log_damage: "milena.log.damage", Text = "refetch", OneOf(&["refetch", "refuse", "cut"]), ReadOnly, Now;
+    /// Time between two passes in which a broker verifies all its logs in the background. 0 switches that off.
+    scrub_interval_ms: "milena.scrub.interval.ms", Long = 604_800_000, AtLeast(0), ReadOnly, Now;
     /// Whether a start takes over the data directories of an Apache Kafka, as `milena import` does. It has no effect on
     /// other directories, so it may stay set.
     import: "milena.import", Boolean = false, Any, ReadOnly, Now;

@@ -3,14 +3,17 @@
 //! A replica that is lost is marked in its partition's record: see [`Partition::is_lost`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use milena_config::BrokerConfig;
+use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
 use super::Decision;
 use super::brokers::{Registration, changes, check_epoch};
 use crate::election::PartitionChange;
-use crate::{BrokerEpoch, BrokerId, Image, Partition, Record, Refusal};
+use crate::records::PartitionSet;
+use crate::{BrokerEpoch, BrokerId, Image, Partition, PartitionEpoch, Record, Refusal};
 
 /// Removes the replicas in a failed directory from their ISRs and elects other leaders, in one step. The replicas also
 /// leave the ELR, because a device error may have lost the last writes. They return after a restart, when the broker
@@ -52,8 +55,8 @@ pub fn found_damaged(
     Ok(Decision { records: changes(image, config, concerned, change, &is_active), answer: () })
 }
 
-/// Handles corrupt batches that a leader found in these logs. If enough other replicas are in sync, the leader leaves
-/// the ISR and copies the log again. Otherwise it stays in the ISR and only hands over leadership: the new leader may
+/// Handles corrupt batches that a broker found in these logs. If enough other replicas are in sync, the broker leaves
+/// the ISR and copies the log again. Otherwise a leader stays in the ISR and only hands over leadership: the new leader may
 /// have those batches for a replica that is catching up. It does so only once, because the other copy may be corrupt
 /// too; `true` means that it has already tried. The rest of the log stays readable.
 pub fn found_corrupt(
@@ -79,7 +82,24 @@ pub fn found_corrupt(
             step_out(change, id);
         }
     };
-    Ok(Decision { records: changes(image, config, concerned, change, &is_active), answer: () })
+    let mut records = changes(image, config, concerned, change, &is_active);
+    for &(topic, index) in corrupt.keys() {
+        let follows = |it: &&Arc<Partition>| {
+            it.leader.is_some_and(|leader| leader != id)
+                && (is_enough(it) || !(it.isr.contains(&id) || it.elr.contains(&id)))
+        };
+        let Some(before) = image.partition(topic, index).filter(follows) else { continue };
+        let mut change = PartitionChange::new(before, &is_active);
+        step_out(&mut change, id);
+        // The new epoch makes the leader forget how far the follower had fetched.
+        let partition = Partition {
+            leader_epoch: LeaderEpoch(before.leader_epoch.0 + 1),
+            partition_epoch: PartitionEpoch(before.partition_epoch.0 + 1),
+            ..change.build().unwrap_or_else(|| (**before).clone())
+        };
+        records.push(Record::PartitionSet(PartitionSet { topic, index, partition }));
+    }
+    Ok(Decision { records, answer: () })
 }
 
 /// The records that follow the registration `decided` for the broker's lost replicas. The broker either has a replica

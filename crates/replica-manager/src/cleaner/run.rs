@@ -17,6 +17,7 @@ impl LogCleaner {
     pub(super) fn clean(&self, candidate: &Candidate, threads: usize) -> Result<bool, CleaningError> {
         let began = Instant::now();
         let replica = &candidate.replica;
+        let _rewriting = replica.rewriting.lock().unwrap();
         let options = self.options(replica.delete_retention_ms(), threads);
         if let Some(flush) = replica.flush_up_to(candidate.range.end) {
             flush?.run()?;

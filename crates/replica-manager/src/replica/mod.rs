@@ -33,6 +33,7 @@ pub use copy::LeaderOffsets;
 pub use pending_acks::{PendingAck, wait_for_acks};
 pub use tier::{ReadPattern, RemoteReader};
 
+pub(crate) use damage::SUSPECTED;
 use moving::Moving;
 
 use crate::opened_log::OpenedLog;
@@ -75,6 +76,10 @@ pub struct Replica {
     pub(crate) is_changing_disk: AtomicBool,
     /// See [`Replica::is_damaged`].
     damaged: AtomicBool,
+    /// See [`Replica::needs_copy`].
+    needs_copy: AtomicBool,
+    /// Held by a cleaning or a repair: both write files with the same names.
+    pub(crate) rewriting: Mutex<()>,
     /// See [`Replica::was_handed_over`].
     handed_over: AtomicBool,
     /// Whether files of removed segments may wait for deletion.
@@ -126,6 +131,8 @@ impl Replica {
             is_changing_disk: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
             handed_over: AtomicBool::new(false),
+            needs_copy: AtomicBool::new(false),
+            rewriting: Mutex::default(),
             has_removed: AtomicBool::new(true),
             isr,
             isr_considered: AtomicBool::new(false),
@@ -284,7 +291,11 @@ impl Replica {
     }
 
     fn with_open<T>(&self, act: impl FnOnce(&mut OpenReplica) -> T) -> Option<T> {
-        self.open.lock().expect("a partition's lock is not held across a panic").as_mut().map(act)
+        let mut open = self.open.lock().expect("a partition's lock is not held across a panic");
+        let open = open.as_mut()?;
+        let result = act(open);
+        self.publish_damage(&open.state);
+        Some(result)
     }
 }
 

@@ -1,9 +1,8 @@
 //! Runs the reads of a replica: plans under the lock, file access outside it.
 
-use std::sync::atomic::Ordering;
-
 use milena_records::{LeaderEpoch, Offset};
 use milena_replica::{FetchRefusal, Read, Step};
+use milena_server_common::task;
 
 use super::Replica;
 
@@ -18,13 +17,11 @@ impl Replica {
                 Step::Done(output) => return output,
                 Step::Read(plan) => read.run(plan),
                 Step::Scan(plan) => {
-                    let scan = tokio::task::spawn_blocking(move || (read.run(plan), read));
                     let output;
-                    (output, read) = match scan.await {
-                        Ok(scanned) => scanned,
-                        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    (output, read) = match task::blocking(move || (read.run(plan), read)).await {
+                        Some(scanned) => scanned,
                         // The runtime is shutting down.
-                        Err(_) => std::future::pending().await,
+                        None => std::future::pending().await,
                     };
                     output
                 }
@@ -69,13 +66,6 @@ impl Replica {
     }
 
     fn plan<R: Read>(&self, read: &mut R) -> Step<R::Output, R::Plan> {
-        let step = self.with(|state| {
-            let step = read.plan(state);
-            if state.is_damaged() {
-                self.damaged.store(true, Ordering::Relaxed);
-            }
-            step
-        });
-        step.unwrap_or_else(|| Step::Done(read.closed()))
+        self.with(|state| read.plan(state)).unwrap_or_else(|| Step::Done(read.closed()))
     }
 }
