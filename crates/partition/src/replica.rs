@@ -33,6 +33,8 @@ pub struct ReplicaState {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     pub(crate) high_watermark: Offset,
+    /// See [`ReplicaState::flushed`].
+    flushed_to: Option<Offset>,
     /// Log end offset at the start of the current leader epoch, on a leader.
     pub(crate) epoch_start: Offset,
     pub(crate) followers: Followers,
@@ -61,6 +63,7 @@ impl ReplicaState {
             log_start: log.start,
             log_end: log.end,
             high_watermark: high_watermark.min(log.end).max(log.start),
+            flushed_to: None,
             epoch_start: log.end,
             followers: Followers::default(),
             pending: None,
@@ -242,6 +245,12 @@ impl ReplicaState {
         self.advance_high_watermark()
     }
 
+    /// Limits what a leader commits to the records on its own disk, or ends that. Returns whether the high watermark
+    /// advanced.
+    pub fn flushed(&mut self, end: Option<Offset>) -> bool {
+        std::mem::replace(&mut self.flushed_to, end) != end && self.advance_high_watermark()
+    }
+
     /// Records that the log was truncated to `end`, after a divergence from the leader or from a mirror's source.
     pub fn truncated(&mut self, end: Offset) {
         debug_assert!(
@@ -249,6 +258,7 @@ impl ReplicaState {
             "a leader's log is cut"
         );
         self.epoch_start = self.epoch_start.min(end);
+        self.flushed_to = self.flushed_to.min(Some(end));
         self.log_end = end;
         self.log_start = self.log_start.min(end);
         self.high_watermark = self.high_watermark.min(end);
@@ -277,6 +287,7 @@ impl ReplicaState {
             .map(|(_, follower)| follower.log_end.unwrap_or(Offset::ZERO))
             .min();
         let candidate = slowest.map_or(self.log_end, |end| end.min(self.log_end));
+        let candidate = self.flushed_to.map_or(candidate, |end| end.min(candidate));
         if candidate <= self.high_watermark {
             return false;
         }

@@ -1,6 +1,7 @@
 //! Decides when a replica is flushed: after `flush.messages` records, after `flush.ms`, after a segment was rolled, and
 //! before a new replica joins the ISR. The owner runs each flush without holding the replica.
 
+use milena_bugs::{Bug, is_on};
 use milena_log::{FlushHandle, Synced};
 use milena_records::Offset;
 use tracing::warn;
@@ -65,7 +66,21 @@ impl Replica {
     /// Whether `flush.messages` requires a flush. A follower does it before it sends its position: for `acks=all` the
     /// leader counts everything before that position as stored.
     pub fn owes_flush_by_count(&self) -> bool {
+        // A restart forgets the count, and so does a flush that has only begun.
         self.unflushed.records >= self.config.flush_messages()
+            || (self.counts_only_flushed() && !self.is_flushed_to(self.log_end()))
+    }
+
+    /// Call this after a flush. With `flush.messages=1` the high watermark waits for it: a record that was read must
+    /// survive a loss of power.
+    pub fn note_flush(&mut self) {
+        if self.state.flushed(self.counts_only_flushed().then(|| self.log.recovery_point())) {
+            self.commit_producers();
+        }
+    }
+
+    fn counts_only_flushed(&self) -> bool {
+        self.config.flush_messages() == 1 && !is_on(Bug::CommitUnflushed)
     }
 
     /// Whether `flush.ms` requires a flush before `at_ms`, the next check on the monotonic clock.

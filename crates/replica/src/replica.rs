@@ -73,6 +73,7 @@ impl Replica {
         self.log.keep_snapshots(config.remote_storage_enable());
         self.config = config;
         self.apply_log_config();
+        self.note_flush();
     }
 
     /// The log on this broker.

@@ -20,6 +20,7 @@ impl Replica {
 
     /// Applies a newer leader, epoch and ISR.
     pub fn lead(&mut self, leadership: Leadership, now: Now) -> Transition {
+        self.note_flush();
         let transition = self.state.lead(leadership, now.monotonic_ms);
         match transition {
             Transition::BecameLeader { .. } => self.begin_epoch(now),

@@ -15,6 +15,12 @@ impl World {
         let it = &mut self.nodes[node];
         let (Some(epoch), Some(hosted)) = (it.epoch, &mut it.hosted[partition]) else { return };
         hosted.contact_ms = None;
+        if hosted.replica.owes_flush_by_count() && !hosted.replica.is_leader() {
+            let _ = hosted.replica.begin_flush().map(|flush| flush.run());
+            if !hosted.replica.is_flushed_to(hosted.replica.log_end()) {
+                return;
+            }
+        }
         let Some(position) = hosted.replica.position() else { return };
         hosted.contact_ms = Some(now_ms);
         it.next_number += 1;

@@ -89,7 +89,7 @@ impl World {
         let Some(hosted) = &mut it.hosted[partition] else { return self.retry_open(node, partition) };
         let replica = &mut hosted.replica;
         // An error leaves the work for the next tick, or makes the log fail.
-        if flushes || (retains && replica.owes_flush_by_roll()) {
+        if flushes || replica.owes_flush_by_count() || (retains && replica.owes_flush_by_roll()) {
             let _ = replica.begin_flush().map(|flush| flush.run());
         }
         if retains {

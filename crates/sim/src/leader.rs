@@ -65,7 +65,8 @@ impl World {
             }
         };
         self.stats.appended += (replica.log_end().0 - end.0) as u64;
-        if appended.must_flush {
+        // Some requests are given up before their flush.
+        if appended.must_flush && !self.random.per_mille(50) {
             let _ = replica.begin_flush().map(|flush| flush.run());
         }
         let is_flushed = !appended.must_flush || replica.is_flushed_to(appended.end);
@@ -205,6 +206,7 @@ impl World {
 
     /// After anything that may have moved log end or high watermark: completes what waited for it.
     pub(crate) fn settle(&mut self, node: usize, partition: usize) {
+        self.nodes[node].hosted[partition].iter_mut().for_each(|it| it.replica.note_flush());
         self.oracle_high_watermark(node, partition);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else { return };
         let mut answers = Vec::new();

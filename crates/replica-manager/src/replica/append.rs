@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use milena_partition::{Guard, Marker, MarkerAddress};
-use milena_records::{BatchHeader, Prefixes};
+use milena_records::{BatchHeader, Offset, Prefixes};
 use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal, ValidBatch};
+use milena_server_common::task;
 use milena_wire::ErrorCode;
 use tokio::sync::oneshot;
 use tracing::error;
@@ -84,8 +85,28 @@ impl Replica {
 
     /// Waits until a batch is flushed. Requests that arrive during a flush share the next one.
     pub async fn flushed(&self, appended: &Appended) -> ErrorCode {
+        self.flush_to(appended.end).await
+    }
+
+    /// Flushes what the high watermark waits for, if no request does: its client has left, or another leader wrote it.
+    pub(crate) fn flush_if_owed(self: &Arc<Self>) {
+        if self.config.load().flush_messages() == 1 && self.flushing.try_lock().is_ok() {
+            let this = Arc::clone(self);
+            tokio::spawn(task::critical(
+                "ISR updater",
+                async move { _ = this.flush_to(this.log_end()).await },
+            ));
+        }
+    }
+
+    async fn flush_to(&self, end: Offset) -> ErrorCode {
         let _flushing = self.flushing.lock().await;
-        let is_flushed = || self.with(|state| state.is_flushed_to(appended.end));
+        let is_flushed = || {
+            self.change(|state| {
+                state.note_flush();
+                state.is_flushed_to(end)
+            })
+        };
         let flush = match is_flushed() {
             Some(false) => self.begin_flush(),
             Some(true) => return ErrorCode::None,
@@ -93,7 +114,10 @@ impl Replica {
         };
         match flush.map(|flush| tokio::task::spawn_blocking(move || flush.run())) {
             Some(running) => match running.await {
-                Ok(Ok(_)) => ErrorCode::None,
+                Ok(Ok(_)) => {
+                    self.change(State::note_flush);
+                    ErrorCode::None
+                }
                 Ok(Err(error)) => {
                     error!(%error, "flush failed");
                     ErrorCode::KafkaStorageError

@@ -185,7 +185,7 @@ impl Replica {
 
     /// Applies changed settings of the topic.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
-        self.with(|state| state.configure(Arc::clone(&config)));
+        self.change(|state| state.configure(Arc::clone(&config)));
         self.throttled.configure(&config, self.index, self.broker);
         self.config.store(config);
         self.touched.store(true, Ordering::Relaxed);

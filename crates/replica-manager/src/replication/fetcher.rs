@@ -173,13 +173,23 @@ impl FetchSession<'_> {
     /// Sends the positions of all partitions.
     async fn begin(&mut self) {
         let all = self.fetcher.followed.all();
-        let positions = all.iter().filter_map(|(key, replica)| current_position(*key, replica)).collect();
+        let positions =
+            all.iter().filter_map(|(key, replica)| self.flushed_position(*key, replica)).collect();
         self.partitions = all
             .into_iter()
             .map(|(key, replica)| (key, FetchedPartition { replica, wait: Duration::ZERO }))
             .collect();
         let broker_epoch = Some(self.fetcher.context.broker_epoch);
         self.send(Positions { broker_epoch, positions, removed: Vec::new() }).await;
+    }
+
+    /// The current position. If `flush.messages` requires a flush first, it is sent after that.
+    fn flushed_position(&mut self, key: PartitionKey, replica: &Replica) -> Option<Position> {
+        if replica.owes_flush_by_count() {
+            self.waiting.push((Instant::now(), key));
+            return None;
+        }
+        current_position(key, replica)
     }
 
     /// Applies a change of the followed partitions.
@@ -191,7 +201,7 @@ impl FetchSession<'_> {
             message.removed.push(key.to_message());
         }
         for (key, replica) in started {
-            message.positions.extend(current_position(key, &replica));
+            message.positions.extend(self.flushed_position(key, &replica));
             self.partitions.insert(key, FetchedPartition { replica, wait: Duration::ZERO });
         }
         self.waiting.retain(|(_, key)| self.partitions.contains_key(key));
@@ -293,8 +303,8 @@ impl FetchSession<'_> {
 
     /// Sends the position of a new copy after its flush.
     async fn join(&mut self, key: PartitionKey, is_flushed: bool) {
-        let Some(fetched) = self.partitions.get(&key) else { return };
-        let mut positions = Vec::from_iter(current_position(key, &fetched.replica));
+        let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { return };
+        let mut positions = Vec::from_iter(self.flushed_position(key, &replica));
         match is_flushed {
             true => self.send_positions(&mut positions).await,
             false => self.owe_flush(Some(key)),
@@ -313,7 +323,9 @@ impl FetchSession<'_> {
         for (_, key) in due {
             let owes_flush = self.unflushed.remove(&key);
             let Some(fetched) = self.partitions.get(&key) else { continue };
-            let is_flushed = match owes_flush.then(|| fetched.replica.begin_flush()) {
+            let is_flushed = match (owes_flush || fetched.replica.owes_flush_by_count())
+                .then(|| fetched.replica.begin_flush())
+            {
                 Some(Some(flush)) => flushed(flush).await,
                 Some(None) => !fetched.replica.needs_flush(),
                 None => true,

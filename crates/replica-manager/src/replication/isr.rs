@@ -153,6 +153,7 @@ impl IsrUpdater {
             let limits = self.queue.limits(&self.settings.broker());
             let mut asked = Vec::new();
             for replica in self.queue.take(tick && !was_late) {
+                replica.flush_if_owed();
                 if let Some(change) = replica.next_isr_change(&limits) {
                     asked.push(RequestedChange { replica, change });
                 }
