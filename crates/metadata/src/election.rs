@@ -1,8 +1,7 @@
 //! Computes the next record of a partition: ISR, eligible leaders, leader, epochs (KIP-966, KIP-455).
 //!
-//! Not implemented: balanced recovery (`unclean.recovery.strategy`), which compares the log ends of the replicas after
-//! all of them stopped uncleanly. KIP-966 plans it, and Kafka 4.3 has no setting for it. With ISR and ELR empty, only
-//! the last known leader is elected automatically; an operator's unclean election takes any live replica.
+//! With ISR and ELR empty, the last known leader is elected, unless [`crate::decide::longest_log`] compares the logs. An
+//! operator's unclean election takes any live replica.
 
 use milena_bugs::{Bug, is_on};
 use milena_records::LeaderEpoch;

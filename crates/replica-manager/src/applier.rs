@@ -299,7 +299,7 @@ impl Applier {
         let on_damage = match was_lost(self.broker, change) && change.after.leader == Some(self.broker) {
             // An operator elected this replica although it lacks records.
             true => OnDamage::Cut,
-            false => OnDamage::of(settings.log_damage(), self.broker, &change.after),
+            false => OnDamage::in_cluster(settings.log_damage(), self.broker, &change.after, image),
         };
         let (name, cordoned) = ((&*change.name, change.topic, change.index), settings.cordoned_log_dirs());
         match self.data_dirs.open_partition(name, &config, on_damage, cordoned) {

@@ -10,6 +10,7 @@ pub mod dir_moves;
 pub mod disk_space;
 pub mod housekeeping;
 pub mod in_parallel;
+pub mod longest_log;
 pub mod lost_dirs;
 pub mod opened_log;
 pub mod partitions;

@@ -9,7 +9,8 @@ use milena_log::{
     DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
-use milena_metadata::{BrokerEpoch, BrokerId, Partition};
+use milena_metadata::decide::longest_log;
+use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition};
 use milena_partition::Producers;
 use milena_records::Offset;
 use tracing::warn;
@@ -75,6 +76,17 @@ impl OnDamage {
             "refetch" if is_spare => Self::SetAside,
             "refetch" if partition.replicas == [me] => Self::CutUnflushed,
             _ => Self::Refuse,
+        }
+    }
+
+    /// The same by the whole metadata. A log that will be compared with the others may end before unflushed batches.
+    pub fn in_cluster(setting: &str, me: BrokerId, partition: &Partition, image: &Image) -> Self {
+        let is_compared =
+            !partition.elr.contains(&me) && longest_log::candidates(image, partition).contains(&me);
+        if is_compared && setting == "refetch" {
+            Self::CutUnflushed
+        } else {
+            Self::of(setting, me, partition)
         }
     }
 }

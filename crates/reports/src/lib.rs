@@ -169,6 +169,9 @@ pub struct OffsetAge {
 /// The message of the event of a disk that has become full.
 pub const DISK_FULL_EVENT: &str = "the disk is full: producers are refused";
 
+/// The message of the event of partitions that may have lost acknowledged records. Its cause names them.
+pub const LONGEST_LOG_EVENT: &str = "no replica was known to be complete, so the longest log leads";
+
 /// One entry of the timeline; also one line of its files.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -12,6 +12,7 @@ use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
 use milena_replica_manager::copies::CopyService;
 use milena_replica_manager::dir_moves::Mover;
 use milena_replica_manager::housekeeping::Housekeeping;
+use milena_replica_manager::longest_log::LongestLog;
 use milena_replica_manager::lost_dirs::LostDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::RemoteReader;
@@ -117,6 +118,15 @@ impl Replicas {
             shutdown: shutdown.clone(),
         };
         tasks.spawn(task::critical_until("scrubber", shutdown, scrubber.run()));
+        if let Some(peers) = member.members.peers.clone() {
+            let own = CopyService { partitions: Arc::clone(&partitions), epoch, runtime: Handle::current() };
+            let (controller, settings) = (member.controller.with_own_queue(), Arc::clone(&settings));
+            tasks.spawn(task::critical_until(
+                "election of the longest log",
+                shutdown,
+                LongestLog { broker, own, peers, controller, settings }.run(),
+            ));
+        }
         tasks.spawn(task::critical(
             "log housekeeping",
             Housekeeping { partitions, data_dirs, settings }.run(shutdown.clone()),

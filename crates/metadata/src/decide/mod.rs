@@ -14,6 +14,7 @@ pub mod directories;
 pub mod elect;
 pub mod features;
 pub mod isr;
+pub mod longest_log;
 pub mod mirrors;
 pub mod moves;
 pub mod partitions;

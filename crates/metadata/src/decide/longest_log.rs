@@ -1,0 +1,74 @@
+//! Elects the longest log when no replica is known to have all records, as after a loss of power everywhere.
+//!
+//! The candidates are the replicas that were last in sync. Each had all committed records, and has kept a beginning of them.
+
+use std::collections::BTreeMap;
+
+use milena_bugs::{Bug, is_on};
+use milena_config::{BrokerConfig, TopicConfig};
+use milena_levels::Ability;
+use milena_records::{LeaderEpoch, Offset};
+
+use crate::election::{Election, PartitionChange};
+use crate::records::PartitionSet;
+use crate::{BrokerEpoch, BrokerId, Image, Partition, Record, Resource, Topic};
+
+/// What a candidate has said about its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The process that said it.
+    pub broker_epoch: BrokerEpoch,
+    /// The partition's leader epoch in its metadata. No log changes in an epoch without a leader.
+    pub leader_epoch: LeaderEpoch,
+    /// The leader epoch of its last record, and its log end offset.
+    pub end: (LeaderEpoch, Offset),
+}
+
+/// The replicas whose logs must be compared, the last leader first; empty unless there are several.
+pub fn candidates(image: &Image, partition: &Partition) -> Vec<BrokerId> {
+    let is_there = |id: &BrokerId| {
+        partition.replicas.contains(id) && !partition.is_lost(*id) && image.broker(*id).is_some()
+    };
+    let candidates: Vec<_> = partition.last_known_elr.iter().copied().filter(is_there).collect();
+    if candidates.len() > 1 && image.level().allows(Ability::SelfRepair) { candidates } else { Vec::new() }
+}
+
+/// The record that makes `me` the leader, if enough candidates have answered and its log is the longest.
+///
+/// A candidate that is away may have more, unless the topic flushes every record. The partition goes on without it once it
+/// `has_waited`, but never on the word of one replica while another one is known to be complete.
+pub fn elect(
+    image: &Image,
+    config: &BrokerConfig,
+    (topic, index): (&Topic, i32),
+    me: BrokerId,
+    ends: &BTreeMap<BrokerId, LogEnd>,
+    has_waited: bool,
+) -> Option<Record> {
+    let before = topic.partition(index)?;
+    let candidates = candidates(image, before);
+    let answer = |id: &BrokerId| {
+        let (said, broker) = (ends.get(id)?, image.broker(*id)?);
+        (broker.is_active() && broker.epoch == said.broker_epoch && before.leader_epoch == said.leader_epoch)
+            .then_some((*id, said.end))
+    };
+    let answers: Vec<_> = candidates.iter().filter_map(answer).collect();
+    let (longest, _) =
+        *answers.iter().rev().max_by_key(|(_, end)| (!is_on(Bug::ElectShorterLog)).then_some(*end))?;
+    let is_majority = 2 * answers.len() > candidates.len();
+    let flushes = TopicConfig::resolve(&image.overrides(&Resource::Topic(topic.name.to_string())), config)
+        .flush_messages()
+        == 1;
+    let are_enough = match before.elr.is_empty() {
+        _ if flushes && is_majority => true,
+        true => {
+            answers.len() == candidates.len()
+                || (has_waited && (is_majority || answers[0].0 == candidates[0]))
+        }
+        false => has_waited && is_majority && answers.len() >= before.effective_min_isr(),
+    };
+    let is_elected = |id| id == me;
+    let change = PartitionChange { election: Election::Unclean, ..PartitionChange::new(before, &is_elected) };
+    let partition = change.build().filter(|_| are_enough && longest == me)?;
+    Some(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }))
+}

@@ -1,0 +1,143 @@
+//! Compares this broker's logs with those of other replicas where no replica is known to be complete, and takes the
+//! leadership where its own is the longest. [`longest_log`] decides.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use milena_cluster::Controller;
+use milena_cluster::liveness::node;
+use milena_metadata::decide::Decision;
+use milena_metadata::decide::longest_log::{self, LogEnd};
+use milena_metadata::{BrokerEpoch, BrokerId, Image, Refusal};
+use milena_peer::Peers;
+use milena_peer::replica::CopyHolder;
+use milena_peer::replica::message::EndsRequest;
+use milena_records::{LeaderEpoch, Offset};
+use milena_reports::LONGEST_LOG_EVENT;
+use milena_server_common::settings::Settings;
+use tracing::{debug, warn};
+
+use crate::copies::CopyService;
+use crate::replication::PartitionKey;
+
+/// Pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(250);
+/// Longest wait for another broker.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Most partitions in one command.
+const BATCH: usize = 5_000;
+/// Most partitions that an event names; the log names all.
+const NAMED: usize = 10;
+
+type Ends = BTreeMap<PartitionKey, BTreeMap<BrokerId, LogEnd>>;
+
+/// The task of one broker.
+pub struct LongestLog {
+    /// This broker.
+    pub broker: BrokerId,
+    /// Tells the ends of its logs.
+    pub own: CopyService,
+    /// Asks the other brokers.
+    pub peers: Peers,
+    /// Commits changes of the metadata.
+    pub controller: Controller,
+    /// The current settings.
+    pub settings: Arc<Settings>,
+}
+
+impl LongestLog {
+    /// Runs until it is dropped.
+    pub async fn run(self) {
+        let mut changes = self.own.partitions.view().indexes();
+        // For each partition: who has answered, and since when.
+        let mut waiting = BTreeMap::<PartitionKey, (Vec<BrokerId>, Instant)>::new();
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            changes.borrow_and_update();
+            let ends = self.ask(&self.own.partitions.view().image()).await;
+            waiting.retain(|key, (answered, _)| ends.get(key).is_some_and(|it| it.keys().eq(&*answered)));
+            for (key, ends) in &ends {
+                waiting.entry(*key).or_insert_with(|| (ends.keys().copied().collect(), Instant::now()));
+            }
+            if !ends.is_empty() {
+                let wait = Duration::from_millis(self.settings.broker().recovery_wait_ms() as u64);
+                self.elect(&ends, |key| waiting[key].1.elapsed() >= wait).await;
+            } else if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn ask(&self, image: &Image) -> Ends {
+        let mut requests = BTreeMap::<BrokerId, EndsRequest>::new();
+        for (topic, (index, partition)) in
+            image.topics().flat_map(|topic| topic.iter().map(|it| (topic.id, it)))
+        {
+            let candidates = longest_log::candidates(image, partition);
+            for id in
+                candidates.iter().filter(|id| candidates.contains(&self.broker) && image.is_active(**id))
+            {
+                requests.entry(*id).or_default().keys.push(PartitionKey { topic, index }.to_message());
+            }
+        }
+        let ask = |(id, request)| async move {
+            match id == self.broker {
+                true => (id, self.own.ends(request).await),
+                false => {
+                    (id, self.peers.ends_of_copies(node(id), request, TIMEOUT).await.unwrap_or_default())
+                }
+            }
+        };
+        let mut ends = Ends::new();
+        for (id, answer) in join_all(requests.into_iter().map(ask)).await {
+            for it in answer.ends {
+                let end = (LeaderEpoch(it.last_epoch), Offset(it.end_offset));
+                let end = LogEnd {
+                    broker_epoch: BrokerEpoch(answer.broker_epoch),
+                    leader_epoch: LeaderEpoch(it.leader_epoch),
+                    end,
+                };
+                ends.entry(PartitionKey::from_message(&it.key.unwrap_or_default()))
+                    .or_default()
+                    .insert(id, end);
+            }
+        }
+        ends
+    }
+
+    async fn elect(&self, ends: &Ends, has_waited: impl Fn(&PartitionKey) -> bool) {
+        let config = self.settings.broker().clone();
+        let decide = |image: &Image| {
+            let elect = |(key, ends): (&PartitionKey, _)| {
+                let partition = (image.topic_by_id(key.topic)?, key.index);
+                Some((
+                    longest_log::elect(image, &config, partition, self.broker, ends, has_waited(key))?,
+                    *key,
+                ))
+            };
+            let (records, answer): (_, Vec<_>) = ends.iter().filter_map(elect).take(BATCH).unzip();
+            Ok::<_, Refusal>(Decision { records, answer })
+        };
+        let elected = match self.controller.change(decide).await {
+            Ok(changed) => changed.answer,
+            Err(error) => return debug!(%error, "longest logs not elected; trying again"),
+        };
+        let mut unflushed = Vec::new();
+        for replica in elected.iter().filter_map(|key| self.own.partitions.get(key.topic, key.index)) {
+            let (_, log_end) = ends[&PartitionKey::of(&replica)][&self.broker].end;
+            warn!(topic = %replica.topic, partition = replica.index, %log_end, "this broker leads with the longest log");
+            if replica.config().flush_messages() != 1 {
+                unflushed.push(format!("{}-{} from offset {log_end}", replica.topic, replica.index));
+            }
+        }
+        if unflushed.len() > NAMED {
+            let more = unflushed.drain(NAMED..).len();
+            unflushed.push(format!("and {more} more"));
+        }
+        if !unflushed.is_empty() {
+            warn!(cause = unflushed.join(", "), event = "disk", "{LONGEST_LOG_EVENT}");
+        }
+    }
+}
