@@ -5,6 +5,7 @@ use milena_metadata::decide::brokers::{self, Registration};
 use milena_metadata::decide::configs::{self, Alteration, Target};
 use milena_metadata::decide::elect::{self, ElectionType};
 use milena_metadata::decide::isr::{self, NewIsr};
+use milena_metadata::decide::longest_log::{self, LogEnd};
 use milena_metadata::decide::reassign::{self, Reassignment};
 use milena_metadata::{BrokerEpoch, BrokerId, Command, PartitionEpoch, Record, Refusal};
 use milena_partition::{IsrAnswer, IsrChange, Leadership};
@@ -30,6 +31,7 @@ pub(crate) enum Intent {
     Reassign { partition: usize, replicas: Vec<BrokerId> },
     MinIsr { to: i32 },
     Preferred,
+    LongestLog { partition: usize },
 }
 
 /// An intent in progress.
@@ -131,13 +133,21 @@ impl World {
         match intent {
             Intent::Register => {
                 let it = &self.nodes[node];
+                let is_gone = |(id, incarnation): &(BrokerId, _)| {
+                    let other = &self.nodes[id.0 as usize];
+                    it.tainted && other.tainted && (!other.up || other.incarnation != *incarnation)
+                };
                 let request = Registration {
                     id: own,
                     incarnation: it.incarnation,
                     cluster_id: None,
                     kept: it.kept.clone(),
                     predecessor_is_gone: true,
-                    gone: Vec::new(),
+                    gone: image
+                        .brokers()
+                        .map(|broker| (broker.id, broker.incarnation))
+                        .filter(is_gone)
+                        .collect(),
                     endpoints: Vec::new(),
                     rack: None,
                     log_dirs: Vec::new(),
@@ -191,6 +201,25 @@ impl World {
                 let operations = vec![("min.insync.replicas".to_owned(), 0, Some(to.to_string()))];
                 let alteration = Alteration { target, operations };
                 Ok(configs::alter_incrementally(&image, config, own, &[alteration], false).records)
+            }
+            Intent::LongestLog { partition } => {
+                let end = |other: usize| {
+                    let replica =
+                        self.replica(other, *partition).filter(|_| self.network.both_ways(node, other))?;
+                    let end = (replica.end().epoch, replica.log_end());
+                    Some((
+                        BrokerId(other as i32),
+                        LogEnd {
+                            broker_epoch: self.nodes[other].epoch?,
+                            leader_epoch: replica.leader_epoch(),
+                            end,
+                        },
+                    ))
+                };
+                let ends = (0..self.nodes.len()).filter_map(end).collect();
+                let elect =
+                    |topic| longest_log::elect(&image, config, (topic, *partition as i32), own, &ends, true);
+                Ok(Vec::from_iter(image.topic_by_id(TOPIC).and_then(elect)))
             }
             Intent::Preferred => Ok(elect::elect(&image, ElectionType::Preferred, None).records),
         }

@@ -19,7 +19,7 @@ const ROOT: &str = "/";
 
 /// A disk; it outlives the broker's processes.
 pub(crate) struct Disk {
-    fs: MemoryFs,
+    pub(crate) fs: MemoryFs,
     /// The checkpoints of each partition. A broker replaces their files atomically and durably.
     pub(crate) checkpoints: Vec<Checkpointed>,
     open: Option<OpenDir>,

@@ -51,6 +51,13 @@ impl World {
                 self.stop(node, true);
                 self.queue.push(now + down_ms * 1_000, Event::Restart { node });
             }
+            Fault::Blackout { down_ms } => {
+                for node in 0..self.nodes.len() {
+                    self.stop(node, true);
+                    self.queue.push(now + self.random.range(1, down_ms) * 1_000, Event::Restart { node });
+                }
+            }
+            Fault::Damage { node, partition } => self.damage(node, partition),
             Fault::Pause { node, for_ms } => {
                 // Do not extend a pause: messages already waiting for its end would arrive after later ones.
                 let it = &mut self.nodes[node];

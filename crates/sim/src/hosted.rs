@@ -7,6 +7,7 @@ use milena_metadata::{BrokerId, Partition};
 use milena_partition::Transition;
 use milena_replica::{OnDamage, Replica, WaitingAcks};
 
+use crate::control::Intent;
 use crate::leader::{SlowRead, Stream, Unanswered};
 use crate::world::{TOPIC, World};
 
@@ -61,7 +62,12 @@ impl World {
     /// A log that cannot be opened stays offline; each tick tries again.
     fn open_replica(&mut self, node: usize, partition: usize, record: &Partition) {
         let (now, nodes) = (self.clock(node), self.nodes.len());
-        let on_damage = OnDamage::of(self.config.log_damage(), BrokerId(node as i32), record);
+        let on_damage = OnDamage::in_cluster(
+            self.config.log_damage(),
+            BrokerId(node as i32),
+            record,
+            &self.nodes[node].image,
+        );
         let it = &mut self.nodes[node];
         let log = match it.disk.open_log(partition, &self.topic_config, on_damage, now.unix_ms) {
             Ok(log) => log,
@@ -101,6 +107,13 @@ impl World {
         }
         if hosted.contact_ms.is_none_or(|at| now.monotonic_ms - at > FETCH_TIMEOUT_MS) {
             self.send_position(node, partition);
+        }
+        if self.nodes[node]
+            .image
+            .partition(TOPIC, partition as i32)
+            .is_some_and(|it| it.last_known_elr.len() > 1)
+        {
+            self.propose(node, Intent::LongestLog { partition });
         }
         self.change_isr(node, partition);
         self.settle(node, partition);

@@ -20,6 +20,7 @@ mod client;
 mod consensus;
 pub mod consumers;
 mod control;
+mod damage;
 mod disk;
 mod exchange;
 mod faults;

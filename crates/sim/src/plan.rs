@@ -51,6 +51,10 @@ pub enum Fault {
     /// The machine dies; of what was not flushed only a beginning is left. Passed over when more copies would be
     /// lost at once than the cluster is built for.
     PowerLoss { node: usize, down_ms: u64 },
+    /// All machines die at once. Only with `flush.messages=1`, where nothing that was committed may be lost.
+    Blackout { down_ms: u64 },
+    /// A bit flips in a file of a segment. A consumer reads the log, and the replica repairs it.
+    Damage { node: usize, partition: usize },
     /// One of the next writes or syncs fails.
     DiskError { node: usize },
     /// The process is paused without noticing it.
@@ -115,6 +119,19 @@ impl Plan {
             let fault = draw(kind, &plan, &mut random);
             plan.faults.push((at, fault));
         }
+        // From a stream of their own, so that the other faults of a seed do not depend on them.
+        let mut random = Random::new(seed, 9);
+        for at in plan.faults.iter().map(|(at, _)| at + 50_000).collect::<Vec<_>>() {
+            if plan.flushes_each_batch && random.per_mille(300) {
+                plan.faults.push((at, Fault::Blackout { down_ms: random.range(50, 2_000) }));
+            } else if random.per_mille(200) {
+                plan.faults.push((
+                    at,
+                    Fault::Damage { node: random.below(nodes), partition: random.below(plan.partitions) },
+                ));
+            }
+        }
+        plan.faults.sort_by_key(|(at, _)| *at);
         plan
     }
 }

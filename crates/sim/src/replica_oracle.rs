@@ -82,6 +82,10 @@ impl World {
         if !replica.is_leader() || high_watermark.0 <= known {
             return;
         }
+        if self.plan.flushes_each_batch && !replica.is_flushed_to(high_watermark) {
+            return self
+                .violate(|| format!("node {node} commits unflushed records of partition {partition}"));
+        }
         for (offset, record) in (known..).zip(stored(replica, known..high_watermark.0)) {
             let promised = &mut self.promised[partition];
             promised.committed.push(record);

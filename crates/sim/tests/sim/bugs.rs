@@ -40,6 +40,8 @@ fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
         Bug::AckDuplicateBeforeReplication,
         Bug::SkipProducersOnFollower,
         Bug::AckInLaterLeaderEpoch,
+        Bug::TrustBatchOffsets,
+        Bug::CommitUnflushed,
     ];
     let unnoticed: Vec<Bug> =
         noticed.into_iter().filter(|bug| hunt(*bug, Mode::Model, LIMIT, 100_000).is_none()).collect();
