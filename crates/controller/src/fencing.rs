@@ -35,6 +35,10 @@ pub(crate) enum FenceReason {
     /// Its disk has finished no write for this many milliseconds.
     Stalled(u32),
     Full,
+    /// Its followers cannot reach it.
+    Unreached,
+    /// Its metadata log stands still.
+    NoMetadata,
 }
 
 impl std::fmt::Display for FenceReason {
@@ -42,6 +46,8 @@ impl std::fmt::Display for FenceReason {
         match self {
             Self::Dead(cause) => cause.fmt(f),
             Self::Replaced => f.write_str("no heartbeat from the registered process"),
+            Self::Unreached => f.write_str("the other replicas of its partitions cannot reach it"),
+            Self::NoMetadata => f.write_str("it gets no metadata"),
             Self::Full => f.write_str("its disk is full"),
             Self::Stalled(ms) => write!(f, "its disk has finished no write for {ms} ms"),
         }

@@ -9,6 +9,7 @@ pub mod expired_tokens;
 pub mod failure_detection;
 pub mod fencing;
 pub mod levels;
+mod links;
 pub mod peer_addresses;
 pub mod peer_mode;
 mod preferred_leaders;

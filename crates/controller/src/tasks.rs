@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::liveness::{Liveness, node};
-use milena_cluster::{Committed, Controller, Leadership};
+use milena_cluster::liveness::{Liveness, broker, node};
+use milena_cluster::{Committed, Controller, Leadership, raft_leadership};
 use milena_metadata::decide::elect::{self, ElectionType};
 use milena_metadata::decide::{Decision, brokers, upkeep};
 use milena_metadata::records::PartitionSet;
@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::fencing::{Action, FenceReason, Fencing, disk_stall_limit};
+use super::links::Links;
 use super::preferred_leaders::PreferredLeaders;
 
 /// Interval of the leadership checks if `leader.imbalance.check.interval.seconds` has Kafka's default.
@@ -112,6 +113,7 @@ impl ControllerTasks {
         let mut health = self.liveness.peers();
         let mut images = self.committed.changes();
         let mut fencing = Fencing::new(disk_stall_limit(&self.settings.broker()));
+        let mut links = Links::new(disk_stall_limit(&self.settings.broker()));
         let mut preferred = PreferredLeaders::default();
         let mut recheck = interval(Fencing::recheck());
         recheck.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -120,11 +122,11 @@ impl ControllerTasks {
         loop {
             health.borrow_and_update();
             images.borrow_and_update();
-            self.fence_and_unfence(term, &mut fencing).await;
+            self.fence_and_unfence(term, &mut fencing, &mut links).await;
             tokio::select! {
                 changed = health.changed() => if changed.is_err() { return },
                 changed = images.changed() => if changed.is_err() { return },
-                _ = recheck.tick() => {}
+                _ = recheck.tick() => self.hand_over_if_deaf(&mut links).await,
                 _ = checks.tick() => {
                     self.apply_settings(term).await;
                     self.restore_preferred(term, &mut preferred).await;
@@ -133,10 +135,26 @@ impl ControllerTasks {
         }
     }
 
-    async fn fence_and_unfence(&self, term: u64, fencing: &mut Fencing) {
+    async fn hand_over_if_deaf(&self, links: &mut Links) {
+        let others = self.cluster.status().voters.into_iter().filter(|id| *id != self.cluster.node_id());
+        let better = links.better_voters(others.map(broker), &self.liveness.all(), boottime());
+        if let Some(voter) = better.first() {
+            warn!(%voter, event = "quorum", "the controller hands over: another voter reaches brokers that it does not");
+            raft_leadership::transfer(&self.cluster, |id| better.contains(&broker(id))).await;
+        }
+    }
+
+    async fn fence_and_unfence(&self, term: u64, fencing: &mut Fencing, links: &mut Links) {
+        let log_end = |id| {
+            Some(self.liveness.beats().ends(node(id)).iter().find(|it| it.group == self.cluster.id())?.index)
+        };
         let health = self.liveness.all();
         let decide = |image: &Image| match self.leads(term) {
-            true => self.carry_out(image, fencing.actions(image, &health, boottime())),
+            true => {
+                let mut actions = fencing.actions(image, &health, boottime());
+                links.correct(&mut actions, image, &health, log_end, boottime());
+                self.carry_out(image, actions)
+            }
             false => Ok(Decision::unchanged((Vec::new(), Vec::new()))),
         };
         self.change(term, decide).await;

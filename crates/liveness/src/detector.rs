@@ -11,6 +11,7 @@
 
 use crate::gaps::Gaps;
 use crate::pace::{Pace, Paces};
+use milena_bugs::{Bug, is_on};
 use milena_state::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +19,10 @@ use std::time::Duration;
 
 /// How long a new controller keeps the sessions of the previous one: until it has measured enough silences itself.
 const INHERITED: Duration = Duration::from_secs(60);
+
+/// How long heartbeats count that arrive only on the peer's own connection. They bridge lost packets and a new connection,
+/// but Raft and followers need to reach the peer.
+const ONE_WAY: Duration = Duration::from_secs(3);
 
 /// Identifies one process of a peer, by a random value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -141,6 +146,8 @@ struct Peer {
     refreshed: Duration,
     /// When the latest heartbeat arrived, on our clock.
     heard_at: Option<Duration>,
+    /// Running time at which it last answered on our connection.
+    reached: Duration,
     gaps: Gaps,
     /// Running time until which we promised not to declare it dead for silence.
     promised: Duration,
@@ -264,7 +271,13 @@ impl Detector {
         if is_same && peer.verdict.is_evident() {
             peer.wrongs.push(now);
         }
-        let fresh = echoed.map_or(Duration::ZERO, |sent| awake.saturating_sub(now.saturating_sub(sent)));
+        if path == Path::Dialled {
+            peer.reached = awake;
+        }
+        let is_reached = awake.saturating_sub(peer.reached) <= ONE_WAY || is_on(Bug::TrustOneWayHeartbeats);
+        let fresh = echoed
+            .filter(|_| is_reached)
+            .map_or(Duration::ZERO, |sent| awake.saturating_sub(now.saturating_sub(sent)));
         if fresh > peer.fresh {
             let silence = awake.saturating_sub(peer.fresh);
             // Silences of a whole session are pauses or partitions and do not count as usual: otherwise a broker that
@@ -323,6 +336,15 @@ impl Detector {
     /// Whether this node saw a sign of a peer's death and has not heard from it since.
     pub fn is_doubted(&self, node: NodeId) -> bool {
         self.sign(node).is_some()
+    }
+
+    /// Whether a peer counts as dead although its heartbeats arrive.
+    pub(crate) fn is_one_way(&self, node: NodeId) -> bool {
+        let is_heard =
+            |peer: &Peer| peer.heard_at.is_some_and(|at| self.now.saturating_sub(at) < ONE_WAY / 2);
+        self.peers.get(&node).is_some_and(|it| {
+            it.verdict.is_dead() && is_heard(it) && self.awake.saturating_sub(it.reached) > ONE_WAY
+        })
     }
 
     /// That sign, and when this node saw it.
@@ -399,6 +421,7 @@ impl Peer {
             fresh: awake,
             refreshed: awake,
             heard_at: None,
+            reached: awake,
             gaps,
             promised: Duration::ZERO,
             inherited: None,

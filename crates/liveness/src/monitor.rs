@@ -84,6 +84,8 @@ pub struct Monitor {
     deaths: BTreeMap<NodeId, (Duration, DeathReport)>,
     /// When the addresses of members without a stream refused a connection.
     refused: BTreeMap<NodeId, Duration>,
+    /// Members that get a stream until they answer on it, see [`Monitor::check`].
+    checked: BTreeSet<NodeId>,
     /// Processes that may get a lease if this node is the controller.
     leaseholders: BTreeMap<NodeId, Incarnation>,
     /// The metadata index that all other leaseholders have applied.
@@ -124,6 +126,7 @@ impl Monitor {
             heard: BTreeMap::new(),
             deaths: BTreeMap::new(),
             refused: BTreeMap::new(),
+            checked: BTreeSet::new(),
             leaseholders: BTreeMap::new(),
             applied_by_all: None,
             table: Table::default(),
@@ -176,6 +179,9 @@ impl Monitor {
         }
         if path == Path::Accepted && self.members.controller == Some(from) {
             self.controller_heard = now;
+        }
+        if path == Path::Dialled && self.checked.remove(&from) {
+            self.plan(now);
         }
         self.touched.insert(from);
         if let Some(relay) = beat.relay {
@@ -244,6 +250,34 @@ impl Monitor {
             self.refused.entry(node).or_insert(now);
         }
         self.touched.insert(node);
+    }
+
+    /// Watches a member that other connections of this node do not reach, so that the controller learns of it.
+    pub fn check(&mut self, node: NodeId, now: Duration) {
+        if !self.paces.contains_key(&node) && self.checked.insert(node) {
+            self.plan(now);
+        }
+    }
+
+    /// The pairs of running nodes of which the first does not reach the second, as far as this node knows.
+    pub fn broken_links(&self) -> BTreeSet<(NodeId, NodeId)> {
+        let lives = |node: &NodeId| self.health.get(node).is_some_and(|it| it.verdict == Verdict::Alive);
+        let one_way = self.paces.keys().copied().filter(|node| self.detector.is_one_way(*node));
+        let mut links: BTreeSet<_> = one_way.map(|to| (self.me, to)).collect();
+        for (from, peer) in self.health.iter().filter(|(node, _)| lives(node)) {
+            // A report about an earlier process is only late.
+            let runs = |to: &NodeId, report: &DeathReport| match *to == self.me {
+                true => report.incarnation == Some(self.incarnation),
+                false => {
+                    (lives(to) || self.detector.is_one_way(*to))
+                        && report.incarnation.is_none_or(|it| Some(it) == self.health[to].incarnation)
+                }
+            };
+            links.extend(
+                peer.sightings.iter().filter(|(to, report)| runs(to, report)).map(|(to, _)| (*from, *to)),
+            );
+        }
+        links
     }
 
     /// Checks for silent peers; to be called every [`Monitor::tick_interval`].
@@ -339,7 +373,9 @@ impl Monitor {
 
     fn plan(&mut self, now: Duration) {
         self.planned_for = self.plan_inputs(now);
-        let paces = self.members.paces(self.me, self.planned_for.0, self.planned_for.1);
+        let mut paces = self.members.paces(self.me, self.planned_for.0, self.planned_for.1);
+        self.checked.retain(|node| self.members.nodes.contains(node));
+        self.checked.iter().for_each(|node| _ = paces.entry(*node).or_insert(Pace::Slow));
         if paces != self.paces {
             self.touched.extend(paces.keys().chain(self.paces.keys()));
             self.detector.watch_at(&paces, now);

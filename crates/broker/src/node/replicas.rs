@@ -167,7 +167,7 @@ impl Replicas {
         };
         let applier = Arc::new(Applier {
             broker,
-            fetchers: Fetchers::new(fetchers, shutdown.clone()),
+            fetchers: Fetchers::reporting_to(member.liveness.clone(), fetchers, shutdown.clone()),
             isr: Arc::clone(&isr),
             remote,
             committed: member.quorum.committed.clone(),

@@ -132,6 +132,16 @@ impl Liveness {
         self.probes.probe(&self.shared, &self.addresses, node).await;
     }
 
+    /// See [`milena_liveness::Monitor::check`].
+    pub fn check(&self, node: NodeId) {
+        self.shared.change(|monitor, now| monitor.check(node, now));
+    }
+
+    /// See [`milena_liveness::Monitor::broken_links`].
+    pub fn broken_links(&self) -> BTreeSet<(NodeId, NodeId)> {
+        self.shared.monitor().broken_links()
+    }
+
     /// How long a peer has not confirmed any heartbeat of this node, and its current session time-out.
     pub fn silence(&self, node: NodeId) -> (Duration, Duration) {
         self.shared.monitor().silence(node, boottime())

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use milena_cluster::Committed;
+use milena_cluster::liveness::{Liveness, node};
 use milena_disk::SpaceLevel;
 use milena_log::FlushHandle;
 use milena_metadata::BrokerId;
@@ -45,6 +46,7 @@ pub(super) struct Fetcher {
     pub(super) context: Arc<FetcherContext>,
     pub(super) leader: BrokerId,
     pub(super) followed: Arc<Followed>,
+    pub(super) liveness: Option<Liveness>,
 }
 
 /// What all fetchers of a broker share.
@@ -124,6 +126,14 @@ impl Fetcher {
             match wait.is_zero() {
                 true => info!(leader = %self.leader, %error, "fetching interrupted"),
                 false => debug!(leader = %self.leader, %error, "fetching still interrupted"),
+            }
+            // The controller may still reach a leader that its followers do not.
+            if let Some(liveness) = &self.liveness
+                && !self.followed.is_empty()
+                && (wait == LONGEST_WAIT || began.elapsed() > LONGEST_WAIT)
+                && liveness.lives(self.leader)
+            {
+                liveness.beats().check(node(self.leader));
             }
             wait = longer(wait);
             tokio::time::sleep(wait).await;

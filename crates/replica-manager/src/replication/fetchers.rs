@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
+use milena_cluster::liveness::Liveness;
 use milena_metadata::BrokerId;
 use milena_partition::Transition;
 use milena_server_common::task;
@@ -18,6 +19,7 @@ use crate::replica::Replica;
 pub struct Fetchers {
     context: Arc<FetcherContext>,
     runtime: Handle,
+    liveness: Option<Liveness>,
     shutdown: CancellationToken,
     state: Mutex<FetchersState>,
 }
@@ -32,8 +34,17 @@ struct FetchersState {
 impl Fetchers {
     /// No fetcher runs yet. Tasks run on the current runtime until `shutdown`.
     pub fn new(context: FetcherContext, shutdown: CancellationToken) -> Arc<Self> {
+        Self::reporting_to(None, context, shutdown)
+    }
+
+    /// The same, and tells failure detection of leaders that cannot be reached.
+    pub fn reporting_to(
+        liveness: Option<Liveness>,
+        context: FetcherContext,
+        shutdown: CancellationToken,
+    ) -> Arc<Self> {
         let (context, runtime) = (Arc::new(context), Handle::current());
-        Arc::new(Self { context, runtime, shutdown, state: Mutex::default() })
+        Arc::new(Self { context, runtime, liveness, shutdown, state: Mutex::default() })
     }
 
     /// Fetches a partition from `leader`. A new leader epoch restarts with the partition's current position.
@@ -61,7 +72,12 @@ impl Fetchers {
 
     fn start(&self, leader: BrokerId) -> Arc<Followed> {
         let followed = Arc::<Followed>::default();
-        let fetcher = Fetcher { context: Arc::clone(&self.context), leader, followed: Arc::clone(&followed) };
+        let fetcher = Fetcher {
+            context: Arc::clone(&self.context),
+            leader,
+            followed: Arc::clone(&followed),
+            liveness: self.liveness.clone(),
+        };
         self.runtime.spawn(task::critical("replica fetcher", fetcher.run(self.shutdown.clone())));
         followed
     }

@@ -27,6 +27,8 @@ pub(super) enum Outage {
     CutOff,
     /// Its process stands still; the kernel keeps what arrives.
     Paused,
+    /// Its port drops what arrives; its own connections work.
+    Deaf,
 }
 
 pub(super) struct Node {
@@ -127,7 +129,7 @@ impl Cluster {
                 _ if node.incarnation != incarnation => {}
                 Some((Outage::Killed, _)) => {}
                 Some((Outage::Paused, _)) => node.held.push(event),
-                Some((Outage::CutOff, _)) | None => self.handle(id, event),
+                Some((Outage::CutOff | Outage::Deaf, _)) | None => self.handle(id, event),
             }
         }
         self.now = end;
@@ -324,6 +326,7 @@ impl Cluster {
         let outage = |id| self.nodes[&id].outage.map(|(outage, _)| outage);
         match (outage(from), outage(to)) {
             (Some(Outage::CutOff), _) | (_, Some(Outage::CutOff)) => return,
+            (_, Some(Outage::Deaf)) if path == Path::Accepted => return,
             (_, Some(Outage::Killed)) => return self.schedule(from, 200, Event::Saw(to, Evidence::Refused)),
             _ => {}
         }

@@ -75,6 +75,24 @@ pub fn replace_controller_during_a_long_lease(seed: u64) -> Result<Duration, Str
     }
 }
 
+/// The port of a voter or another broker drops what arrives. Returns how long it took to fence it and to name the link.
+pub fn cut_one_way(seed: u64) -> Result<Duration, String> {
+    let (mut cluster, deaf) = (Cluster::new(seed, 5), NodeId(2 + seed % 4));
+    await_all_alive(&mut cluster)?;
+    cluster.begin(deaf, Outage::Deaf);
+    let is_named =
+        |cluster: &Cluster| cluster.nodes[&NodeId(1)].monitor.broken_links().contains(&(NodeId(1), deaf));
+    let waited = cluster.run_until(10_000 * MS, is_named).ok_or("the link is not named")?;
+    cluster.run(10_000 * MS);
+    if !matches!(cluster.fenced[..], [it] if it.node == deaf && !it.had_lease)
+        || cluster.nodes[&deaf].lease_ends > cluster.now
+    {
+        return Err(format!("the broker was not fenced once and for good: {:?}", cluster.fenced));
+    }
+    cluster.end(deaf);
+    await_all_alive(&mut cluster).map(|()| Duration::from_micros(waited))
+}
+
 fn count_heartbeats(cluster: &mut Cluster) -> Heartbeats {
     const SECONDS: u64 = 2;
     cluster.run(100 * MS);

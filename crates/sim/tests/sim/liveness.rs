@@ -1,6 +1,6 @@
 //! Seeds of the simulation of failure detection.
 
-use milena_sim::liveness::{Heartbeats, replace_controller_during_a_long_lease, run};
+use milena_sim::liveness::{Heartbeats, cut_one_way, replace_controller_during_a_long_lease, run};
 
 #[test]
 fn failures_are_noticed_in_time_and_healthy_nodes_are_not_found_dead() {
@@ -24,5 +24,13 @@ fn new_controller_waits_for_a_long_lease_of_the_previous_one_and_no_longer() {
     for seed in 1..=20 {
         let waited_ms = replace_controller_during_a_long_lease(seed).map(|waited| waited.as_millis());
         assert!(matches!(waited_ms, Ok(850..1_500)), "seed={seed}: {waited_ms:?}");
+    }
+}
+
+#[test]
+fn broker_that_cannot_be_dialled_loses_its_lease_within_seconds() {
+    for seed in 1..=12 {
+        let waited_ms = cut_one_way(seed).map(|waited| waited.as_millis());
+        assert!(matches!(waited_ms, Ok(3_000..4_000)), "seed={seed}: {waited_ms:?}");
     }
 }
