@@ -19,7 +19,7 @@ pub async fn remove(members: Members, committed: Committed, controller: Controll
         if !leads() || committed.image().delegation_tokens().next().is_none() {
             continue;
         }
-        let now_ms = clock::unix_ms();
+        let now_ms = clock::unix_ms_for_ages();
         let remove = |image: &_| Ok::<_, Refusal>(delegation_tokens::remove_expired(image, now_ms));
         match controller.change(remove).await {
             Ok(changed) => {

@@ -6,6 +6,7 @@
 //! The number of heartbeats grows with the cluster, not with its square: see [`Pace`]. A broker that does not vote has
 //! streams only to the witnesses, and learns the state of the other brokers from the controller.
 
+mod clocks;
 mod detector;
 #[cfg(test)]
 mod detector_tests;
@@ -15,6 +16,7 @@ mod monitor;
 mod pace;
 mod relay;
 
+pub use clocks::{AgreedClock, CLOCK_TOLERANCE_MS, Clocks};
 pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
 pub use heartbeat::{DeathReport, Echo, Grant, Heartbeat, HeartbeatBody, LogEnd, Wants};
 pub use monitor::{Changes, Health, Leading, Monitor, PeerHealth, VerdictChange};

@@ -16,7 +16,7 @@ pub(crate) fn report(services: &Services) -> HostReport {
     HostReport {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
-        time_ms: clock::unix_ms(),
+        time_ms: milena_peer::liveness::own_unix_ms(),
         up_ms: clock::monotonic_ms(),
         binary_replaced: platform::is_binary_replaced(),
         open_files: platform::open_descriptors().map(|open| open as u64),

@@ -1,14 +1,16 @@
 //! Clocks. They are read here and passed to pure code as numbers.
 
 use std::sync::{LazyLock, Mutex};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
+use milena_peer::liveness::{agreed_clock, own_unix_ms};
 use tracing::warn;
 
-/// Milliseconds since 1970.
+/// Milliseconds since 1970: by this machine's clock, unless the majority of the nodes has another time.
 #[inline]
 pub fn unix_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+    let own_ms = own_unix_ms();
+    agreed_clock().map_or(own_ms, |it| it.time_ms(own_ms, since_boot_ms()))
 }
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -16,6 +18,7 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// The node starts.
 pub fn begin() {
     LazyLock::force(&START);
+    unix_ms_for_ages();
 }
 
 /// Milliseconds since the node started; never goes back. For durations, such as a follower's silence.
@@ -29,7 +32,13 @@ pub fn monotonic_ms() -> i64 {
 /// A clock that is wrongly set to next year would otherwise empty every topic, on followers too, since they adopt the
 /// leader's log start offset.
 pub fn unix_ms_for_ages() -> i64 {
-    CLOCK.lock().unwrap().at(unix_ms(), since_boot_ms())
+    let mut clock = CLOCK.lock().unwrap();
+    let (agreed, monotonic) = (agreed_clock(), since_boot_ms());
+    let earliest = agreed.and_then(|it| it.earliest_ms);
+    // The first reading is compared with the last run, and a node may have been off for hours.
+    let is_confirmed = (agreed.is_some() && earliest.is_none()) || !clock.has_run;
+    let now_ms = clock.at(unix_ms(), monotonic, if is_confirmed { MAX_JUMP_MS } else { MAX_OWN_JUMP_MS });
+    earliest.map_or(now_ms, |origin_ms| now_ms.min(origin_ms + monotonic))
 }
 
 /// Sets a time that an earlier process saw, as recorded in its files: the clock may have been wrong since the start.
@@ -37,7 +46,8 @@ pub fn has_shown(unix_ms: i64) {
     CLOCK.lock().unwrap().last.get_or_insert((unix_ms, since_boot_ms()));
 }
 
-static CLOCK: Mutex<DelayedClock> = Mutex::new(DelayedClock { last: None, behind: 0, since: 0 });
+static CLOCK: Mutex<DelayedClock> =
+    Mutex::new(DelayedClock { last: None, behind: 0, until: 0, has_run: false });
 
 /// Milliseconds on a clock that continues while the machine is suspended.
 fn since_boot_ms() -> i64 {
@@ -48,31 +58,45 @@ fn since_boot_ms() -> i64 {
 /// correct the clock before records are deleted.
 const MAX_JUMP_MS: i64 = 24 * 60 * 60 * 1_000;
 
+/// The same for a jump that no other clock confirms. It is delayed by its own length, at most by [`MAX_JUMP_MS`].
+const MAX_OWN_JUMP_MS: i64 = 60_000;
+
 /// The wall clock without recent forward jumps.
 struct DelayedClock {
     /// Wall-clock and monotonic time of the last reading.
     last: Option<(i64, i64)>,
-    /// By how much it lags behind the wall clock, and since when.
+    /// By how much it lags behind the wall clock, and until when.
     behind: i64,
-    since: i64,
+    until: i64,
+    has_run: bool,
 }
 
 impl DelayedClock {
-    fn at(&mut self, wall: i64, monotonic: i64) -> i64 {
+    fn at(&mut self, wall: i64, monotonic: i64, max_jump: i64) -> i64 {
+        self.has_run = true;
         let (last_wall, last_monotonic) = self.last.replace((wall, monotonic)).unwrap_or((wall, monotonic));
         let jump = (wall - last_wall) - (monotonic - last_monotonic);
+        if jump > max_jump {
+            (self.behind, self.until) =
+                (self.behind + jump, self.until.max(monotonic + jump.min(MAX_JUMP_MS)));
+        }
         if jump > MAX_JUMP_MS {
-            (self.behind, self.since) = (self.behind + jump, monotonic);
             warn!(
                 ahead_ms = jump,
                 event = "node",
                 "more than a day has passed that this broker did not see: if the clock is wrong, set it right within a day; \
                  nothing is deleted for that age before"
             );
-        } else if jump < -MAX_JUMP_MS {
+        } else if jump > max_jump {
+            warn!(
+                ahead_ms = jump,
+                event = "node",
+                "the clock has jumped ahead: nothing is deleted for that age until as much time has passed"
+            );
+        } else if jump < -MAX_OWN_JUMP_MS {
             self.behind = (self.behind + jump).max(0);
         }
-        if monotonic - self.since >= MAX_JUMP_MS {
+        if monotonic >= self.until {
             self.behind = 0;
         }
         wall - self.behind
@@ -87,7 +111,7 @@ mod tests {
     fn forward_jump_of_a_year_takes_effect_after_a_day_and_its_correction_at_once() {
         const YEAR: i64 = 365 * MAX_JUMP_MS;
         const HOUR: i64 = MAX_JUMP_MS / 24;
-        let new = || DelayedClock { last: None, behind: 0, since: 0 };
+        let new = || DelayedClock { last: None, behind: 0, until: 0, has_run: false };
         let mut clock = new();
         for (wall, monotonic, want) in [
             (YEAR, 0, YEAR),
@@ -97,7 +121,7 @@ mod tests {
             (2 * YEAR + 4 * HOUR, 3 * HOUR, YEAR + 4 * HOUR),
             (2 * YEAR + 27 * HOUR, 26 * HOUR, 2 * YEAR + 27 * HOUR),
         ] {
-            assert_eq!(clock.at(wall, monotonic), want, "{monotonic}");
+            assert_eq!(clock.at(wall, monotonic, MAX_JUMP_MS), want, "{monotonic}");
         }
         let mut clock = new();
         for (wall, monotonic, want) in [
@@ -105,10 +129,21 @@ mod tests {
             (2 * YEAR + HOUR, HOUR, YEAR + HOUR),
             (YEAR + 2 * HOUR, 2 * HOUR, YEAR + 2 * HOUR),
         ] {
-            assert_eq!(clock.at(wall, monotonic), want, "{monotonic}");
+            assert_eq!(clock.at(wall, monotonic, MAX_JUMP_MS), want, "{monotonic}");
         }
         // A time recorded by an earlier process counts too.
         let mut clock = DelayedClock { last: Some((YEAR, 0)), ..new() };
-        assert_eq!(clock.at(2 * YEAR, 0), YEAR);
+        assert_eq!(clock.at(2 * YEAR, 0, MAX_JUMP_MS), YEAR);
+    }
+
+    #[test]
+    fn jump_of_hours_that_no_other_clock_confirms_waits_for_its_own_length() {
+        const HOUR: i64 = MAX_JUMP_MS / 24;
+        let mut clock = DelayedClock { last: Some((0, 0)), behind: 0, until: 0, has_run: true };
+        for (wall, monotonic, want) in
+            [(3 * HOUR, 0, 0), (5 * HOUR, 2 * HOUR, 2 * HOUR), (6 * HOUR, 3 * HOUR, 6 * HOUR)]
+        {
+            assert_eq!(clock.at(wall, monotonic, MAX_OWN_JUMP_MS), want, "{monotonic}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The coordinator's own work during its term: sends markers, aborts transactions that exceed their time-out, removes
 //! expired transactional ids.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -90,10 +91,12 @@ impl TermTasks {
         let settings = self.settings.broker().clone();
         let every = settings.transaction_abort_timed_out_transaction_cleanup_interval_ms();
         let mut ticks = ticks(every);
+        let mut misdated = BTreeMap::new();
         loop {
             ticks.tick().await;
             // Many transactions may time out together, and read_committed consumers wait until the last one is aborted.
             while self.abort_due().await == BATCH {}
+            self.abort_misdated(&mut misdated).await;
         }
     }
 
@@ -104,17 +107,31 @@ impl TermTasks {
             let due = transactions.due(clock::unix_ms()).take(BATCH);
             due.map(|(id, sequence)| (id.to_owned(), sequence)).collect()
         };
-        let aborted = join_all(due.into_iter().map(|(id, sequence)| self.abort(id, sequence))).await;
+        let aborted =
+            join_all(due.into_iter().map(|(id, sequence)| self.abort(id, sequence, clock::unix_ms()))).await;
         let count = aborted.into_iter().filter(|aborted| *aborted).count();
         self.timeouts.add(count as u64);
         count
     }
 
+    /// Times out transactions that began while the clock was ahead, counted from when they were first `seen` so.
+    async fn abort_misdated(&self, seen: &mut BTreeMap<(String, u64), i64>) {
+        let (before, now_ms, mut due) = (std::mem::take(seen), clock::monotonic_ms(), Vec::new());
+        for (id, it) in self.transactions.read().unwrap().begun_after(clock::unix_ms()) {
+            let (key, timeout_ms) = ((id.to_owned(), it.sequence()), i64::from(it.timeout_ms()));
+            let since_ms = before.get(&key).copied().unwrap_or(now_ms);
+            if let Some(start_ms) = it.start_time_ms().filter(|_| now_ms - since_ms > timeout_ms) {
+                due.push(self.abort(id.to_owned(), it.sequence(), start_ms + timeout_ms + 1));
+            }
+            seen.insert(key, since_ms);
+        }
+        join_all(due).await;
+    }
+
     /// Returns whether the transaction was aborted; if not, the next round tries again.
-    async fn abort(&self, transactional_id: String, sequence: u64) -> bool {
+    async fn abort(&self, transactional_id: String, sequence: u64, now_ms: i64) -> bool {
         let Ok(fresh_producer_id) = self.producer_ids.next().await else { return false };
         info!(id = %transactional_id, event = "transaction", "aborting a transaction that exceeds its time-out");
-        let now_ms = clock::unix_ms();
         let command = Command::TimeOut(TimeOut { transactional_id, now_ms, sequence, fresh_producer_id });
         let proposed = self.proposals.propose(&command).await;
         proposed.inspect_err(|error| debug!(%error, "time-out not recorded")).is_ok()

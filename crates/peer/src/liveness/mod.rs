@@ -14,6 +14,7 @@ mod reach;
 mod service;
 mod shared;
 mod socket;
+mod wall_clock;
 
 /// Names of release 0.5.0.
 #[doc(hidden)]
@@ -27,6 +28,7 @@ pub use milena_liveness::{
 };
 pub use raft_status::RaftStatus;
 pub use shared::Ask;
+pub use wall_clock::{agreed_clock, own_unix_ms};
 
 use crate::addresses::Addresses;
 use crate::identity::Identity;
@@ -91,6 +93,7 @@ impl Liveness {
 
     /// Sets the members of the cluster, which decide to which peers this node connects.
     pub fn set_members(&self, members: Members) {
+        self.shared.clocks.lock().expect("no panic under the lock").keep(&members.nodes);
         self.shared.change(|monitor, now| monitor.set_members(members, now));
     }
 

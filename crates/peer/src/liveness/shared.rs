@@ -7,6 +7,7 @@ use super::clock::boottime;
 use super::lease::Lease;
 use super::message;
 use super::raft_status::RaftStatus;
+use super::wall_clock::{WallClocks, own_unix_ms};
 use crate::generated::liveness as proto;
 use milena_liveness::{
     Expectations, Health, Incarnation, Monitor, Paces, Path, Verdict, VerdictChange, Wants,
@@ -32,6 +33,7 @@ pub(super) struct SharedState {
     pub(super) news: watch::Sender<()>,
     pub(super) paces: watch::Sender<Paces>,
     monitor: Mutex<Monitor>,
+    pub(super) clocks: Mutex<WallClocks>,
 }
 
 impl SharedState {
@@ -51,13 +53,18 @@ impl SharedState {
             published_change: AtomicU64::new(0),
             news: watch::Sender::default(),
             paces: watch::Sender::default(),
+            clocks: Mutex::default(),
             monitor: Mutex::new(Monitor::new(me, incarnation, expect, boottime())),
         }
     }
 
     /// Processes a heartbeat from `from`.
     pub(super) fn received(&self, from: NodeId, path: Path, beat: proto::Beat) {
+        let unix_ms = beat.unix_ms;
         let Some(beat) = message::decode(beat) else { return };
+        if let Some((unix_ms, echo)) = unix_ms.zip(beat.echo) {
+            self.clocks.lock().expect("no panic under the lock").heard(from, unix_ms, echo);
+        }
         if let Some(ends) = self.change(|monitor, now| monitor.received(from, path, beat, now)) {
             self.lease.extend(ends);
         }
@@ -68,7 +75,7 @@ impl SharedState {
         let now = boottime();
         let RaftStatus { controller, ends } = (self.ask)();
         let beat = self.monitor().compose(to, controller, ends, now);
-        message::encode(&beat)
+        proto::Beat { unix_ms: Some(own_unix_ms()), ..message::encode(&beat) }
     }
 
     /// Extends the lease of this node if it is the controller.

@@ -183,7 +183,7 @@ impl LogCleaner {
 
     /// Chooses the partition that needs cleaning most and that no other thread is cleaning.
     fn claim(&self) -> Option<Candidate> {
-        let now_ms = clock::unix_ms();
+        let now_ms = clock::unix_ms_for_ages();
         let all = self.partitions.all();
         let mut state = self.state.lock().unwrap();
         let free = all

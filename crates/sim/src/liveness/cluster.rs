@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_liveness::{
-    Evidence, Expectations, Health, Heartbeat, Incarnation, Leading, Members, Monitor, Paces, Path, Verdict,
+    Clocks, Evidence, Expectations, Health, Heartbeat, Incarnation, Leading, Members, Monitor, Paces, Path,
+    Verdict,
 };
 use milena_state::NodeId;
 
@@ -35,6 +36,9 @@ pub(super) struct Node {
     pub(super) monitor: Monitor,
     pub(super) incarnation: Incarnation,
     pub(super) health: Health,
+    pub(super) clocks: Clocks,
+    /// By how much its wall clock is wrong.
+    pub(super) ahead_ms: i64,
     pub(super) lease_ends: Time,
     pub(super) outage: Option<(Outage, Time)>,
     /// Heartbeats that it has sent, answers too.
@@ -197,6 +201,8 @@ impl Cluster {
             monitor: Monitor::new(id, incarnation, self.expect, Duration::from_micros(self.now)),
             incarnation,
             health: Health::default(),
+            clocks: Clocks::default(),
+            ahead_ms: 0,
             lease_ends: 0,
             outage: None,
             sent: 0,
@@ -236,6 +242,8 @@ impl Cluster {
                 self.send(id, to, Path::Accepted, interval);
             }
             Event::Arrives { from, path, beat } => {
+                let (origin_ms, own_ms) = (self.nodes[&from].ahead_ms, self.nodes[&id].ahead_ms);
+                self.node(id).clocks.heard(from, origin_ms, own_ms);
                 let mut lease = None;
                 self.change(id, |monitor, now| lease = monitor.received(from, path, *beat, now));
                 self.extend_lease(id, lease);

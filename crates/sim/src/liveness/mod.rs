@@ -93,6 +93,27 @@ pub fn cut_one_way(seed: u64) -> Result<Duration, String> {
     await_all_alive(&mut cluster).map(|()| Duration::from_micros(waited))
 }
 
+/// The wall clock of one node after the other jumps by hours and is corrected. No node may ever go by a wrong time.
+pub fn shift_clocks(seed: u64) -> Result<(), String> {
+    let (mut cluster, mut random) = (Cluster::new(seed, 3 + seed % 4), Random::new(seed, 2));
+    cluster.run(2_000 * MS);
+    let is_misled = |cluster: &Cluster| {
+        cluster
+            .nodes
+            .values()
+            .any(|it| it.clocks.agreed().is_none_or(|clock| clock.time_ms(it.ahead_ms, 0) != 0))
+    };
+    for id in cluster.members.nodes.clone() {
+        for ahead_ms in [(random.range(0, 96) as i64 - 48) * 3_600_000 + 60_000, 0] {
+            cluster.nodes.entry(id).and_modify(|it| it.ahead_ms = ahead_ms);
+            if cluster.run_until(1_500 * MS, is_misled).is_some() {
+                return Err(format!("a node goes by a wrong time while node {id} is {ahead_ms} ms ahead"));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn count_heartbeats(cluster: &mut Cluster) -> Heartbeats {
     const SECONDS: u64 = 2;
     cluster.run(100 * MS);

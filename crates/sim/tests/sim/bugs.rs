@@ -307,3 +307,13 @@ fn a_controller_decides_otherwise_when_a_rule_is_taken_back() {
         (LeaderEpoch(1), LeaderEpoch(0))
     );
 }
+
+#[test]
+fn the_simulation_of_failure_detection_notices_trust_in_one_direction_and_in_one_clock() {
+    use milena_sim::liveness::{cut_one_way, shift_clocks};
+    assert_eq!(
+        with(Some(Bug::TrustOneWayHeartbeats), || cut_one_way(1)),
+        Err("the link is not named".to_owned())
+    );
+    assert!(with(Some(Bug::TrustOwnClock), || shift_clocks(1)).is_err_and(|it| it.contains("wrong time")));
+}

@@ -1,6 +1,8 @@
 //! Seeds of the simulation of failure detection.
 
-use milena_sim::liveness::{Heartbeats, cut_one_way, replace_controller_during_a_long_lease, run};
+use milena_sim::liveness::{
+    Heartbeats, cut_one_way, replace_controller_during_a_long_lease, run, shift_clocks,
+};
 
 #[test]
 fn failures_are_noticed_in_time_and_healthy_nodes_are_not_found_dead() {
@@ -33,4 +35,9 @@ fn broker_that_cannot_be_dialled_loses_its_lease_within_seconds() {
         let waited_ms = cut_one_way(seed).map(|waited| waited.as_millis());
         assert!(matches!(waited_ms, Ok(3_000..4_000)), "seed={seed}: {waited_ms:?}");
     }
+}
+
+#[test]
+fn no_node_goes_by_one_wrong_clock() {
+    (1..=8).for_each(|seed| assert_eq!(shift_clocks(seed), Ok(()), "seed={seed}"));
 }

@@ -67,6 +67,12 @@ impl Transactions {
         due.map(|(_, id)| (id.as_str(), self.entries[id].sequence))
     }
 
+    /// Open transactions that began after `now_ms`, by a clock that was ahead.
+    pub fn begun_after(&self, now_ms: i64) -> impl Iterator<Item = (&str, &Transaction)> {
+        let open = self.deadlines.iter().map(|(_, id)| (id.as_str(), &self.entries[id]));
+        open.filter(move |(_, it)| it.start_time_ms() > Some(now_ms))
+    }
+
     /// Whether EndTxn of this transactional id must bring a fresh producer id.
     pub fn needs_producer_id(&self, transactional_id: &str) -> bool {
         self.find(transactional_id).is_some_and(|it| it.producer.is_exhausted())

@@ -91,6 +91,9 @@ pub(super) struct Queue {
     notices: Notices,
 }
 
+/// By how much the clocks of two leaders may differ without ending a pause.
+const CLOCK_SLACK_MS: i64 = 10_000;
+
 /// Gives the state of a record that is released now.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Backoff {
@@ -154,7 +157,7 @@ impl Window {
             self.unblock(self.start..self.end());
         }
         if rules.pause_ms == 0 {
-            self.resume(i64::MAX);
+            self.resume(i64::MAX, i64::MAX);
         }
         self.queue
             .take_if(|it| !rules.is_any_set() && it.schedule.is_unused() && it.notices == Notices::default());
@@ -312,17 +315,22 @@ impl Window {
     }
 
     fn end_pauses(&mut self) {
-        let Queue { next_resume_ms, now_ms, .. } = *self.queue_mut();
-        if next_resume_ms <= now_ms {
-            self.resume(now_ms);
+        let Queue { next_resume_ms, now_ms, rules, .. } = *self.queue_mut();
+        // No pause is that long, so the clock was ahead when it began.
+        let latest_ms =
+            now_ms.saturating_add(rules.max_pause_ms.max(rules.pause_ms)).saturating_add(CLOCK_SLACK_MS);
+        if next_resume_ms <= now_ms || (latest_ms..i64::MAX).contains(&next_resume_ms) {
+            self.resume(now_ms, latest_ms);
         }
     }
 
-    fn resume(&mut self, now_ms: i64) {
+    fn resume(&mut self, now_ms: i64, latest_ms: i64) {
         let (mut next_ms, mut over) = (i64::MAX, Vec::new());
         for (first, run) in &self.runs {
             match run.state {
-                State::Paused(ended, until_ms) if until_ms <= now_ms => over.push((*first..run.end, ended)),
+                State::Paused(ended, until_ms) if until_ms <= now_ms || until_ms >= latest_ms => {
+                    over.push((*first..run.end, ended))
+                }
                 State::Paused(_, until_ms) => next_ms = next_ms.min(until_ms),
                 _ => {}
             }
