@@ -36,7 +36,11 @@ pub async fn send_away(
     loop {
         let disk_stalled = !stalled.borrow_and_update().is_zero();
         peers.mark_unchanged();
-        let cut_off = is_cut_off(&liveness.beats().own_verdicts())
+        // A broker that two others cannot reach gets no metadata, and would send its clients to former leaders.
+        let is_unreached =
+            || liveness.beats().broken_links().iter().filter(|(_, to)| *to == cluster.node_id()).count() > 1;
+        let cut_off = (is_cut_off(&liveness.beats().own_verdicts())
+            || (!liveness.lease().holds() && is_unreached()))
             && cluster.status().voters.iter().ne([&cluster.node_id()]);
         let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
         let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
