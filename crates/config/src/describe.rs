@@ -1,7 +1,7 @@
 //! Entries of DescribeConfigs, and of the configs in a CreateTopics answer.
 
 use crate::tables::{self, resources, topic::TOPIC};
-use crate::topic_config::from_broker;
+use crate::topic_config::{from_broker, own_default};
 use crate::{BrokerConfig, ConfigType, Layer, Overrides, Scope, Setting, Value};
 
 /// Where a value was set; the discriminant is the code on the wire.
@@ -142,6 +142,9 @@ fn resource<'a>(
                 own.into_iter().chain(behind.into_iter().flatten()).collect();
             if row.synonyms().is_empty() && source != Source::Topic {
                 sources.extend(default_source(row));
+            }
+            if let Some((default, value)) = sources.last_mut().zip(own_default(row, overrides, broker)) {
+                default.value = Some(value.clone());
             }
             entry(row, sources, inherited(row, broker), false)
         })

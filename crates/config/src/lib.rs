@@ -58,7 +58,7 @@ pub use roles::Roles;
 pub use schema_rules::{NameStrategy, SchemaRules};
 pub use setting::{Effect, Scope, Setting, Synonym, Unit};
 pub use tier::AgeAndSize;
-pub use topic_config::{CompressionType, TimestampType, TopicConfig};
+pub use topic_config::{CompressionType, DEFAULT_MIN_ISR, TimestampType, TopicConfig};
 
 /// Overrides of one resource by name, in a stable order. Values are the texts the client sent.
 pub type Overrides = std::collections::BTreeMap<String, String>;

@@ -5,6 +5,18 @@ use std::sync::Arc;
 use crate::tables::{self, topic::TOPIC};
 use crate::{BrokerConfig, Invalid, Layer, Overrides, Setting, Value};
 
+/// Stored among a topic's settings, and never listed: its `min.insync.replicas` while neither it nor the brokers set one.
+pub const DEFAULT_MIN_ISR: &str = "milena.default.min.insync.replicas";
+
+/// The value that [`DEFAULT_MIN_ISR`] gives a setting.
+pub(crate) fn own_default<'a>(
+    row: &Setting,
+    overrides: &'a Overrides,
+    broker: &BrokerConfig,
+) -> Option<&'a String> {
+    (row.name == "min.insync.replicas" && !broker.is_set(row.name)).then(|| overrides.get(DEFAULT_MIN_ISR))?
+}
+
 /// Settings in force for one topic. Cheap to clone; a row's accessor is a bounds-checked read.
 ///
 /// A topic's override wins over the broker's dynamic setting, the cluster's dynamic default, the broker's start-up
@@ -55,7 +67,9 @@ impl TopicConfig {
     pub fn validate(overrides: &Overrides, broker: &BrokerConfig) -> Result<(), Invalid> {
         let live: Overrides = overrides
             .iter()
-            .filter(|(name, _)| !tables::RETIRED_TOPIC_SETTINGS.contains(&name.as_str()))
+            .filter(|(name, _)| {
+                !tables::RETIRED_TOPIC_SETTINGS.contains(&name.as_str()) && *name != DEFAULT_MIN_ISR
+            })
             .map(|(name, text)| (name.clone(), text.clone()))
             .collect();
         if let Some(name) = live.keys().find(|name| tables::topic(name).is_none()) {
@@ -125,6 +139,7 @@ pub(crate) fn resolve(rows: &[Setting], overrides: &Overrides, broker: &BrokerCo
             overrides
                 .get(row.name)
                 .and_then(|text| row.parse(text).ok())
+                .or_else(|| row.parse(own_default(row, overrides, broker)?).ok())
                 .or_else(|| from_broker(row, broker))
                 .unwrap_or_else(|| row.default_value())
         })

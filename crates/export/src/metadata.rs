@@ -138,9 +138,15 @@ fn configs(
         if matches!(resource, Resource::Topic(name) if names::is_internal(name)) {
             continue;
         }
-        let overrides = (*image.overrides(resource)).clone().into_iter();
+        let mut overrides = (*image.overrides(resource)).clone();
+        // Apache Kafka has no defaults for a single topic.
+        if overrides.remove(milena_config::DEFAULT_MIN_ISR).is_some()
+            && let Some(first) = image.topic(resource.name()).and_then(|it| it.partition(0))
+        {
+            overrides.insert("min.insync.replicas".to_owned(), first.min_insync_replicas.to_string());
+        }
         let (known, others): (BTreeMap<_, _>, _) =
-            overrides.partition(|(name, _)| release.knows_setting(resource, name));
+            overrides.into_iter().partition(|(name, _)| release.knows_setting(resource, name));
         unknown.extend(others.into_keys());
         if !known.is_empty() {
             configs.insert((resource.code(), resource.name().to_owned()), known);

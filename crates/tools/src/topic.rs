@@ -18,7 +18,7 @@ use crate::each::Each;
 use crate::restore::RestoreTopicArgs;
 
 /// Partitions asked for at once.
-const PAGE: i32 = 2000;
+pub(crate) const PAGE: i32 = 2000;
 
 /// Topics: create, list, describe, alter, delete.
 #[derive(Debug, Subcommand)]
@@ -95,10 +95,31 @@ impl CreateArgs {
                 Err(error) if self.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                     each.done(&format!("topic {name} exists already"))?;
                 }
-                result => each.result(result, &format!("topic {name} {word}"))?,
+                result => {
+                    let is_created = result.is_ok() && !self.dry_run;
+                    each.result(result, &format!("topic {name} {word}"))?;
+                    if is_created && let Some(risk) = risk(&client, name).await {
+                        output::complain!("warning: {risk}");
+                    }
+                }
             }
         }
         each.outcome()
+    }
+}
+
+/// How the loss of one broker can harm a topic, in a cluster that is large enough to prevent that.
+async fn risk(client: &Client, name: &str) -> Option<String> {
+    use milena_admin::cluster;
+    cluster::members(client).await.ok().filter(|it| it.brokers.len() >= 3)?;
+    let topic = topics::describe(client, &[name.to_owned()], PAGE).await.ok()?.pop()?.ok()?;
+    let minimum = *cluster::min_isr(client, std::slice::from_ref(&topic)).await.ok()?.get(name)?;
+    match topic.partitions.first()?.replicas.len() {
+        1 => Some(format!("topic {name} has one replica, and is lost with one disk")),
+        _ if minimum > 1 => None,
+        _ => Some(format!(
+            "topic {name} has min.insync.replicas=1, so one broker can lose acknowledged records; three replicas and a minimum of 2 prevent that"
+        )),
     }
 }
 

@@ -127,6 +127,23 @@ fn topics(found: &Examination, out: &mut Diagnosis) {
         let problem = format!("topics have one replica and are lost with one disk: {}", some_of(&single));
         out.add(Settings, "single-replica", problem, "add replicas with kafka-reassign-partitions --execute");
     }
+    let weak = topics_with(found, &|topic, it| {
+        it.replicas.len() >= REDUNDANT
+            && found.topic_settings.contains_key(&topic.name)
+            && found.min_isr(topic) == 1
+    });
+    if let Some(first) = weak.first() {
+        let problem = format!(
+            "topics have min.insync.replicas=1, so one broker can lose acknowledged records: {}",
+            some_of(&weak)
+        );
+        out.add(
+            Settings,
+            "min-isr-one",
+            problem,
+            &format!("milena config alter topic {first} --set min.insync.replicas=2"),
+        );
+    }
     let strict = topics_with(found, &|topic, it| (2..=found.min_isr(topic)).contains(&it.replicas.len()));
     if let Some(topic) = found.topics.iter().find(|it| Some(&it.name) == strict.first()) {
         let problem = format!(

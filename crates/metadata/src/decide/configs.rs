@@ -4,7 +4,7 @@ use milena_config::{
     BrokerConfig, ClientMetricsConfig, ConfigType, GroupConfig, Overrides, Setting, TopicConfig, tables,
 };
 
-use crate::decide::{Decision, mirrors, tiers};
+use crate::decide::{Decision, mirrors, safe_default, tiers};
 use crate::election::PartitionChange;
 use crate::records::{ConfigSet, PartitionSet};
 use crate::{BrokerId, Image, Record, Refusal, Resource, names};
@@ -167,7 +167,10 @@ fn alter_one(
         Resource::from_code(target.code, &target.name).ok_or(Refusal::UnknownResourceType(target.code))?;
     check_name(receiver, &resource)?;
     let now = image.overrides(&resource);
-    let next = next(&resource, &now)?;
+    let mut next = next(&resource, &now)?;
+    if let Resource::Topic(topic) = &resource {
+        safe_default::keep_minimum(image, config, topic, &now, &mut next);
+    }
     check_lengths(next.values())?;
     validate(config, &resource, &now, &next)?;
     check_exists(image, &resource)?;

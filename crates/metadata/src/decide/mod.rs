@@ -22,6 +22,7 @@ pub mod placement;
 pub mod quotas;
 pub mod reassign;
 pub mod registry;
+mod safe_default;
 pub mod tiers;
 pub mod topics;
 pub mod upgrade;

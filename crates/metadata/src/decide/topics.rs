@@ -7,16 +7,12 @@ use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::partitions::{active, check_assignment};
-use crate::decide::{Decision, Random, configs, placement};
+use crate::decide::{Decision, Random, configs, placement, safe_default};
 use crate::records::{ConfigSet, PartitionSet, TopicCreated, TopicDeleted};
 use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
 
 /// The maximum number of partitions that one request may create, as in Kafka: it bounds the command.
 pub const MAX_PARTITIONS: usize = 10_000;
-/// The settings for the replication factor and for the minimum number of in-sync replicas.
-const REPLICATION: &str = "default.replication.factor";
-const MIN_ISR: &str = "min.insync.replicas";
-
 /// A topic to create.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewTopic {
@@ -138,14 +134,15 @@ pub(super) fn create_one(
 ) -> Result<CreatedTopic, Refusal> {
     check_name(image, &topic.name, unified)?;
     let mut overrides = check_configs(image, topic, config)?;
+    let is_default = topic.assignments.is_empty() && topic.replication_factor == -1;
+    let with_founders = is_default.then(|| safe_default::with_founders(image, config));
+    let image = with_founders.as_deref().unwrap_or(image);
     let replication = match topic.replication_factor {
         -1 => config.topic_replication_factor(image.brokers().count()),
         wanted => wanted,
     };
-    let is_default = topic.assignments.is_empty() && topic.replication_factor == -1;
-    // The default replication factor comes with a matching minimum, so that one broker can fail without data loss.
-    if is_default && replication >= 3 && !config.is_set(REPLICATION) && !config.is_set(MIN_ISR) {
-        overrides.entry(MIN_ISR.to_owned()).or_insert_with(|| "2".to_owned());
+    if is_default {
+        safe_default::add_minimum(config, replication.max(0) as usize, &mut overrides);
     }
     let min_isr = TopicConfig::resolve(&overrides, config).min_insync_replicas();
     let partitions = lay_out(image, config, topic, (replication, min_isr), random)?;

@@ -28,6 +28,7 @@ impl Kind for ConfigSet {
     fn ability(&self) -> Option<Ability> {
         let value = self.value.as_ref()?;
         match self.resource {
+            _ if self.name == milena_config::DEFAULT_MIN_ISR => Some(Ability::DefaultMinIsr),
             // An earlier release cannot read such a number.
             _ if kind::with_suffix(value).is_some() && tables::is_double(&self.name) => Some(Ability::Import),
             // An earlier release would refuse every further change of the group's settings.
