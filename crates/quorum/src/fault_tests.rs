@@ -159,7 +159,8 @@ async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
         let (wal, _) = Wal::open(disk.clone(), &dir.path().join("raft"), 4096).unwrap();
         wal.close();
         let state_dir = dir.path().join("state");
-        let (store, _) = StateStore::open(disk.clone(), &state_dir, wal.identity(), 1 << 20).unwrap();
+        let (store, _) =
+            StateStore::open(disk.clone(), &state_dir, wal.identity(), 1 << 20, &|| false).unwrap();
         let (tree, mut applied) = store.group(GroupId::CLUSTER).unwrap();
         applied.last = Some(LogId { term: 2, index });
         tree.store(std::iter::empty(), &applied).unwrap();

@@ -2,15 +2,17 @@
 
 mod members;
 mod proposer;
+mod verify;
 
 pub use proposer::{Applied, Proposer, Submitted};
 
 use crate::answered::{ended, unless_ended};
+use crate::disk::Disk;
 use crate::error::{ChangeError, ProposeError, ReadError};
 use crate::inbound::Inbound;
 use crate::machine::Unreadable;
 use crate::reads::Reads;
-use crate::state::StateWriter;
+use crate::state::{StateStore, StateWriter};
 use crate::status::{BriefStatus, GroupStatus, LeaderInfo, ReplicaStatus};
 use crate::types::{LogId, Raft, Types};
 use crate::wal::Wal;
@@ -23,7 +25,7 @@ use openraft::errors::Fatal;
 use openraft::raft::TransferLeaderRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -42,6 +44,8 @@ pub(crate) struct Inner {
     pub node: NodeId,
     pub raft: Raft,
     pub wal: Arc<Wal>,
+    pub disk: Arc<dyn Disk>,
+    pub state: Weak<StateStore>,
     pub state_writer: Arc<StateWriter>,
     pub leader: watch::Receiver<LeaderInfo>,
     pub voters: watch::Receiver<BTreeSet<NodeId>>,

@@ -146,6 +146,7 @@ impl Node {
             let close = move || {
                 state.close();
                 wal.close();
+                wal.mark_end();
             };
             // Joins the log's writer. If that panicked, the panic was logged.
             let _ = tokio::task::spawn_blocking(close).await;
@@ -161,8 +162,18 @@ impl NodeInner {
             disk.sync_dir(&config.data_dir).map_err(OpenError::io("flush", &config.data_dir))?;
         }
         let (wal, recovery) = Wal::open(disk.clone(), &raft_dir, config.segment_bytes)?;
-        let (state, _aside) =
-            StateStore::open(disk.clone(), &state_dir, wal.identity(), config.state_cache_bytes)?;
+        let lacks_snapshot = |(group, _): &(u8, Position)| {
+            SnapshotFile::open(&*disk, &SnapshotFile::path(&raft_dir, GroupId(*group)), GroupId(*group))
+                .is_err()
+        };
+        let is_only_copy = || wal.purged().iter().any(lacks_snapshot);
+        let (state, _aside) = StateStore::open(
+            disk.clone(),
+            &state_dir,
+            wal.identity(),
+            config.state_cache_bytes,
+            &is_only_copy,
+        )?;
         Ok(NodeInner {
             inbound: Inbound::new(disk.clone(), raft_dir.clone()),
             config,
@@ -313,6 +324,8 @@ impl NodeInner {
             reads: Reads::spawn(raft.clone(), applied.clone()),
             raft,
             wal: self.wal.clone(),
+            disk: self.disk.clone(),
+            state: Arc::downgrade(&self.state),
             state_writer,
             leader,
             voters: voters.subscribe(),
@@ -396,7 +409,7 @@ impl NodeInner {
     }
 
     /// Writes a snapshot if some entries are only in the applied state: they were applied before they were on this
-    /// disk, and then the process was killed, see [`Self::cut_overtaken`].
+    /// disk, and then the process was killed, see [`Self::cut_overtaken`]. Or the snapshot is damaged.
     ///
     /// openraft purges the whole log then, and only afterwards asks for a snapshot. A power loss in between would destroy
     /// what sled has not flushed together with the log.
@@ -409,7 +422,7 @@ impl NodeInner {
     ) -> std::io::Result<()> {
         let log = self.wal.positions(group.0);
         let is_ahead = applied > log.last.map(log_id_of);
-        if applied > in_snapshot && is_ahead {
+        if applied > in_snapshot && (is_ahead || log.purged.map(log_id_of) > in_snapshot) {
             state_writer.snapshot()?.await.map_err(std::io::Error::other)??;
         }
         Ok(())

@@ -43,7 +43,8 @@ impl StoreBuilder<Types, LogStore, Applier, TempDir> for Builder {
         let group = GroupId::CLUSTER;
         let (wal, _) = Wal::open(disk.clone(), dir.path(), 4096).unwrap();
         let (state, _) =
-            StateStore::open(disk.clone(), &dir.path().join("state"), wal.identity(), 1 << 20).unwrap();
+            StateStore::open(disk.clone(), &dir.path().join("state"), wal.identity(), 1 << 20, &|| false)
+                .unwrap();
         let (tree, applied) = state.group(group).unwrap();
         let state_writer = StateWriter::new(StateWriterSetup {
             group,

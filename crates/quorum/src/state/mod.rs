@@ -9,6 +9,7 @@ mod applier;
 mod recoverable;
 mod snapshot;
 mod store;
+mod sum;
 #[cfg(test)]
 mod tests;
 mod writer;

@@ -161,7 +161,8 @@ mod tests {
     }
 
     fn open(disk: &SimDisk, dir: &Path) -> (Arc<StateStore>, [RecoverableTree; 2]) {
-        let (store, aside) = StateStore::open(Arc::new(disk.clone()), dir, [7; 16], 1 << 20).unwrap();
+        let (store, aside) =
+            StateStore::open(Arc::new(disk.clone()), dir, [7; 16], 1 << 20, &|| false).unwrap();
         assert_eq!(aside, None);
         let trees = GROUPS.map(|group| {
             let (tree, applied) = store.group(group).unwrap();

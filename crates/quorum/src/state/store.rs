@@ -3,25 +3,32 @@
 //! sled survives `kill -9` but not every power loss, so it is never the only copy: the Raft log is purged only below a
 //! snapshot that this crate has flushed itself. A database that does not open is moved aside and built again from
 //! snapshot and log. It is also built again after a reboot or a new mount, when the page cache below it is gone: it may
-//! open, but sled skips a segment that is missing between older ones.
+//! open, but sled skips a segment that is missing between older ones. So is one whose [`sum`] is wrong or missing.
 
+use super::sum;
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::message::Applied;
 use bytes::Bytes;
 use milena_state::GroupId;
 use prost::Message;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::TryLockError;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 /// Key of the applied position in a group's tree.
 const APPLIED: &[u8] = b"a";
+/// Key of the [`sum`] of a group's pairs.
+const SUM: &[u8] = b"s";
+
+/// Sums that are remembered for each group. Busy nodes store at different positions, and need one in common to compare.
+const RECENT_SUMS: usize = 64;
+
 /// First byte of the key of every pair.
 const PAIR: u8 = b'p';
 /// Key of the identity of the log that the database belongs to.
@@ -44,6 +51,8 @@ pub(crate) struct StateStore {
     identity: [u8; 16],
     cache_bytes: u64,
     opened: RwLock<Opened>,
+    /// Applied indexes with their sums, the newest first.
+    sums: Mutex<BTreeMap<GroupId, VecDeque<(u64, u64)>>>,
 }
 
 struct Opened {
@@ -74,15 +83,17 @@ struct Current {
 
 impl StateStore {
     /// Opens the database in `dir`, or creates one. A database that does not open, or belongs to another log than
-    /// `identity`, is renamed to `<dir>.broken-<n>`; the new name is returned.
+    /// `identity`, is renamed to `<dir>.broken-<n>`; the new name is returned. A database that `is_only_copy`, because a
+    /// snapshot is damaged, is kept unless its sums show damage.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
         identity: [u8; 16],
         cache_bytes: u64,
+        is_only_copy: &dyn Fn() -> bool,
     ) -> Result<(Arc<StateStore>, Option<PathBuf>), OpenError> {
         wait_until_free(dir)?;
-        let open = || open_when_there_is_space(&*disk, dir, cache_bytes, identity);
+        let open = || open_when_there_is_space(&*disk, dir, cache_bytes, identity, is_only_copy);
         let (db, aside) = match open() {
             Ok(db) => (db, None),
             Err(reason) if is_full(&reason) => return Err(OpenError::io("open", dir)(reason)),
@@ -99,7 +110,17 @@ impl StateStore {
             has_failed: AtomicBool::new(false),
         };
         let dir = dir.to_owned();
-        Ok((Arc::new(StateStore { disk, dir, identity, cache_bytes, opened: RwLock::new(opened) }), aside))
+        Ok((
+            Arc::new(StateStore {
+                disk,
+                dir,
+                identity,
+                cache_bytes,
+                opened: RwLock::new(opened),
+                sums: Mutex::default(),
+            }),
+            aside,
+        ))
     }
 
     /// Closes the database for good, even if this struct is still shared. Its groups have stopped before.
@@ -118,6 +139,11 @@ impl StateStore {
         if !matches!(forgotten, Ok(Some(Ok(_)))) {
             tracing::error!(dir = %self.dir.display(), "damaged applied state; remove this directory before the next start");
         }
+    }
+
+    /// The latest applied indexes of a group, each with the sum of its pairs then.
+    pub(crate) fn recent_sums(&self, group: GroupId) -> Vec<(u64, u64)> {
+        self.sums.lock().unwrap().get(&group).into_iter().flatten().copied().collect()
     }
 
     /// The tree of a group, and its applied position.
@@ -139,13 +165,25 @@ pub(crate) struct GroupTree {
 }
 
 impl GroupTree {
-    /// All pairs, ascending by key.
+    /// All pairs, ascending by key. An error follows them if their sum is wrong.
     pub(crate) fn pairs(&self) -> io::Result<impl Iterator<Item = io::Result<(Bytes, Bytes)>> + use<>> {
         let tree = self.with(|_, current| Ok(current.tree.clone()))?;
-        Ok(tree.scan_prefix([PAIR]).map(|pair| {
-            let (key, value) = pair.map_err(from_sled)?;
-            Ok((Bytes::copy_from_slice(&key[1..]), Bytes::copy_from_slice(&value)))
+        let (mut pairs, mut missing) = (tree.scan_prefix([PAIR]).fuse(), known_sum(&tree)?);
+        Ok(std::iter::from_fn(move || match pairs.next() {
+            Some(pair) => Some(pair.map_err(from_sled).map(|(key, value)| {
+                missing = missing.wrapping_sub(sum::of_pair(&key, &value));
+                (Bytes::copy_from_slice(&key[1..]), Bytes::copy_from_slice(&value))
+            })),
+            None => (std::mem::take(&mut missing) != 0).then(|| Err(wrong_sum())),
         }))
+    }
+
+    fn remember(&self, applied: &Applied, sum: u64) {
+        let Some(last) = applied.last else { return };
+        let mut sums = self.store.sums.lock().unwrap();
+        let recent = sums.entry(self.group).or_default();
+        recent.truncate(RECENT_SUMS - 1);
+        recent.push_front((last.index, sum));
     }
 
     /// Stores changes and the position they lead to, all or nothing. Later changes win.
@@ -154,18 +192,27 @@ impl GroupTree {
         changes: impl Iterator<Item = (&'a Bytes, &'a Option<Bytes>)>,
         applied: &Applied,
     ) -> io::Result<()> {
-        let (mut batch, mut count) = (sled::Batch::default(), 0);
-        for (key, value) in changes {
-            count += 1;
-            match value {
-                Some(value) => batch.insert(stored_key(key), value.as_ref()),
-                None => batch.remove(stored_key(key)),
+        let changes: BTreeMap<_, _> = changes.collect();
+        let sum = self.write(|_, Current { tree, .. }| {
+            let (mut batch, mut sum) = (sled::Batch::default(), known_sum(tree)?);
+            for (key, value) in &changes {
+                let key = stored_key(key);
+                let part = |value: Option<&[u8]>| value.map_or(0, |value| sum::of_pair(&key, value));
+                sum = sum
+                    .wrapping_sub(part(tree.get(&key).map_err(from_sled)?.as_deref()))
+                    .wrapping_add(part(value.as_deref()));
+                match value {
+                    Some(value) => batch.insert(key, value.as_ref()),
+                    None => batch.remove(key),
+                }
             }
-        }
-        batch.insert(APPLIED, applied.encode_to_vec());
-        self.write(|_, current| current.tree.apply_batch(batch).map_err(from_sled))?;
+            batch.insert(SUM, sum::encode(sum, &applied.encode_to_vec()));
+            batch.insert(APPLIED, applied.encode_to_vec());
+            tree.apply_batch(batch).map_err(from_sled).map(|()| sum)
+        })?;
+        self.remember(applied, sum);
         // sled copies a node for each key of a batch, some KiB, and frees a few of the copies with each later operation.
-        (0..count / COPIES_FREED).for_each(|_| sled::crossbeam_pin().flush());
+        (0..changes.len() / COPIES_FREED).for_each(|_| sled::crossbeam_pin().flush());
         Ok(())
     }
 
@@ -182,11 +229,15 @@ impl GroupTree {
             // Left over from an attempt that a crash interrupted.
             db.drop_tree(&name).map_err(from_sled)?;
             let tree = db.open_tree(&name).map_err(from_sled)?;
+            let mut sum = 0_u64;
             for pair in pairs {
                 let (key, value) = pair?;
+                sum = sum.wrapping_add(sum::of_pair(&stored_key(&key), &value));
                 tree.insert(stored_key(&key), value.as_ref()).map_err(from_sled)?;
             }
+            tree.insert(SUM, sum::encode(sum, &applied.encode_to_vec())).map_err(from_sled)?;
             tree.insert(APPLIED, applied.encode_to_vec()).map_err(from_sled)?;
+            self.remember(applied, sum);
             db.flush().map_err(from_sled)?;
             db.insert(current_key(self.group), &generation.to_be_bytes()).map_err(from_sled)?;
             db.flush().map_err(from_sled)?;
@@ -250,6 +301,7 @@ impl GroupTree {
             Some(bytes) => Applied::decode(bytes.as_ref()).map_err(|_| corrupt("applied position"))?,
             None => Applied::default(),
         };
+        self.remember(&applied, known_sum(&tree)?);
         self.opening = opened.number;
         opened.trees.insert(self.group, Current { generation, tree });
         Ok(applied)
@@ -334,15 +386,17 @@ fn open_when_there_is_space(
     dir: &Path,
     cache_bytes: u64,
     identity: [u8; 16],
+    is_only_copy: &dyn Fn() -> bool,
 ) -> io::Result<sled::Db> {
     let mut opened = None;
     disk.again_with_room(&mut || {
         disk.before_foreign_write()?;
         let mut db = open_db(dir, cache_bytes)?;
         let page_cache = disk.page_cache(dir)?;
-        let written_under = db.get(PAGE_CACHE).map_err(from_sled)?;
-        if db.was_recovered() && written_under.as_deref() != Some(page_cache.as_bytes()) {
-            tracing::info!(dir = %dir.display(), "applied state is built again: the machine was restarted since, or the disk mounted");
+        let is_trusted = || Ok(check_sums(&db)? && db.get(PAGE_CACHE).map_err(from_sled)?.as_deref() == Some(page_cache.as_bytes()));
+let is_trusted = catch_unwind(AssertUnwindSafe(is_trusted)).unwrap_or_else(|_| Err(corrupt("database, sled panicked on it")))?;
+if db.was_recovered() && !is_trusted && !is_only_copy() {
+tracing::info!(dir = %dir.display(), "applied state is built again: the machine was restarted since, the disk mounted, or the release changed");
             drop(db);
             wait_until_free(dir).map_err(io::Error::other)?;
             std::fs::remove_dir_all(dir)?;
@@ -381,6 +435,46 @@ fn claim(db: sled::Db, identity: [u8; 16]) -> io::Result<sled::Db> {
         }
     }
     Ok(db)
+}
+
+/// Fails if the sum of a group is wrong. Returns whether all had one, and gives the others theirs.
+fn check_sums(db: &sled::Db) -> io::Result<bool> {
+    let mut had_all = true;
+    for name in db.tree_names() {
+        let tree = db.open_tree(name).map_err(from_sled)?;
+        let Some(applied) = tree.get(APPLIED).map_err(from_sled)? else { continue };
+        let add = |sum: u64, pair: sled::Result<(sled::IVec, sled::IVec)>| {
+            pair.map(|(key, value)| sum.wrapping_add(sum::of_pair(&key, &value)))
+        };
+        let found = tree.scan_prefix([PAIR]).try_fold(0, add).map_err(from_sled)?;
+        match stored_sum(&tree)? {
+            Some(sum) if sum != found => return Err(wrong_sum()),
+            Some(_) => {}
+            None => {
+                // First, so that a crash does not leave the database trusted.
+                db.remove(PAGE_CACHE)
+                    .and_then(|_| tree.insert(SUM, sum::encode(found, &applied)))
+                    .map_err(from_sled)?;
+                had_all = false;
+            }
+        }
+    }
+    Ok(had_all)
+}
+
+fn stored_sum(tree: &sled::Tree) -> io::Result<Option<u64>> {
+    Ok(sum::decode(
+        tree.get(SUM).map_err(from_sled)?.as_deref(),
+        tree.get(APPLIED).map_err(from_sled)?.as_deref(),
+    ))
+}
+
+fn known_sum(tree: &sled::Tree) -> io::Result<u64> {
+    stored_sum(tree)?.ok_or_else(wrong_sum)
+}
+
+fn wrong_sum() -> io::Error {
+    corrupt("pairs, their checksum is wrong")
 }
 
 fn current_key(group: GroupId) -> Vec<u8> {

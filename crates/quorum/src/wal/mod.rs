@@ -8,6 +8,7 @@
 //! A new segment begins with the votes and positions of all groups, so a segment can be deleted as soon as no group has
 //! a live entry in it. Submitted entries are readable at once from memory, and later from their file.
 
+mod end_mark;
 mod group_log;
 mod record;
 mod recovery;
@@ -294,6 +295,29 @@ impl Wal {
     /// Changes whenever a new segment begins.
     pub(crate) fn segment_watch(&self) -> watch::Receiver<u32> {
         self.shared.newest.subscribe()
+    }
+
+    /// The groups that have been purged, and up to where.
+    pub(crate) fn purged(&self) -> Vec<(u8, Position)> {
+        self.shared.lock().groups.iter().filter_map(|(group, log)| Some((*group, log.purged?))).collect()
+    }
+
+    /// Reads all segments, and returns the first damage.
+    pub(crate) fn verify(&self) -> Option<OpenError> {
+        let segments: Vec<u32> = self.shared.lock().segments.keys().copied().collect();
+        let damage = |it: &u32| recovery::verify(&*self.shared.disk, &self.shared.path(*it)).err();
+        // A segment may be about to be created or deleted.
+        let suspect = segments.iter().find(|it| damage(it).is_some())?;
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        damage(suspect).filter(|_| self.shared.lock().segments.contains_key(suspect))
+    }
+
+    /// Notes how far the closed log goes.
+    pub(crate) fn mark_end(&self) {
+        let state = self.shared.lock();
+        if state.failed.is_none() && state.position > 0 {
+            end_mark::write(&self.shared.dir, state.segment, state.position);
+        }
     }
 
     /// Why the log stopped, if it did.

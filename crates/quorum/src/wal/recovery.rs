@@ -6,7 +6,7 @@
 
 use super::group_log::{GroupLog, Position, Slot, StoredVote};
 use super::record::{self, FORMAT, Found, HEADER, Kind, MAGIC, SegmentHead};
-use super::{Damage, segment_path};
+use super::{Damage, end_mark, segment_path};
 use crate::disk::{Disk, DiskFile, read_all};
 use crate::error::OpenError;
 use std::collections::BTreeMap;
@@ -42,6 +42,10 @@ pub(super) struct Recovered {
 
 pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenError> {
     let numbers = find_segments(disk, dir)?;
+    let mark = end_mark::read(dir);
+    if let Some((segment, _)) = mark.filter(|(segment, _)| Some(segment) > numbers.last()) {
+        return Err(damage(&segment_path(dir, segment), 0, "the file is missing"));
+    }
     if numbers.is_empty() {
         let mut identity = [0; 16];
         getrandom::fill(&mut identity).expect("the system has randomness");
@@ -67,6 +71,13 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenErro
         replay.report.bytes += len as u64;
         window.open(file.clone());
         let end = replay.segment(*number, nth == 0, &path, &mut window)?;
+        if is_last && mark > Some((*number, end as u64)) {
+            return Err(damage(
+                &path,
+                end,
+                "no sound record, though the log went further when the node stopped",
+            ));
+        }
         if is_last && end < len {
             let bytes = read_all(&*file).map_err(OpenError::io("read", &path))?;
             replay.check_torn(&path, &bytes, end)?;
@@ -275,6 +286,19 @@ impl Replay {
             report: self.report,
         })
     }
+}
+
+/// Checks the records of a segment that may be growing.
+pub(super) fn verify(disk: &dyn Disk, path: &Path) -> Result<(), OpenError> {
+    let bytes = disk.open(path).and_then(|file| read_all(&*file)).map_err(OpenError::io("read", path))?;
+    let mut end = 0;
+    while let Some(found) = record::decode(&bytes[end..]) {
+        end += found.size();
+    }
+    if end == 0 {
+        return Err(damage(path, 0, "the segment does not start with a sound record"));
+    }
+    Replay::default().check_torn(path, &bytes, end)
 }
 
 fn damage(path: &Path, position: usize, what: &str) -> OpenError {

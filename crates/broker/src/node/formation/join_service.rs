@@ -273,7 +273,13 @@ impl Controlled for JoinService {
     }
 
     async fn status(&self, request: StatusRequest) -> StatusResponse {
-        self.group(request.group).map(|group| raft_status::to_message(&group.status())).unwrap_or_default()
+        let Some(group) = self.group(request.group) else { return StatusResponse::default() };
+        let mut status = raft_status::to_message(&group.status());
+        if request.verifies {
+            (status.state_sums, status.damage) =
+                (group.state_sums().into_iter().collect(), group.verify_files().await);
+        }
+        status
     }
 
     async fn change_members(&self, request: ChangeMembersRequest) -> ChangeMembersResponse {
