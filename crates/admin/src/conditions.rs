@@ -1,10 +1,10 @@
 //! Why brokers are fenced, and what to do about it. The brokers report the conditions; this module only puts them into
 //! words.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::Client;
-use milena_reports::{BrokerCondition, BrokerReport, ReportQuery};
+use milena_reports::{BrokerCondition, BrokerReport, HostReport, ReportQuery};
 
 use crate::cluster::Members;
 use crate::reports;
@@ -51,6 +51,22 @@ impl Fenced {
     pub fn get(&self, id: i32) -> BrokerReport {
         self.0.get(&id).copied().unwrap_or(BrokerReport { id, ..BrokerReport::default() })
     }
+}
+
+/// A sentence for each running node that others do not reach, by the links that `matter`.
+pub fn broken_links<'a>(
+    hosts: impl Iterator<Item = &'a HostReport>,
+    matter: impl Fn(&[i32; 2]) -> bool,
+) -> Vec<String> {
+    let mut unreached = BTreeMap::<i32, BTreeSet<i32>>::new();
+    for [from, to] in hosts.flat_map(|it| &it.broken_links).filter(|it| matter(it)) {
+        unreached.entry(*to).or_default().insert(*from);
+    }
+    let sentence = |(to, from): (i32, BTreeSet<i32>)| {
+        let nodes = if from.len() == 1 { "node" } else { "nodes" };
+        format!("node {to} runs, but cannot be reached from {nodes} {}", crate::some_of(from))
+    };
+    unreached.into_iter().map(sentence).collect()
 }
 
 /// Whether the cluster is complete without a fenced broker.

@@ -43,6 +43,8 @@ pub struct Health {
     pub at_min_isr: Vec<String>,
     /// See [`UnhealthyPartitions::single_replica`].
     pub single_replica: Vec<String>,
+    /// When the logs of all brokers were last verified; `None` if that is not known of one.
+    pub verified_ms: Option<i64>,
 }
 
 impl Health {
@@ -62,6 +64,7 @@ impl Health {
         let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
         let judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
+            .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_open_node_ports(hosts.values().flatten());
         let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
         Ok(judged.with_misadvertised(misadvertised).with_tiers(&TierStatus::of(client, &answering).await))
@@ -78,6 +81,7 @@ impl Health {
     pub fn of_examined(found: &Examination) -> Self {
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
+            .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
     }
@@ -88,6 +92,17 @@ impl Health {
             let failed = hosts.filter(|(_, host)| host.dirs.iter().any(|dir| dir.failed));
             self.reasons.extend(failed.map(|(id, _)| format!("a data directory of broker {id} has failed")));
         }
+        self
+    }
+
+    fn with_scrubs<'a>(mut self, hosts: impl Iterator<Item = (i32, &'a HostReport)>) -> Self {
+        let scrubs: Vec<_> = hosts.filter_map(|(id, host)| Some((id, host.scrub.as_ref()?))).collect();
+        for (id, scrub) in scrubs.iter().filter(|(_, it)| !it.damage.is_empty()) {
+            self.healthy = false;
+            self.reasons.push(format!("{} on broker {id}", counted(scrub.damage.len(), "damaged segment")));
+        }
+        let are_all = scrubs.len() >= self.brokers + self.fenced_brokers.len();
+        self.verified_ms = scrubs.iter().map(|(_, it)| it.verified_ms).min().flatten().filter(|_| are_all);
         self
     }
 
@@ -170,6 +185,7 @@ impl Health {
             silent_voters: quorum.map(Quorum::silent_voters).unwrap_or_default(),
             fenced_brokers,
             misadvertised_brokers: Vec::new(),
+            verified_ms: None,
             offline: unhealthy.offline,
             under_min_isr: unhealthy.under_min_isr,
             under_replicated: unhealthy.under_replicated,

@@ -1,5 +1,6 @@
 //! Collects facts about this process and its machine. `milena doctor` judges them.
 
+use milena_cluster::liveness::broker;
 use milena_cluster::peer_security;
 use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
@@ -12,6 +13,7 @@ use rustix::process::{Resource, getrlimit};
 use super::http::readiness::Readiness;
 
 pub(crate) fn report(services: &Services) -> HostReport {
+    let links = services.cluster.liveness.iter().flat_map(|it| it.beats().broken_links());
     let certificates = services.certificates.iter().map(|it| (it.listener.to_string(), it.seconds_left()));
     HostReport {
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -29,6 +31,8 @@ pub(crate) fn report(services: &Services) -> HostReport {
         node_port_open: is_node_port_open(services),
         stop: Some(Readiness::of(services).into_report()),
         dirs: dirs(services),
+        scrub: Some(services.partitions.scrub_report()),
+        broken_links: links.map(|(from, to)| [broker(from).0, broker(to).0]).collect(),
         dead_letter_failures: services.shares.dead_letter_failures(),
     }
 }

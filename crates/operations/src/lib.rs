@@ -5,6 +5,7 @@ mod host;
 pub mod http;
 mod mirrors;
 pub mod monitor;
+mod quorum_check;
 mod reporting;
 mod tiers;
 pub mod traffic;

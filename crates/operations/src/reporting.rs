@@ -13,6 +13,7 @@ use milena_reports::ReportQuery;
 use milena_reports::mirrors::MirrorRequest;
 use milena_reports::registry::MAX_BODY_BYTES;
 use milena_reports::tiers::TierRequest;
+use milena_reports::verification::VerifyRequest;
 use milena_requests::api::cluster::describe_cluster;
 use milena_requests::api::context::Context;
 use milena_requests::api::private_requests::PrivateRequests;
@@ -23,7 +24,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, mirrors, tiers, traffic};
+use super::{host, mirrors, quorum_check, tiers, traffic};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -77,12 +78,15 @@ impl Query {
 
     fn permission(&self) -> Permission {
         use ReportQuery::{
-            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Registry, Tier, TopicLags, Traffic,
+            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Registry, Tier, TopicLags,
+            Traffic, Verify,
         };
         match self {
             // Like ListPartitionReassignments, which names the same partitions.
             Self::Balance => Permission::Cluster("this needs DESCRIBE on the cluster"),
             Self::Upgrade => Permission::ClusterOrIgnored,
+            // It reads every disk at full speed.
+            Self::Report(Verify(_)) => Permission::AlterCluster,
             Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_)) => Permission::PerResource,
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
@@ -210,6 +214,11 @@ async fn report(
             let health = services.cluster.liveness.as_ref().map(Liveness::all).unwrap_or_default();
             serde_json::to_vec(&conditions::of_all(&services.cluster.view.image(), &health))
         }
+        ReportQuery::Verify(request) => serde_json::to_vec(&match request {
+            VerifyRequest::Start(topic) => services.partitions.findings.start(topic),
+            VerifyRequest::Progress => services.partitions.findings.progress(),
+            VerifyRequest::Quorum => quorum_check::verify(&services.cluster.members).await,
+        }),
         ReportQuery::Host => serde_json::to_vec(&host::report(services)),
         ReportQuery::Metrics => serde_json::to_vec(&metrics::render(monitor, Scrape::default())),
     };

@@ -41,6 +41,8 @@ pub enum ReportQuery {
     Tier(tiers::TierRequest),
     /// A request of the schema registry.
     Registry(registry::RegistryRequest),
+    /// A verification of the files.
+    Verify(verification::VerifyRequest),
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.
@@ -295,6 +297,10 @@ pub struct HostReport {
     pub dirs: Vec<DirReport>,
     /// Some of the partitions led here whose dead letters cannot be written, the stopped ones first.
     pub dead_letter_failures: Vec<DeadLetterFailure>,
+    /// What its scrubber knows. Releases up to 0.9.0 have none.
+    pub scrub: Option<verification::ScrubReport>,
+    /// Pairs of running nodes of which the first does not reach the second.
+    pub broken_links: Vec<[i32; 2]>,
 }
 
 /// A partition in which a share group keeps records because its dead letter queue does not take them.

@@ -7,8 +7,9 @@ use clap::{Args, Subcommand};
 use milena_admin::explained::{Explained, Facts};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, PartitionDescription};
-use milena_admin::{TopicPartition, cluster, offsets};
+use milena_admin::{TopicPartition, cluster, conditions, offsets, reports};
 use milena_client::Client;
+use milena_reports::{HostReport, ReportQuery};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Format};
 use serde::Serialize;
@@ -88,11 +89,21 @@ impl PartitionArgs {
         // A user without permission to describe the quorum still gets the rest of the explanation.
         let quorum = cluster::quorum(&client).await.ok().flatten();
         let facts = Facts::new(&partition, &members, quorum, needed, moving);
+        let hosts = reports::ask::<HostReport>(
+            &client,
+            &Vec::from_iter(facts.live.iter().copied()),
+            &ReportQuery::Host,
+        )
+        .await;
+        let mut explained = facts.explain();
+        explained.now.extend(conditions::broken_links(hosts.values().flatten(), |[_, to]| {
+            facts.replicas.contains(to)
+        }));
         let report = Report {
             start_offset: offset(&client, &partition, &at, offsets::at::EARLIEST).await,
             end_offset: offset(&client, &partition, &at, offsets::at::LATEST).await,
             fenced_brokers: facts.replicas.iter().copied().filter(|id| !facts.live.contains(id)).collect(),
-            explained: facts.explain(),
+            explained,
             topic: self.topic,
             partition: self.partition,
             leader: partition.leader,

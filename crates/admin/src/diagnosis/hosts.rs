@@ -1,11 +1,11 @@
 //! Checks of each broker's process, disks and connections.
 
-use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, TimelineEvent};
+use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, LONGEST_LOG_EVENT, TimelineEvent};
 
 use super::examination::{Examination, value_of};
 use super::findings::Area::{Disk, Host, Network};
 use super::findings::Diagnosis;
-use crate::{counted, time};
+use crate::{conditions, counted, time};
 
 /// The minimum limit of open files that leaves enough for connections beside the segments.
 const OPEN_FILES: u64 = 4_096;
@@ -16,6 +16,8 @@ const SWAPPED_BYTES: u64 = 16 << 20;
 const CLOCK_DIFFERENCE_MS: i64 = 1_000;
 const STANDSTILL_MS: u64 = 5_000;
 const CERTIFICATE_DAYS: i64 = 14;
+/// Logs should be verified at least this often.
+const VERIFIED_MS: i64 = 30 * 86_400_000;
 const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES";
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
@@ -23,10 +25,33 @@ pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
         process(*id, &host.report, out);
         host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
         was_full(found, *id, &host.report, out);
+        scrub(*id, &host.report, out);
         let most = value_of(found.broker_settings.get(id), "max.connections").and_then(|it| it.parse().ok());
         listeners(*id, &host.report, most, out);
     }
     clocks(found, out);
+    for problem in conditions::broken_links(found.hosts.values().map(|it| &it.report), |_| true) {
+        out.add(
+            Network,
+            "broken-link",
+            problem,
+            "open the port for other nodes in the firewalls between them",
+        );
+    }
+    for event in found.events.iter().filter(|it| it.message == LONGEST_LOG_EVENT) {
+        let (when, partitions) =
+            (time::rfc3339(event.time_ms), event.cause.as_deref().unwrap_or("see its log"));
+        let problem = format!(
+            "broker {} took over with the longest log at {when}; records that were not flushed may be gone: {partitions}",
+            event.node
+        );
+        out.add(
+            Disk,
+            "lost-records",
+            problem,
+            "produce them again, and reset groups that had read further; flush.messages=1 prevents it",
+        );
+    }
     for problem in found.misadvertised.values() {
         out.add(Network, "advertised-address", problem.clone(), "advertised.listeners=NAME://HOST:PORT");
     }
@@ -68,6 +93,37 @@ fn process(id: i32, host: &HostReport, out: &mut Diagnosis) {
         let problem =
             format!("the binary of broker {id} was replaced; it still runs release {}", host.release);
         out.add(Host, "old-process", problem, "systemctl restart milena, on one broker after the other");
+    }
+}
+
+fn scrub(id: i32, host: &HostReport, out: &mut Diagnosis) {
+    let Some(scrub) = &host.scrub else { return };
+    for damage in &scrub.damage {
+        let fix = "start a broker with another replica; docs/operations.md says what to do without one";
+        out.add(Disk, "damage", format!("broker {id}: {damage}"), fix);
+    }
+    if scrub.repaired > 0 {
+        let problem = format!(
+            "broker {id} has repaired {} since its start",
+            counted(scrub.repaired as usize, "damaged segment")
+        );
+        out.add(
+            Disk,
+            "repaired",
+            problem,
+            "check the device with smartctl and dmesg; milena cluster events --kind disk names the files",
+        );
+    }
+    if scrub.verified_ms.map_or(host.up_ms, |at| host.time_ms - at) > VERIFIED_MS {
+        let when = scrub
+            .verified_ms
+            .map_or("never verified".to_owned(), |at| format!("last verified at {}", time::rfc3339(at)));
+        out.add(
+            Disk,
+            "not-verified",
+            format!("the logs of broker {id} were {when}"),
+            "milena cluster verify",
+        );
     }
 }
 

@@ -8,6 +8,7 @@ use milena_admin::conditions::{self, Fenced};
 use milena_admin::explained::{Facts, LossEffect};
 use milena_admin::topics::{self, TopicDescription};
 use milena_admin::{balance, counted, drain, reports};
+use milena_reports::verification::ScrubReport;
 use milena_reports::{BrokerCondition, HostReport, ReportQuery};
 use milena_security::Operation;
 use milena_wire::describe_cluster::BalanceReport;
@@ -219,6 +220,8 @@ fn losses(impact: &StopImpact<'_>) -> Markup {
 }
 
 fn host(report: &HostReport) -> Markup {
+    let ago = |at: i64| format!("{} ago", span(((report.time_ms - at).max(0) / 1000) as f64));
+    let verified = |it: &ScrubReport| it.verified_ms.map_or("not yet".to_owned(), ago);
     let dirs = html! {
         @for it in &report.dirs {
             tr {
@@ -239,7 +242,9 @@ fn host(report: &HostReport) -> Markup {
             ("Up for", span((report.up_ms / 1000) as f64)),
             ("Memory", known(report.resident_bytes.map(|it| size(it as i64)))),
             ("Connections", count(report.connections)),
+            ("Logs verified", known(report.scrub.as_ref().map(verified))),
         ]))
+        @for it in report.scrub.iter().flat_map(|it| &it.damage) { p { (badge(Tone::Bad, "damaged")) " " (it) } }
         (table("Directories", &["Directory", "#Volume used"], "No directories.", dirs))
     }
 }

@@ -51,6 +51,18 @@ pub(super) fn render(page: &mut Page, services: &Services) {
     }
     let help = "Logs found damaged at the start, set aside and copied anew.";
     page.counter("milena_damaged_logs_total", help, data_dirs.damaged_logs());
+    let scrub = services.partitions.scrub_report();
+    page.gauge(
+        "milena_damaged_segments",
+        "Segments that are damaged and not repaired yet, and logs that differ from a follower's.",
+        scrub.damage.len(),
+    );
+    page.counter("milena_repaired_segments_total", "Damaged segments that were replaced.", scrub.repaired);
+    let help = "When the last complete verification of the logs began; no value before the first.";
+    let mut family = page.family("milena_verified_timestamp_seconds", Kind::Gauge, help);
+    if let Some(verified_ms) = scrub.verified_ms {
+        family.sample(&[], verified_ms / 1000);
+    }
     for (name, help, metric) in METRICS {
         let known: Vec<_> = open.iter().filter_map(|dir| Some((dir, metric(dir)?))).collect();
         if known.is_empty() {

@@ -6,6 +6,7 @@ mod events;
 mod health;
 mod members;
 mod upgrade;
+mod verify;
 
 use clap::{Args, Subcommand};
 use milena_admin::cluster::{self, Members, Quorum, QuorumMember, UnhealthyPartitions};
@@ -23,6 +24,7 @@ use events::EventsArgs;
 use health::HealthArgs;
 use members::MemberArgs;
 use upgrade::UpgradeCommand;
+use verify::VerifyArgs;
 
 /// The cluster: describe, health, events, upgrade, add-voter, remove-voter, unregister.
 #[derive(Debug, Subcommand)]
@@ -31,6 +33,8 @@ pub enum ClusterCommand {
     Describe(DescribeArgs),
     /// Say whether the cluster is healthy, and if not, why: exit code 0 or 1.
     Health(HealthArgs),
+    /// Read all logs from their disks, repair damage, and compare the replicas: exit code 0 if all is sound.
+    Verify(VerifyArgs),
     /// Show what happened and why: elections, fencing, settings, refused logins, slow requests.
     Events(EventsArgs),
     /// Show how far a rolling upgrade is, and finish it.
@@ -60,6 +64,7 @@ impl ClusterCommand {
         match self {
             ClusterCommand::Describe(it) => it.run().await,
             ClusterCommand::Health(it) => it.run().await,
+            ClusterCommand::Verify(it) => it.run().await,
             ClusterCommand::Events(it) => it.run().await,
             ClusterCommand::Upgrade(it) => it.run().await,
             ClusterCommand::AddVoter(it) => it.add_voter().await,
