@@ -78,6 +78,13 @@ impl Topic {
 }
 
 impl Image {
+    /// The id of the directory with a node's metadata log.
+    pub fn directory_of(&self, id: BrokerId) -> Option<Uuid> {
+        self.broker(id)
+            .and_then(|it| it.log_dirs.first().copied())
+            .or_else(|| Some(self.controller(id)?.directory))
+    }
+
     /// Index of the last command that changed this state; 0 before the first. Commands carry it, so that one decided
     /// on another state does nothing.
     pub fn index(&self) -> u64 {

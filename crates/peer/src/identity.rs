@@ -1,17 +1,20 @@
 //! Identifies cluster, sender and receiver in the metadata of every call, and checks them.
 
+use crate::history::{History, OTHER_HISTORY};
 use crate::peer_stream::Caller;
 use crate::security::PeerSecurity;
 use milena_levels::Level;
 use milena_quorum::NodeId;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::{Arc, OnceLock};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Request, Status};
 
 const CLUSTER: &str = "milena-cluster";
 const FROM: &str = "milena-from";
 const TO: &str = "milena-to";
+/// See [`History`]. Releases up to 0.9.0 neither send nor read it.
+const DIRECTORIES: &str = "milena-directories";
 const PROTOCOL_KEY: &str = "milena-protocol";
 /// The newest level that the caller supports. The first release sends none and supports the first level.
 const LEVEL: &str = "milena-level";
@@ -33,6 +36,7 @@ pub struct Identity {
     node: NodeId,
     /// The level at which the cluster writes. Nodes that cannot read it cannot join.
     writes_at: Arc<AtomicI16>,
+    history: Arc<OnceLock<History>>,
     security: PeerSecurity,
 }
 
@@ -45,7 +49,13 @@ impl Identity {
     /// `None` if the cluster id contains characters that are not allowed in a header.
     pub fn new(cluster_id: &str, node: NodeId, security: PeerSecurity) -> Option<Identity> {
         let writes_at = Arc::new(AtomicI16::new(Level::FIRST.0));
-        Some(Identity { cluster: cluster_id.parse().ok()?, node, writes_at, security })
+        Some(Identity {
+            cluster: cluster_id.parse().ok()?,
+            node,
+            writes_at,
+            history: Arc::default(),
+            security,
+        })
     }
 
     /// How connections are protected.
@@ -56,6 +66,11 @@ impl Identity {
     /// Sets the level at which the cluster writes from now on.
     pub fn write_at(&self, level: Level) {
         self.writes_at.store(level.0, Ordering::Relaxed);
+    }
+
+    /// Refuses nodes of another history from now on.
+    pub fn guard(&self, history: History) {
+        self.history.get_or_init(|| history);
     }
 
     /// The node id.
@@ -71,6 +86,9 @@ impl Identity {
         metadata.insert(FROM, self.node.0.into());
         metadata.insert(TO, to.0.into());
         metadata.insert(LEVEL, Level::NEWEST.0.into());
+        if let Some(value) = self.history.get().and_then(|it| it.introduction(self.node, to)?.parse().ok()) {
+            metadata.insert(DIRECTORIES, value);
+        }
         add_protocol(metadata);
         request
     }
@@ -91,6 +109,15 @@ impl Identity {
             request.extensions().get().filter(|it| **it != Caller(Some(caller)))
         {
             return Err(Status::permission_denied(format!("this is a connection of node {proven}")));
+        }
+        let directories = metadata.get(DIRECTORIES).and_then(|it| it.to_str().ok());
+        if self
+            .history
+            .get()
+            .zip(directories)
+            .is_some_and(|(history, it)| history.refuses(self.node, caller, it))
+        {
+            return Err(Status::failed_precondition(format!("node {} {OTHER_HISTORY}", self.node)));
         }
         let value = metadata.get(LEVEL).and_then(|value| value.to_str().ok()?.parse().ok());
         let (knows, writes_at) =

@@ -14,6 +14,7 @@ pub mod balance;
 mod control;
 mod control_calls;
 mod descriptor;
+pub mod history;
 mod identity;
 mod line;
 pub mod liveness;

@@ -21,7 +21,7 @@ use tracing::{debug, info};
 
 use crate::node::formation::{self, Peering};
 use crate::node::quorum::Quorum;
-use crate::node::start::{StartError, check_meta, restore_meta};
+use crate::node::start::{StartError, check_meta, check_raft_log, restore_meta};
 
 /// Pause before the leader is asked again to confirm the membership.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -57,6 +57,7 @@ impl Joined {
     ) -> Result<Self, StartError> {
         clock::begin();
         let data_dir = &*data_dirs[0];
+        check_raft_log(data_dir)?;
         restore_meta(data_dir, config, control).await?;
         let before = check_meta(data_dir, config, cluster_id)?;
         let directory = before.as_ref().and_then(|meta| meta.directory_id.parse().ok());
@@ -100,6 +101,9 @@ impl Joined {
         {
             let guarding = levels::guard(quorum.committed.clone(), identity);
             control.spawn(task::critical_until("level guard", &peering.closing, guarding));
+        }
+        if let Some(reason) = super::other_history::at_start(&quorum).await {
+            return Err(StartError::Registration(reason));
         }
         let members = Members {
             groups: [quorum.cluster.handle(), quorum.coordination.handle()],

@@ -28,10 +28,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::disk_stall::DiskStall;
 use crate::node::formation::Peering;
-use crate::node::import;
 use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, open_data_dirs};
+use crate::node::{import, other_history};
 
 /// A node that belongs to a cluster.
 pub(crate) struct Member {
@@ -190,6 +190,7 @@ impl Member {
             reason = self.quorum.coordination.stopped() => reason,
             reason = self.quorum.shares.raft.stopped() => reason,
             reason = self.quorum.schemas.raft.stopped() => reason,
+            reason = other_history::of_majority(&self.quorum, self.liveness.as_ref()) => reason,
         }
     }
 

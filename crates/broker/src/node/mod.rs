@@ -13,6 +13,7 @@ mod import;
 pub(crate) mod joined;
 mod load_samples;
 pub(crate) mod member;
+mod other_history;
 pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;

@@ -1,19 +1,24 @@
 //! The Raft groups of a node, with their state machines.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::future::maybe_done;
+use milena_cluster::liveness::broker;
 use milena_cluster::{ClusterMachine, Committed, peer_security};
 use milena_config::BrokerConfig;
 use milena_coordinators::groups::{Applied, CoordinationMachine, CoordinationState};
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
+use milena_peer::history::History;
 use milena_quorum::{GroupHandle, GroupId, Network, Node, NodeConfig, NodeId, Proposer, Timers};
 use milena_registry_manager::{SchemaMachine, SchemaStore, StoredSchemas};
 use milena_replica_manager::data_dir::DataDir;
 use milena_share_manager::machine::{ShareMachine, StoredShares};
 use milena_share_manager::store::ShareStore;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use crate::node::formation::join_service::Groups;
 use crate::node::formation::{Membership, Peering};
@@ -34,6 +39,8 @@ pub(crate) struct Quorum {
     pub(crate) schemas: Arc<SchemaStore>,
     /// Connections to other nodes; `None` on a node without peers.
     pub(crate) peers: Option<Peers>,
+    /// See [`History::replaced`].
+    pub(crate) replaced: watch::Sender<BTreeSet<NodeId>>,
 }
 
 impl Quorum {
@@ -69,13 +76,35 @@ impl Quorum {
                 ..node_config
             };
         }
+        let (committed, replaced) = (Committed::new(), watch::Sender::default());
+        if let Some(peering) = peering
+            && let Some(identity) = peering.identity()
+        {
+            let committed = committed.clone();
+            identity.guard(History {
+                directory: u128::from_be_bytes(peering.join_service.directory.0),
+                is_founder: !membership.founders.is_empty(),
+                registered: Box::new(move |id| {
+                    Some(u128::from_be_bytes(committed.image().directory_of(broker(id))?.0))
+                }),
+                replaced: replaced.clone(),
+            });
+        }
         let started = control.spawn(async move {
             let node = Node::open(node_config).await?;
-            let committed = Committed::new();
+            let mut cluster =
+                pin!(maybe_done(node.start(GroupId::CLUSTER, ClusterMachine::new(committed.clone()))));
+            if peers.is_some() {
+                // The other groups must call no node before the metadata says which history this one has.
+                cluster.as_mut().await;
+            }
             let coordinated = CoordinationState::default();
             let (states, registry) = (StoredShares::default(), StoredSchemas::default());
             let (cluster, coordination, raft, schemas) = tokio::try_join!(
-                node.start(GroupId::CLUSTER, ClusterMachine::new(committed.clone())),
+                async move {
+                    cluster.as_mut().await;
+                    cluster.take_output().expect("it is done")
+                },
                 node.start(
                     GroupId::COORDINATION,
                     CoordinationMachine::new(coordinated.clone(), committed.clone())
@@ -90,7 +119,8 @@ impl Quorum {
                 ),
             )?;
             Ok::<_, milena_quorum::OpenError>(Self {
-                node,
+                replaced,
+                node: node.clone(),
                 cluster,
                 committed,
                 coordination,

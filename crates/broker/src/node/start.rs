@@ -340,6 +340,20 @@ fn check_others(first: &DataDir, others: &[DataDir], config: &BrokerConfig) -> R
     }
 }
 
+/// Refuses a used directory whose Raft log has lost all its files. The node would vote as if it had never voted.
+pub(crate) fn check_raft_log(data_dir: &DataDir) -> Result<(), StartError> {
+    let file = data_dir.root().join("raft");
+    let is_log = |it: std::fs::DirEntry| it.path().extension().is_some_and(|it| it == "log");
+    if data_dir.is_used()
+        && !Pending::is_in(data_dir.root())
+        && file.read_dir().is_ok_and(|all| !all.flatten().any(is_log))
+    {
+        let damage = milena_quorum::Damage { file, position: 0, what: "its segments are missing".to_owned() };
+        return Err(StartError::Quorum(damage.into()));
+    }
+    Ok(())
+}
+
 /// Checks the owner of the directory: this node, in the requested cluster. `None` if the directory is not formatted.
 pub(crate) fn check_meta(
     data_dir: &DataDir,

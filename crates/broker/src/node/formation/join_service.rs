@@ -160,9 +160,7 @@ impl JoinService {
             .into_iter()
             .map(|id| Peer { node: id.0, address: self.addresses.get(id).unwrap_or_default() })
             .collect();
-        let id = BrokerId(request.node as i32);
-        let of_broker = image.broker(id).and_then(|broker| broker.log_dirs.first());
-        let registered = of_broker.or_else(|| image.controller(id).map(|controller| &controller.directory));
+        let registered = image.directory_of(BrokerId(request.node as i32));
         answer.registered_directory = registered.map(|id| id.0.to_vec().into()).unwrap_or_default();
         // The node may have returned with another address, and must be reachable before it can change the metadata.
         if answer.registered_directory == request.directory {

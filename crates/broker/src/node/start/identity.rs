@@ -50,11 +50,7 @@ pub(crate) async fn restore_meta(
 
 /// The identity of a registered node: a broker's first directory is the one with the metadata log.
 fn meta_of(image: &Image, cluster: &str, node_id: i32) -> Option<MetaProperties> {
-    let id = BrokerId(node_id);
-    let directory = match image.broker(id) {
-        Some(broker) => *broker.log_dirs.first()?,
-        None => image.controller(id)?.directory,
-    };
+    let directory = image.directory_of(BrokerId(node_id))?;
     Some(MetaProperties {
         cluster_id: cluster.to_owned(),
         node_id,

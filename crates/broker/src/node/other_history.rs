@@ -1,0 +1,48 @@
+//! Stops a node whose cluster goes on with another history. [`milena_peer::history`] keeps their calls apart.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use milena_cluster::liveness::{Liveness, broker};
+use milena_peer::history::OTHER_HISTORY;
+use milena_peer::message::StatusRequest;
+use milena_quorum::NodeId;
+
+use crate::node::quorum::Quorum;
+
+/// Longest wait for voters that do not answer at the start.
+const TIMEOUT: Duration = Duration::from_millis(300);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The reason not to start, if one of the voters has another history. Otherwise a majority of former voters could serve
+/// clients beside a recovered cluster.
+pub(crate) async fn at_start(quorum: &Quorum) -> Option<String> {
+    let (peers, image) = (quorum.peers.as_ref()?, quorum.committed.image());
+    let is_known = |id: &NodeId| *id != quorum.cluster.node_id() && image.directory_of(broker(*id)).is_some();
+    let ask = |id| async move { peers.status(id, StatusRequest::default(), TIMEOUT).await.err() };
+    let errors = join_all(quorum.cluster.status().voters.into_iter().filter(is_known).map(ask)).await;
+    errors.into_iter().flatten().find(|it| it.reason.contains(OTHER_HISTORY)).map(|it| reason(it.node))
+}
+
+/// Waits until a majority of the voters has another history. Fewer must not be able to stop a running node.
+pub(crate) async fn of_majority(quorum: &Quorum, liveness: Option<&Liveness>) -> String {
+    let _ = quorum.replaced.subscribe().wait_for(|it| !it.is_empty()).await.map(drop);
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let voters = quorum.cluster.status().voters;
+        let is_away = |id: &NodeId| !liveness.is_some_and(|it| it.lives(broker(*id)));
+        let replaced: Vec<_> =
+            quorum.replaced.borrow().intersection(&voters).copied().filter(is_away).collect();
+        if 2 * replaced.len() > voters.len() {
+            return reason(replaced[0]);
+        }
+    }
+}
+
+fn reason(node: NodeId) -> String {
+    format!(
+        "node {node} {OTHER_HISTORY}: empty nodes have founded it again, or it was recovered without this node. This \
+         node's data is unchanged. To go on with theirs, run `milena cluster recover --rejoin DIR` here. Only if \
+         theirs is empty: stop them, move their directories away, and run `milena cluster recover DIR` on a former voter"
+    )
+}
