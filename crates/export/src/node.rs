@@ -80,7 +80,7 @@ pub(crate) fn lock(root: &Path) -> Outcome<LogDir> {
     LogDir::open(Arc::new(RealFs), root).map_err(|error| match error {
         milena_log::Error::Io { source, .. } if source.kind() == io::ErrorKind::WouldBlock => {
             Failure::new(format!("{} is in use by a broker or another export", root.display()))
-                .hint("stop every node of the cluster first, and run one export at a time")
+                .hint("stop every node of the cluster first, and run one such command at a time")
         }
         other => failure(other),
     })

@@ -5,19 +5,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use milena_state::{Changes, GroupId, NodeId};
 
 use crate::config::NodeConfig;
-use crate::convert::{entry_from_raw, position};
+use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position};
 use crate::disk::RealDisk;
 use crate::error::OpenError;
 use crate::machine::StateMachine;
 use crate::state::{RestoreError, SnapshotFile, restore};
-use crate::types::Payload;
-use crate::wal::{Position, Wal};
+use crate::types::{Command, Entry, Membership, Payload};
+use crate::wal::{Done, Position, StoredVote, Wal};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 4 << 20;
+
+/// More terms than lost voters can have used without this node. Terms are also the epochs of coordinators.
+const SKIPPED_TERMS: u64 = 100_000;
 
 /// Log and snapshots of a stopped node. The caller holds the lock of its directory.
 pub struct StoredLog {
@@ -99,6 +103,55 @@ impl StoredLog {
         }
         machine.applied(last.index);
         Ok(voters)
+    }
+
+    /// Makes `node` the only member of `group`, and commits all its entries and then `commands`. These get the indexes from
+    /// two after [`StoredLog::end`] on. The caller removes the applied state, which may be ahead of the log.
+    pub fn force_single_voter(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        commands: Vec<Bytes>,
+    ) -> Result<(), OpenError> {
+        let (log, end) = (
+            self.wal.positions(group.0),
+            self.end(group)?.map(|LogEnd { term, index }| Position { term, index }),
+        );
+        let term = log.vote.map_or(0, |it| it.term).max(end.map_or(0, |it| it.term)) + SKIPPED_TERMS;
+        let members = Payload::Membership(Membership::new_with_defaults(vec![BTreeSet::from([node])], []));
+        let payloads =
+            [members].into_iter().chain(commands.into_iter().map(|it| Payload::Normal(Command(it))));
+        let entry =
+            |(index, payload)| entry_to_raw(Entry { log_id: log_id_of(Position { term, index }), payload });
+        let entries: Vec<_> = (end.map_or(0, |it| it.index + 1)..).zip(payloads).map(entry).collect();
+        let committed = entries.last().map(|it| Position { term, index: it.index });
+        self.durably(|done| {
+            if let Some(snapshot) = end.filter(|_| end > log.last) {
+                self.wal.truncate_after(group.0, log.purged)?;
+                self.wal.purge(group.0, snapshot)?;
+            }
+            self.wal.note_vote(group.0, StoredVote { term, node: node.0, committed: false })?;
+            self.wal.append(group.0, entries, done)?;
+            self.wal.save_committed(group.0, committed)
+        })
+    }
+
+    /// Writes the first record of an empty log. The node then asks a running cluster for all entries, and founds none.
+    pub fn begin_empty(&self, node: NodeId) -> Result<(), OpenError> {
+        self.durably(|done| {
+            self.wal.save_vote(
+                GroupId::CLUSTER.0,
+                StoredVote { term: 0, node: node.0, committed: false },
+                done,
+            )
+        })
+    }
+
+    fn durably(&self, write: impl FnOnce(Done) -> io::Result<()>) -> Result<(), OpenError> {
+        let (sender, written) = std::sync::mpsc::channel();
+        let result = write(Box::new(move |result| drop(sender.send(result))))
+            .and_then(|()| written.recv().map_err(io::Error::other)?);
+        result.map_err(OpenError::io("write to", &self.dir))
     }
 
     fn snapshot(&self, group: GroupId) -> Result<Option<SnapshotFile>, OpenError> {

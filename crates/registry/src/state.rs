@@ -122,6 +122,14 @@ impl Registry {
         self.contexts.get(context).map_or(0, |it| it.last_id)
     }
 
+    /// The encoded command after which the next `count` ids of every context are never given out.
+    pub fn skipping_ids(&self, count: i32) -> Bytes {
+        let contexts = self.contexts.keys().map(|it| &**it).chain([subject::DEFAULT]);
+        let skip = |name| self.raised(name, self.last_id(name).saturating_add(count));
+        let records = contexts.filter_map(skip).map(|kind| Record { kind: Some(kind) }).collect();
+        Command { revision: self.revision, records }.encode_to_vec().into()
+    }
+
     /// The record that lets a context exist, with at least this last id.
     pub(crate) fn raised(&self, context: &str, id: i32) -> Option<Kind> {
         let last_id = self.last_id(context).max(id);

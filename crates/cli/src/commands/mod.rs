@@ -6,7 +6,7 @@ mod security;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use milena_admin::failure::Outcome;
 use milena_drill::{DrillArgs, check};
 use milena_tool_common::runtime::block_on;
@@ -32,7 +32,7 @@ pub enum Milena {
     #[command(subcommand)]
     Txn(txn::TxnCommand),
     #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
+    Cluster(ClusterCommand),
     #[command(subcommand)]
     Config(config::ConfigCommand),
     #[command(subcommand)]
@@ -55,6 +55,14 @@ pub enum Milena {
     Drill(DrillArgs),
     Check(check::CheckArgs),
     Completions(CompletionsArgs),
+}
+
+/// The cluster: describe, health, verify, events, upgrade, add-voter, remove-voter, unregister, recover.
+#[derive(Debug, Subcommand)]
+pub enum ClusterCommand {
+    #[command(flatten)]
+    Running(Box<cluster::ClusterCommand>),
+    Recover(milena_export::RecoverArgs),
 }
 
 fn apache_tools() -> String {
@@ -92,7 +100,8 @@ impl Milena {
             Milena::Consume(it) => it.run().await,
             Milena::Group(it) => it.run().await,
             Milena::Txn(it) => it.run().await,
-            Milena::Cluster(it) => it.run().await,
+            Milena::Cluster(ClusterCommand::Running(it)) => it.run().await,
+            Milena::Cluster(ClusterCommand::Recover(it)) => it.run(),
             Milena::Config(it) => it.run().await,
             Milena::Mirror(it) => it.run().await,
             Milena::Schema(it) => it.run().await,

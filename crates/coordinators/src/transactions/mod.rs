@@ -21,7 +21,7 @@ mod verifier;
 
 pub use completions::{Completions, DueMarkers};
 pub use coordinator::TransactionCoordinator;
-pub use proposals::{Queue, proposals, run};
+pub use proposals::{Queue, framed, proposals, run};
 pub use service::TransactionService;
 pub use term::TermTasks;
 pub use verifier::{Retries, Support, Target, TxnVerifier, VerificationRequest};

@@ -70,7 +70,7 @@ impl Proposals {
 }
 
 /// Encodes a command for the group's log, which also has other commands.
-fn framed(command: &Command) -> Bytes {
+pub fn framed(command: &Command) -> Bytes {
     let encoded = command.encode();
     let mut bytes = BytesMut::with_capacity(1 + encoded.len());
     bytes.put_u8(TRANSACTION);

@@ -21,6 +21,7 @@ pub mod partitions;
 pub mod placement;
 pub mod quotas;
 pub mod reassign;
+pub mod recovery;
 pub mod registry;
 mod safe_default;
 pub mod tiers;

@@ -90,6 +90,11 @@ impl ReplaceArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         let (client, id) = (self.connection.open().await?, self.id);
+        // Without a controller no broker is fenced, however long it has been dead.
+        if cluster::quorum(&client).await?.is_some_and(|it| it.controller().is_none()) {
+            let hint = "start the voters; if they are lost for good, stop this node and use `milena cluster recover DIR`";
+            return Err(Failure::new("no majority of the voters answers").hint(hint));
+        }
         let registered = cluster::members(&client).await?.brokers.into_iter().find(|it| it.id == id);
         if registered.as_ref().is_some_and(|it| !it.fenced) {
             let hint = format!("`milena cluster drain {id}` empties a running broker");

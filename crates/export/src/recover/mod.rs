@@ -1,0 +1,138 @@
+//! `milena cluster recover`: makes a cluster of one stopped node, or lets another node join that cluster.
+//!
+//! The new Raft log is prepared beside the old one, which is kept. A run that is interrupted can be repeated.
+
+mod plan;
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use milena_admin::failure::{Failure, Outcome};
+use milena_log::{LogDir, MetaProperties};
+use milena_metadata::BrokerId;
+use milena_quorum::{NodeId, StoredLog};
+use milena_tool_common::output::{complain, printable, say};
+
+use crate::node::{identify, lock};
+use crate::{cannot, failure};
+use plan::Plan;
+
+/// The folder with the new files, until they are in place. Its `meta.properties` is written last.
+const NEW: &str = "recovering";
+const META: &str = "meta.properties";
+const RAFT: &str = "raft";
+const ASSIGNMENT: &str = "replicas.json";
+
+/// Make a cluster of one stopped node, after the majority of the voters was lost for good.
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// The node's directory with the metadata: metadata.log.dir, or the first of log.dirs.
+    dir: PathBuf,
+    /// Instead, set this node's metadata aside, so that it can join a running cluster with its partitions.
+    #[arg(long)]
+    rejoin: bool,
+    /// Do not ask.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl RecoverArgs {
+    /// Runs the command.
+    pub fn run(self) -> Outcome {
+        let (root, meta) = identify(&self.dir)?;
+        let (dir, new) = (lock(&root)?, root.join(NEW));
+        match new.join(META).exists() {
+            true => say(format_args!("finishing an interrupted recovery"))?,
+            false => self.prepare(&dir, meta).inspect_err(|_| drop(fs::remove_dir_all(&new)))?,
+        }
+        let kept = put_in_place(&root).map_err(cannot("replace the metadata in", &root))?;
+        dir.write_founding(None).and_then(|()| dir.sync_all()).map_err(failure)?;
+        say(format_args!("done; the former metadata is in {}", kept.display()))?;
+        match kept.join(ASSIGNMENT).exists() {
+            true => say(format_args!(
+                "start this node before any other; {} has the former replicas",
+                kept.join(ASSIGNMENT).display()
+            )),
+            false => say(format_args!("start this node while the cluster runs")),
+        }
+    }
+
+    fn prepare(&self, dir: &LogDir, meta: MetaProperties) -> Outcome {
+        let (old, new, directory) = (dir.root().join(RAFT), dir.root().join(NEW), milena_random::uuid());
+        if !old.is_dir() {
+            return Err(Failure::new(format!("there is no folder raft in {}", dir.root().display()))
+                .hint("give metadata.log.dir, or the first of log.dirs"));
+        }
+        let copy = || -> io::Result<()> {
+            if new.exists() {
+                fs::remove_dir_all(&new)?;
+            }
+            fs::create_dir_all(new.join(RAFT))?;
+            let mut files = fs::read_dir(&old)?.filter(|_| !self.rejoin);
+            files.try_for_each(|file| {
+                file.and_then(|it| fs::copy(it.path(), new.join(RAFT).join(it.file_name()))).map(drop)
+            })
+        };
+        copy().map_err(cannot("copy", &old))?;
+        let (raft, node) = (
+            StoredLog::open(&new).map_err(failure)?.expect("its folder was created"),
+            NodeId(meta.node_id as u64),
+        );
+        if self.rejoin {
+            self.confirm(&[
+                format!("node {node} forgets its metadata, and takes that of the running cluster"),
+                "it must not be a voter there: milena cluster remove-voter takes it out first".to_owned(),
+                "its replicas lose the records that their leaders lack; other logs are set aside".to_owned(),
+            ])?;
+            raft.begin_empty(node).map_err(failure)?;
+        } else {
+            let plan = Plan::of(&raft, BrokerId(meta.node_id), directory)?;
+            self.confirm(&plan.effects)?;
+            for (group, commands) in plan.commands {
+                raft.force_single_voter(group, node, commands).map_err(failure)?;
+            }
+            fs::write(new.join(ASSIGNMENT), plan.assignment.to_string()).map_err(cannot("write to", &new))?;
+        }
+        drop(raft);
+        dir.sync_all().map_err(failure)?;
+        lock(&new)?
+            .write_meta_properties(&MetaProperties { directory_id: directory.to_string(), ..meta })
+            .map_err(failure)
+    }
+
+    fn confirm(&self, effects: &[String]) -> Outcome {
+        effects.iter().try_for_each(|it| say(format_args!("{}", printable(it))))?;
+        if self.yes {
+            return Ok(());
+        }
+        complain!("type yes to go on:");
+        match io::stdin().lines().next() {
+            Some(Ok(answer)) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),
+            _ => Err(Failure::new("nothing was changed").hint("answer yes, or give --yes")),
+        }
+    }
+}
+
+/// Exchanges the old files for the new ones. Returns the folder with the old ones.
+fn put_in_place(root: &Path) -> io::Result<PathBuf> {
+    let (new, old) = (root.join(NEW), root.join(NEW).join("old"));
+    fs::create_dir_all(&old)?;
+    if new.join(RAFT).exists() {
+        fs::copy(root.join(META), old.join(META))?;
+        for from in
+            [new.join(ASSIGNMENT), root.join("state"), root.join(RAFT)].iter().filter(|it| it.exists())
+        {
+            fs::rename(from, old.join(from.file_name().expect("it was joined")))?;
+        }
+        fs::rename(new.join(RAFT), root.join(RAFT))?;
+    }
+    let kept = (1..)
+        .map(|nth| root.join(format!("before-recovery.{nth}")))
+        .find(|it| !it.exists())
+        .expect("some number is free");
+    fs::rename(old, &kept)?;
+    fs::rename(new.join(META), root.join(META))?;
+    fs::remove_dir_all(new).map(|()| kept)
+}
