@@ -1,5 +1,6 @@
 //! Asks the other replicas of a partition: whether they have the same batches, and whether one of them is sound.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use milena_cluster::liveness::node;
@@ -80,12 +81,14 @@ impl Scrubber {
         let source = leader
             .filter(|id| *id != self.broker)
             .or_else(|| self.other_replicas(replica, true).first().copied());
-        let (mut from, end) = (Offset::ZERO, replica.log_end());
-        while from < end {
-            let Some(Ok(answer)) = source.map(|id| self.read(id, replica, from, Some(end))) else {
-                return false;
-            };
-            from = Offset(answer.next_offset);
+        source.is_some_and(|id| self.is_sound_on(id, replica, Offset::ZERO..replica.log_end()))
+    }
+
+    /// Lets broker `id` read these offsets of its replica. It repairs the damage that it meets.
+    pub(super) fn is_sound_on(&self, id: BrokerId, replica: &Replica, mut offsets: Range<Offset>) -> bool {
+        while !offsets.is_empty() {
+            let Ok(answer) = self.read(id, replica, offsets.start, Some(offsets.end)) else { return false };
+            offsets.start = Offset(answer.next_offset);
         }
         true
     }

@@ -62,7 +62,13 @@ impl Scrubber {
         for _ in 0..ROUNDS {
             let Some(check) = replica.check_segment(offset)? else { return Ok(true) };
             let Some(finding) = check.verify(&mut pace)? else {
-                replaced.into_iter().for_each(|finding| self.repaired(replica, finding));
+                if let Some(finding) = replaced {
+                    self.repaired(replica, finding);
+                    // What has damaged one copy may have damaged the others.
+                    for id in sources {
+                        self.is_sound_on(id, replica, check.offsets());
+                    }
+                }
                 return Ok(true);
             };
             if !replica.has_segment(&check) {
