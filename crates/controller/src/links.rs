@@ -124,3 +124,28 @@ fn unreached(image: &Image, health: &Health) -> BTreeSet<BrokerId> {
     };
     alive().map(|(id, _)| *id).filter(is_unreached).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use milena_peer::liveness::{Cause, DeathReport};
+
+    use super::*;
+
+    #[test]
+    fn controller_hands_over_only_if_it_alone_misses_many_for_long() {
+        for (missed, missed_by_voter, seconds, hands_over) in
+            [(2, 0, 6, true), (2, 0, 5, false), (1, 0, 60, false), (3, 3, 60, false)]
+        {
+            let (voter, others) = (BrokerId(2), |count| (4..).map(BrokerId).take(count));
+            let dead = PeerHealth { verdict: Verdict::Dead(Cause::Refused), ..PeerHealth::default() };
+            let mut health: Health = others(missed).map(|id| (id, dead.clone())).collect();
+            let report = |id| (node(id), DeathReport { incarnation: None, sign: None, ends: Vec::new() });
+            let sightings = others(missed_by_voter).map(report).collect();
+            health.insert(voter, PeerHealth { verdict: Verdict::Alive, sightings, ..PeerHealth::default() });
+            let mut links = Links::new(Duration::ZERO);
+            let [_, better] = [0, seconds]
+                .map(|at| links.better_voters([voter].into_iter(), &health, Duration::from_secs(at)));
+            assert_eq!(better == [voter], hands_over, "{missed} and {missed_by_voter} for {seconds} s");
+        }
+    }
+}

@@ -13,6 +13,7 @@ mod linked;
 mod model;
 mod real_files;
 mod relocation;
+mod scrub;
 mod strays;
 mod support;
 mod transactions;

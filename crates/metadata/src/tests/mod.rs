@@ -9,6 +9,7 @@ mod directories;
 mod elections;
 mod feature_levels;
 mod leaders;
+mod longest_log;
 mod mirrors;
 mod partitions;
 mod placement;

@@ -172,3 +172,22 @@ async fn quiet_group_does_not_keep_the_segments_of_a_busy_one() {
     assert_eq!(found.pairs(), quiet.pairs());
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_damaged_file_of_the_state_or_its_snapshot_changes_no_pair() {
+    let sound = tempfile::tempdir().unwrap();
+    let want = fill(sound.path()).await;
+    for name in ["state/db", "raft/coordination.snapshot"] {
+        let bytes = std::fs::read(sound.path().join(name)).unwrap();
+        let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+        for at in (0..used).step_by(used / 8) {
+            let flipped = [&bytes[..at], &[bytes[at] ^ 4], &bytes[at + 1..]].concat();
+            for damaged in [&flipped, &bytes[..at]] {
+                let dir = tempfile::tempdir().unwrap();
+                copy_dir(sound.path(), dir.path());
+                std::fs::write(dir.path().join(name), damaged).unwrap();
+                assert!(found(dir.path()).await.unwrap() == want, "{name} at {at}");
+            }
+        }
+    }
+}

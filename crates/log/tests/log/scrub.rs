@@ -1,0 +1,98 @@
+//! Damage in any file of a closed log: reads are right or fail, and a repair brings every batch back.
+
+use std::path::{Path, PathBuf};
+
+use milena_log::fs::FileSystem;
+use milena_log::{LastShutdown, Log};
+use milena_records::{Offset, StoredBatch};
+
+use crate::support::*;
+
+const END: i64 = 90;
+
+/// A closed log of several segments, its batches, and its second segment.
+fn closed() -> (Rig, Vec<StoredBatch>, PathBuf) {
+    let rig = Rig::new(small());
+    let mut log = rig.create().unwrap();
+    let batches: Vec<_> = (0..END / 3).map(|at| batch(at * 3, 3, 40, at * 10)).collect();
+    for batch in batches.chunks(1) {
+        log.append(batch, 0).unwrap();
+    }
+    let second = log.check_segment(Offset::ZERO).unwrap().unwrap().offsets().end;
+    log.close(&[]).unwrap();
+    (rig, batches, Path::new(DIR).join(format!("{:020}.log", second.0)))
+}
+
+fn open(rig: &Rig) -> Log {
+    let options = options(LastShutdown::Clean, END);
+    Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap().0
+}
+
+/// Whether a read succeeds with another batch than that of its offset.
+fn misleads(log: &Log) -> bool {
+    (0..END).step_by(3).any(|at| {
+        let read = log.read(Offset(at), 1, Offset(END), true);
+        read.is_ok_and(|it| extents(&it.bytes) != [(at, at + 2)])
+    })
+}
+
+/// Returns the number of segments that were replaced.
+fn repair(log: &mut Log, sound: &[StoredBatch]) -> usize {
+    let (mut from, mut replaced) = (Offset::ZERO, 0);
+    while let Some(check) = log.check_segment(from).unwrap() {
+        if let Some(finding) = check.verify(&mut |_| true).unwrap() {
+            let mut fetch = |at: Offset| Some(bytes_of(sound.get(at.0 as usize / 3..)?).into());
+            if let Some(new) = check.rebuild(&finding, &mut fetch, &mut |_| true).unwrap() {
+                replaced += usize::from(log.swap(new, 0).unwrap());
+            }
+        }
+        from = check.offsets().end;
+    }
+    replaced
+}
+
+#[test]
+fn flipped_bit_in_any_byte_misleads_no_read_and_is_repaired() {
+    let (rig, _, segment) = closed();
+    let files = ["log", "index", "timeindex"].map(|suffix| segment.with_extension(suffix));
+    for file in files.into_iter().chain([Path::new(DIR).join("segment-summary")]) {
+        let mut len = 0;
+        rig.fs.edit(&file, |bytes| len = bytes.len());
+        for position in 0..len {
+            let (rig, batches, _) = closed();
+            rig.fs.flip(&file, position, 4);
+            let (mut log, place) = (open(&rig), format!("{} at {position}", file.display()));
+            assert!(!misleads(&log), "{place}");
+            repair(&mut log, &batches);
+            assert_eq!(repair(&mut log, &batches), 0, "{place}");
+            assert!(content(&log, 1000) == bytes_of(&batches), "{place}");
+        }
+    }
+}
+
+#[test]
+fn shortened_segment_stays_until_another_replica_has_the_rest() {
+    let size = batch(0, 3, 40, 0).total_size();
+    for len in [0, 1, size, 3 * size + 70] {
+        let (rig, batches, segment) = closed();
+        rig.fs.edit(&segment, |bytes| bytes.truncate(len));
+        let mut log = open(&rig);
+        assert!(!misleads(&log), "{len}");
+        assert_eq!((repair(&mut log, &batches[..15]), repair(&mut log, &batches)), (0, 1), "{len}");
+        assert_eq!(content(&log, 1000), bytes_of(&batches));
+    }
+}
+
+#[test]
+fn missing_segment_is_no_gap() {
+    let is_skipped = || {
+        let (rig, _, segment) = closed();
+        for suffix in ["log", "index", "timeindex"] {
+            rig.fs.remove_file(&segment.with_extension(suffix)).unwrap();
+        }
+        misleads(&open(&rig))
+    };
+    assert!(!is_skipped());
+    #[cfg(feature = "bugs")]
+    assert!(milena_bugs::with(Some(milena_bugs::Bug::TrustListOfSegments), is_skipped));
+}
