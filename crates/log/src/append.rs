@@ -76,6 +76,11 @@ impl Log {
             }
         }
         let (bytes, rolled) = result?;
+        let previous_end = batches.iter().nth_back(1).map_or(before, |it| it.extent.last_offset + 1);
+        if self.config.delete && batches.last().is_some_and(|it| it.base_offset > previous_end) {
+            // Otherwise a start after a crash would take this gap for a damaged offset.
+            self.summarize();
+        }
         let base_offset = batches.first().map_or(before, |batch| batch.base_offset);
         Ok(AppendInfo { base_offset, log_end: self.log_end, bytes, rolled })
     }

@@ -23,7 +23,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A file holds something that its writer cannot have written, or no longer holds what was durable.
-    #[error("{} is damaged at position {position}: {damage}; {}", path.display(), damage.advice())]
+    #[error("{} is damaged at position {position}: {damage}{}; {}", path.display(), offsets_of(path), damage.advice())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -121,7 +121,7 @@ impl Damage {
             Self::Text(_) => "restore the file from a replica or a backup, or remove it if it may be rebuilt",
             _ => {
                 "this part had been durable or is followed by valid batches, so it is not cut off: restore the \
-                 partition's directory from a replica or a backup, or open it once with damage accepted to lose \
+                 partition's directory from this node's backup, or start once with milena.log.damage=cut to lose \
                  everything from there on"
             }
         }
@@ -193,6 +193,11 @@ pub enum ReadError {
     /// The file cannot be read.
     #[error(transparent)]
     Fault(#[from] Error),
+}
+
+fn offsets_of(path: &Path) -> String {
+    let name = path.file_name().and_then(|it| crate::names::parse(it.to_str()?));
+    name.map(|(base, _)| format!(" (in the segment with the offsets from {base} on)")).unwrap_or_default()
 }
 
 struct At(Option<Offset>);

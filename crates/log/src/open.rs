@@ -43,6 +43,10 @@ pub struct OpenOptions {
     pub verify_tail_bytes: u64,
     /// Offset below which it has been compacted, from the checkpoint; 0 if never.
     pub cleaned_to: Offset,
+    /// Whether offsets may be missing between batches, as in a compacted topic.
+    pub may_have_gaps: bool,
+    /// Whether the files may begin after the log start offset, as in a tiered topic.
+    pub may_begin_later: bool,
     /// The wall clock.
     pub now_ms: i64,
 }
@@ -57,6 +61,8 @@ impl OpenOptions {
             damage: DamagePolicy::Refuse,
             verify_tail_bytes: 16 << 20,
             cleaned_to: Offset::ZERO,
+            may_have_gaps: true,
+            may_begin_later: true,
             now_ms,
         }
     }
@@ -137,6 +143,9 @@ impl Log {
         }
         let summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
+        if storage.keeps_summaries() && summary.segments.is_empty() {
+            files.check_beginning(dir, options, epochs.as_ref())?;
+        }
         let mut log = Self {
             storage: Arc::clone(storage),
             dir: dir.into(),
@@ -203,6 +212,30 @@ impl Files {
         self.logs.get(&base).is_some_and(|log| log.len > 0)
             && !self.indexes.contains_key(&base)
             && !self.time_indexes.contains_key(&base)
+    }
+
+    /// Refuses a log whose first segments were lost with its summary: its followers would delete theirs too. The checkpoint
+    /// and the epochs both begin earlier then.
+    fn check_beginning(
+        &self,
+        dir: &Path,
+        options: &OpenOptions,
+        epochs: Option<&EpochCache>,
+    ) -> Result<(), Error> {
+        let is_explained = options.may_begin_later
+            || !self.deleted.is_empty()
+            || options.shutdown == LastShutdown::Unclean
+            || options.damage == DamagePolicy::CutThere;
+        let start =
+            epochs.and_then(|it| it.entries().first()).map(|it| it.start_offset.max(options.log_start));
+        match start.zip(self.logs.keys().next()) {
+            Some((from, &to)) if from < to && !is_explained => Err(Error::Damaged {
+                path: names::file(dir, from, LOG),
+                position: 0,
+                damage: Damage::Gap { from, to },
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn list(storage: &Storage, dir: &Path) -> Result<Self, Error> {

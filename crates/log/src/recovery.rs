@@ -235,9 +235,19 @@ impl Recovery<'_> {
         let mut scanner = Scanner::new(&*file, start, end, segment.base_offset);
         // End of the previous batch. Unknown if the scan starts inside a segment.
         let mut previous_end = (start == 0).then_some(segment.base_offset);
+        let mut may_have_gaps = options.may_have_gaps || !is_last;
         loop {
             match scanner.next(verify).map_err(Error::io("read", &path))? {
                 Found::Batch { header, position } => {
+                    if let Some(expected) = previous_end.filter(|it| dirty && *it < header.base_offset) {
+                        let is_known = header.next_offset() <= options.recovery_point.max(self.summary.end);
+                        if !is_known && scanner.has_risen(may_have_gaps).map_err(Error::io("read", &path))? {
+                            let damage = Damage::Misplaced { expected, found: header.base_offset };
+                            return self.bad(Cut { at, position, end, expected, damage }, dirty, true);
+                        }
+                        // The topic was compacted once.
+                        may_have_gaps = true;
+                    }
                     self.report.batches_walked += 1;
                     if verify(&header, position) {
                         self.report.bytes_verified += header.total_size() as u64;

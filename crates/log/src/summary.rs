@@ -107,7 +107,9 @@ impl Log {
         numbers.extend(self.epochs.entries().iter().flat_map(|it| [it.epoch.0.into(), it.start_offset.0]));
         let mut bytes: Vec<u8> = numbers.into_iter().flat_map(i64::to_be_bytes).collect();
         bytes.extend(crc32c(&bytes).to_be_bytes());
-        match checkpoint::replace(&*self.storage.fs, &self.dir.join(SUMMARY), &bytes, Durability::Later) {
+        // The summary confirms the file of the epochs, which must therefore be as new.
+        let (saved, path) = (self.save_epochs(Durability::Later), self.dir.join(SUMMARY));
+        match saved.and_then(|()| checkpoint::replace(&*self.storage.fs, &path, &bytes, Durability::Later)) {
             Ok(()) => self.summarized_to = self.log_end,
             Err(error) => tracing::warn!(%error, "summary of a log not written"),
         }

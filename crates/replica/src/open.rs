@@ -141,6 +141,8 @@ impl RecoveredLog {
             recovery_point,
             log_start,
             damage,
+            may_have_gaps: config.compacts(),
+            may_begin_later: config.remote_storage_enable(),
             ..OpenOptions::new(shutdown, unix_ms)
         };
         let mut producers = Producers::default();

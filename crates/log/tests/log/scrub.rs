@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use milena_log::fs::FileSystem;
-use milena_log::{LastShutdown, Log};
+use milena_log::{DamagePolicy, LastShutdown, Log, OpenOptions};
 use milena_records::{Offset, StoredBatch};
 
 use crate::support::*;
@@ -95,4 +95,48 @@ fn missing_segment_is_no_gap() {
     assert!(!is_skipped());
     #[cfg(feature = "bugs")]
     assert!(milena_bugs::with(Some(milena_bugs::Bug::TrustListOfSegments), is_skipped));
+}
+
+#[test]
+fn first_segment_that_is_lost_with_the_summary_does_not_move_the_log_start() {
+    for (log_start, opens) in [(0, false), (END, true)] {
+        let (rig, ..) = closed();
+        for name in ["00000000000000000000.log", "segment-summary"] {
+            rig.fs.remove_file(&Path::new(DIR).join(name)).unwrap();
+        }
+        let options = OpenOptions {
+            may_begin_later: false,
+            log_start: Offset(log_start),
+            ..options(LastShutdown::Clean, END)
+        };
+        assert_eq!(
+            Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).is_ok(),
+            opens
+        );
+    }
+}
+
+#[test]
+fn damaged_offset_does_not_make_a_log_longer_after_a_loss_of_power() {
+    for (nth, recovery_point, end) in [(1, 0, Some(3)), (2, 0, Some(6)), (1, 9, None), (2, 9, None)] {
+        let (rig, batches) = (Rig::new(small()), [0, 3, 6].map(|base| batch(base, 3, 40, 0)));
+        rig.create().unwrap().append(&batches, 0).unwrap();
+        rig.fs.flip(&Path::new(DIR).join("00000000000000000000.log"), nth * batches[0].total_size() + 6, 1);
+        let options = OpenOptions {
+            may_have_gaps: false,
+            damage: DamagePolicy::CutUnflushed,
+            ..options(LastShutdown::Unclean, recovery_point)
+        };
+        assert_eq!(rig.open(&options).ok().map(|(log, _)| log.log_end().0), end, "{nth} {recovery_point}");
+    }
+}
+
+#[test]
+fn gap_that_was_appended_is_no_damage_after_a_crash() {
+    let rig = Rig::new(small());
+    rig.create().unwrap().append(&[batch(0, 3, 40, 0), batch(259, 3, 40, 0)], 0).unwrap();
+    let options = OpenOptions { may_have_gaps: false, ..options(LastShutdown::ProcessCrash, 0) };
+    let (log, _) =
+        Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap();
+    assert_eq!(log.log_end(), Offset(262));
 }
