@@ -53,8 +53,14 @@ pub fn elect(
             .then_some((*id, said.end))
     };
     let answers: Vec<_> = candidates.iter().filter_map(answer).collect();
-    let (longest, _) =
-        *answers.iter().rev().max_by_key(|(_, end)| (!is_on(Bug::ElectShorterLog)).then_some(*end))?;
+    // A log whose records were all deleted has no epoch, but every offset below its end was committed.
+    let deleted_to =
+        answers.iter().filter(|(_, (epoch, _))| *epoch == LeaderEpoch::NONE).map(|(_, (_, end))| *end).max();
+    let (longest, _) = *answers
+        .iter()
+        .rev()
+        .filter(|(_, (_, end))| Some(*end) >= deleted_to)
+        .max_by_key(|(_, end)| (!is_on(Bug::ElectShorterLog)).then_some(*end))?;
     let is_majority = 2 * answers.len() > candidates.len();
     let flushes = TopicConfig::resolve(&image.overrides(&Resource::Topic(topic.name.to_string())), config)
         .flush_messages()

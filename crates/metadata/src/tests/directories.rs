@@ -208,17 +208,18 @@ fn damaged_log_is_not_eligible_and_is_copied_anew_once_another_leads() {
 fn leader_with_rotten_batches_leaves_them_to_others_if_enough_are_in_sync() {
     let mut lab = Lab::of(3);
     let all = place(&mut lab, "2", &[&[1, 2, 3], &[2, 1, 3], &[1, 2], &[1]]);
-    let ask = |lab: &Lab, has_tried| {
-        let corrupt = all.iter().map(|place| (*place, has_tried)).collect();
+    let ask = |lab: &Lab, from: usize, has_tried| {
+        let corrupt = all[from..].iter().map(|place| (*place, has_tried)).collect();
         directories::found_corrupt(lab.image(), &lab.config, BrokerId(1), lab.epoch(1), &corrupt).unwrap()
     };
-    let decision = ask(&lab, true);
+    let decision = ask(&lab, 0, true);
     lab.commit(decision);
+    assert_eq!(lab.shape("1", 0), (vec![2, 1, 3], vec![2, 3], vec![], Some(2)), "a follower leaves too");
     assert_eq!(lab.shape("0", 0), (vec![1, 2, 3], vec![2, 3], vec![], Some(2)));
     assert_eq!((leaders(&lab, 4), lost(&lab, 4)), (vec![Some(2), Some(2), Some(1), Some(1)], vec![false; 4]));
     // The other in-sync replica may have those batches, and a follower may need them.
-    let decision = ask(&lab, false);
+    let decision = ask(&lab, 2, false);
     lab.commit(decision);
     assert_eq!(lab.shape("2", 0), (vec![1, 2], vec![1, 2], vec![], Some(2)));
-    assert_eq!(ask(&lab, false).records, [], "what nobody else has stays");
+    assert_eq!(ask(&lab, 2, false).records, [], "what nobody else has stays");
 }

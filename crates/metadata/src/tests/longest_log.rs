@@ -30,6 +30,8 @@ fn elected(flush_messages: &str, back: &[(i32, i32, i64)], has_waited: bool) -> 
 fn longest_log_of_the_latest_epoch_leads() {
     assert_eq!(elected("1000", &[(1, 0, 5), (2, 0, 7), (3, 0, 9)], false), [3]);
     assert_eq!(elected("1000", &[(1, 0, 9), (2, 1, 7), (3, 0, 9)], false), [2]);
+    assert_eq!(elected("1000", &[(1, 0, 5), (2, -1, 8), (3, 0, 7)], false), [2]);
+    assert_eq!(elected("1000", &[(1, 0, 5), (2, -1, 8), (3, 0, 9)], false), [3]);
     assert_eq!(elected("1000", &[(1, 0, 9), (2, 0, 9), (3, 0, 9)], false), [1]);
 }
 
