@@ -97,7 +97,7 @@ pub enum OpenError {
     },
     /// The Raft log is damaged in a part that had been durable. The node must not start with it: acknowledged commands
     /// could be missing.
-    #[error("{0}; restore the directory from this node's own copy, or replace the node by one with a new id")]
+    #[error("{0}; restore the directory from this node's own copy, or see `milena cluster recover --rejoin`")]
     Damaged(#[from] Damage),
     /// The log was purged up to a snapshot that is missing, and the applied state does not reach that far.
     #[error(

@@ -176,7 +176,8 @@ impl RaftStateMachine<Types> for Applier {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self
             .state_writer
-            .current_snapshot()
+            .sound_snapshot(&self.disk)
+            .await?
             .map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
     }
 }

@@ -3,7 +3,7 @@
 use super::recoverable::RecoverableTree;
 use super::snapshot::SnapshotFile;
 use crate::convert::{log_id_to, meta_to, stored_membership_from};
-use crate::disk::Disk;
+use crate::disk::{Disk, run_blocking};
 use crate::message::Applied;
 use crate::types::{LogId, SnapshotMeta};
 use milena_state::Change;
@@ -151,6 +151,19 @@ impl StateWriter {
         let (done, answer) = oneshot::channel();
         self.give(Job::Stop(done))?;
         answer.await.map_err(|_| self.gone())?
+    }
+
+    /// The newest durable snapshot, verified. A damaged one is written again from the stored state.
+    pub(crate) async fn sound_snapshot(&self, disk: &Arc<dyn Disk>) -> io::Result<Option<SnapshotFile>> {
+        let Some(current) = self.current_snapshot() else { return Ok(None) };
+        let (file, files) = (current.clone(), Arc::clone(disk));
+        let verify = move || match files.open(&file.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
+            _ => file.pairs()?.try_for_each(|pair| pair.map(drop)),
+        };
+        let Err(error) = run_blocking(&**disk, verify).await? else { return Ok(Some(current)) };
+        tracing::warn!(path = %current.path.display(), %error, event = "disk", "a damaged snapshot is written again; check the disk");
+        self.snapshot()?.await.map_err(|_| self.gone())?.map(Some)
     }
 
     /// The newest durable snapshot.
