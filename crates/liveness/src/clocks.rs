@@ -32,6 +32,8 @@ impl AgreedClock {
 #[derive(Debug, Default)]
 pub struct Clocks {
     origins: BTreeMap<NodeId, i64>,
+    /// The peers that know a majority for their clocks. They may remember nodes that this one has never heard.
+    confirmed: BTreeSet<NodeId>,
     /// This node's origin at the last decision, and that decision.
     decided: Option<(i64, AgreedClock)>,
 }
@@ -48,6 +50,14 @@ impl Clocks {
         {
             self.origins.insert(from, origin_ms);
             self.decide(own_ms);
+        }
+    }
+
+    /// Notes whether a peer knows a majority for the clock that is [`heard`](Self::heard) next.
+    pub fn confirm(&mut self, from: NodeId, is_confirmed: bool) {
+        let is_new = if is_confirmed { self.confirmed.insert(from) } else { self.confirmed.remove(&from) };
+        if is_new {
+            self.origins.remove(&from);
         }
     }
 
@@ -72,7 +82,8 @@ impl Clocks {
         let steady = || {
             all.iter().copied().find(|it| self.agreed().is_some_and(|before| agree(*it, before.origin_ms)))
         };
-        let origin_ms = majority.or_else(steady).unwrap_or(own_ms);
+        let confirmed = self.confirmed.iter().find_map(|it| self.origins.get(it).copied());
+        let origin_ms = majority.or(confirmed).or_else(steady).unwrap_or(own_ms);
         self.decided = Some((
             own_ms,
             AgreedClock { origin_ms, earliest_ms: all.iter().copied().min().filter(|_| majority.is_none()) },
@@ -109,5 +120,12 @@ mod tests {
         }
         clocks.keep(&BTreeSet::new());
         assert_eq!(clocks.agreed(), None);
+
+        // After a restart with a wrong clock, while the third node is down.
+        for (is_confirmed, want) in [(false, -HOUR), (true, 0)] {
+            clocks.confirm(NodeId(2), is_confirmed);
+            clocks.heard(NodeId(2), 0, -HOUR);
+            assert_eq!(clocks.agreed().map(|it| it.origin_ms), Some(want));
+        }
     }
 }

@@ -45,6 +45,9 @@ pub struct Beat {
     /// of it is stored, so it needs no level.
     #[prost(int64, optional, tag = "14")]
     pub unix_ms: ::core::option::Option<i64>,
+    /// Whether the majority of the clocks that it knows agrees with that.
+    #[prost(bool, tag = "15")]
+    pub is_clock_confirmed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayPosition {

@@ -7,7 +7,7 @@ use super::clock::boottime;
 use super::lease::Lease;
 use super::message;
 use super::raft_status::RaftStatus;
-use super::wall_clock::{WallClocks, own_unix_ms};
+use super::wall_clock::{WallClocks, is_confirmed, own_unix_ms};
 use crate::generated::liveness as proto;
 use milena_liveness::{
     Expectations, Health, Incarnation, Monitor, Paces, Path, Verdict, VerdictChange, Wants,
@@ -60,10 +60,10 @@ impl SharedState {
 
     /// Processes a heartbeat from `from`.
     pub(super) fn received(&self, from: NodeId, path: Path, beat: proto::Beat) {
-        let unix_ms = beat.unix_ms;
+        let (unix_ms, is_confirmed) = (beat.unix_ms, beat.is_clock_confirmed);
         let Some(beat) = message::decode(beat) else { return };
         if let Some((unix_ms, echo)) = unix_ms.zip(beat.echo) {
-            self.clocks.lock().expect("no panic under the lock").heard(from, unix_ms, echo);
+            self.clocks.lock().expect("no panic under the lock").heard(from, unix_ms, is_confirmed, echo);
         }
         if let Some(ends) = self.change(|monitor, now| monitor.received(from, path, beat, now)) {
             self.lease.extend(ends);
@@ -75,7 +75,12 @@ impl SharedState {
         let now = boottime();
         let RaftStatus { controller, ends } = (self.ask)();
         let beat = self.monitor().compose(to, controller, ends, now);
-        proto::Beat { unix_ms: Some(own_unix_ms()), ..message::encode(&beat) }
+        let own_ms = own_unix_ms();
+        proto::Beat {
+            unix_ms: Some(own_ms),
+            is_clock_confirmed: is_confirmed(own_ms, now.as_millis() as i64),
+            ..message::encode(&beat)
+        }
     }
 
     /// Extends the lease of this node if it is the controller.

@@ -28,6 +28,11 @@ pub fn agreed_clock() -> Option<AgreedClock> {
     Some(AgreedClock { origin_ms: origin_ms?, earliest_ms })
 }
 
+/// Whether a majority agrees with this reading of this machine's clock.
+pub(super) fn is_confirmed(own_ms: i64, boottime_ms: i64) -> bool {
+    agreed_clock().is_some_and(|it| it.earliest_ms.is_none() && it.time_ms(own_ms, boottime_ms) == own_ms)
+}
+
 /// Keeps [`agreed_clock`] up to date, and says when this node's clock is wrong.
 #[derive(Default)]
 pub(super) struct WallClocks {
@@ -37,12 +42,13 @@ pub(super) struct WallClocks {
 
 impl WallClocks {
     /// Notes the time in a heartbeat, unless its `echo` shows that it was on its way for long.
-    pub(super) fn heard(&mut self, from: NodeId, unix_ms: i64, echo: Echo) {
+    pub(super) fn heard(&mut self, from: NodeId, unix_ms: i64, is_confirmed: bool, echo: Echo) {
         let (own_ms, now) = (own_unix_ms(), boottime());
         if now.saturating_sub(echo.sent + echo.held).as_millis() as i64 > CLOCK_TOLERANCE_MS / 5 {
             return;
         }
         let now_ms = now.as_millis() as i64;
+        self.clocks.confirm(from, is_confirmed);
         self.clocks.heard(from, unix_ms.saturating_sub(now_ms), own_ms - now_ms);
         self.publish();
         let ahead_ms = self.clocks.agreed().map_or(0, |it| own_ms - it.time_ms(own_ms, now_ms));
