@@ -51,7 +51,12 @@ async fn add(cluster: &Cluster, request: &AddRaftVoterRequest) -> Result<(), Exp
     }
     // The address where the broker registered for other brokers takes precedence: Kafka's tools send the controller
     // listener instead.
-    let registered = broker.map(|broker| broker.peer_address.clone()).filter(|address| !address.is_empty());
+    let controller = image.controller(BrokerId(request.voter_id)).map(|it| &it.peer_address);
+    let registered = broker
+        .map(|broker| &broker.peer_address)
+        .or(controller)
+        .cloned()
+        .filter(|address| !address.is_empty());
     let given = request.listeners.first();
     let given = given.map(|it| milena_config::quorum::join_address(&it.host, it.port));
     let Some(address) = registered.or(given) else {
