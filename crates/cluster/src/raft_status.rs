@@ -18,8 +18,9 @@ pub async fn of_leader(group: &GroupHandle, peers: Option<&Peers>) -> GroupStatu
     // An election takes less.
     let _ = tokio::time::timeout(TIMEOUT, group.leader().wait_for(|now| now.leader.is_some())).await;
     let own = group.status();
+    let request = StatusRequest { verifies: false, group: group.id().0.into() };
     if let (Some(leader), Some(peers)) = (own.leader.filter(|leader| *leader != group.node_id()), peers)
-        && let Ok(reported) = peers.status(leader, StatusRequest { verifies: false, group: group.id().0.into() }, TIMEOUT).await
+        && let Ok(reported) = peers.status(leader, request, TIMEOUT).await
         // Otherwise the node does not lead any more, or not yet.
         && reported.leader == Some(leader.0)
     {

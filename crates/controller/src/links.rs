@@ -1,5 +1,5 @@
-//! Decides about brokers whose heartbeats arrive although other connections do not work, and about a controller that hears
-//! fewer brokers than another voter does. Pure.
+//! Decides about brokers whose heartbeats arrive although other connections do not work, and about a controller that
+//! hears fewer brokers than another voter does. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Compares this node's wall clock with those in the heartbeats of its peers.
 //!
-//! A clock is given as its *origin*: the time that it would have shown at zero of this node's monotonic clock. That number
-//! stays the same while a clock runs, so the last heartbeat of a peer that has died still counts.
+//! A clock is given as its *origin*: the time that it would have shown at zero of this node's monotonic clock. That
+//! number stays the same while a clock runs, so the last heartbeat of a peer that has died still counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

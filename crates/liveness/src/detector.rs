@@ -20,8 +20,8 @@ use std::time::Duration;
 /// How long a new controller keeps the sessions of the previous one: until it has measured enough silences itself.
 const INHERITED: Duration = Duration::from_secs(60);
 
-/// How long heartbeats count that arrive only on the peer's own connection. They bridge lost packets and a new connection,
-/// but Raft and followers need to reach the peer.
+/// How long heartbeats count that arrive only on the peer's own connection. They bridge lost packets and a new
+/// connection, but Raft and followers need to reach the peer.
 const ONE_WAY: Duration = Duration::from_secs(3);
 
 /// Identifies one process of a peer, by a random value.

@@ -59,8 +59,8 @@ pub(crate) fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<String>, E
     }
 }
 
-/// Replaces `path` durably, and keeps its checksum in `<path>.crc`. That file is written first and also has the checksum of
-/// the former text, which a crash may leave.
+/// Replaces `path` durably, and keeps its checksum in `<path>.crc`. That file is written first and also has the
+/// checksum of the former text, which a crash may leave.
 pub(crate) fn replace_summed(fs: &dyn FileSystem, path: &Path, text: &str) -> Result<(), Error> {
     let before = match read_summed(fs, path) {
         Ok(before) => before,

@@ -385,8 +385,8 @@ impl LogDir {
         read_topic_id(&*self.fs, dir)
     }
 
-    /// The same, after correcting an id that differs from `expected` in one character: random ids never do. The log would
-    /// count as that of a deleted topic.
+    /// The same, after correcting an id that differs from `expected` in one character: random ids never do. The log
+    /// would count as that of a deleted topic.
     pub fn corrected_topic_id(&self, dir: &Path, expected: TopicId) -> Result<TopicId, Error> {
         let found = self.topic_id(dir)?;
         if found

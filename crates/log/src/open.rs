@@ -214,8 +214,8 @@ impl Files {
             && !self.time_indexes.contains_key(&base)
     }
 
-    /// Refuses a log whose first segments were lost with its summary: its followers would delete theirs too. The checkpoint
-    /// and the epochs both begin earlier then.
+    /// Refuses a log whose first segments were lost with its summary: its followers would delete theirs too. The
+    /// checkpoint and the epochs both begin earlier then.
     fn check_beginning(
         &self,
         dir: &Path,

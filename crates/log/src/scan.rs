@@ -160,8 +160,8 @@ impl<'a> Scanner<'a> {
         Ok(Found::Batch { header, position })
     }
 
-    /// Whether the batch that was just passed, which follows a gap, has a damaged offset. It then overlaps the next batch. The
-    /// last batch has nothing to overlap.
+    /// Whether the batch that was just passed, which follows a gap, has a damaged offset. It then overlaps the next
+    /// batch. The last batch has nothing to overlap.
     pub fn has_risen(&mut self, may_have_gaps: bool) -> io::Result<bool> {
         let next = base_offset_in(self.bytes(self.position, BatchHeader::SIZE, HEADER_CHUNK)?);
         Ok(next.map_or(!may_have_gaps, |next| next < self.expected))

@@ -1,11 +1,11 @@
 //! `segment-summary`: what a log held at one moment, with a checksum. Kafka's files cannot tell a lost segment from a
 //! compacted one, nor a lost index of aborted transactions from a segment without any.
 //!
-//! Appends leave a summary true. It is deleted before anything leaves the log, and written again afterwards; names change
-//! in order, so a crash leaves a true one or none. A log without a readable summary is believed as it is found.
+//! Appends leave a summary true. It is deleted before anything leaves the log, and written again afterwards; names
+//! change in order, so a crash leaves a true one or none. A log without a readable summary is believed as it is found.
 //!
-//! The file holds big-endian numbers of eight bytes: the log end, the count of segments, six for each segment, and two for
-//! each leader epoch. A CRC-32C follows.
+//! The file holds big-endian numbers of eight bytes: the log end, the count of segments, six for each segment, and two
+//! for each leader epoch. A CRC-32C follows.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The part of `milena cluster verify` about the Raft groups: each member verifies its files, and their states are compared.
+//! The part of `milena cluster verify` about the Raft groups: each member verifies its files, and their states are
+//! compared.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! Tells nodes of two histories of one cluster id apart: after empty nodes have founded the cluster again, or after it was
-//! recovered from one node. Their Raft logs have different entries under the same terms and indexes, and must never meet.
+//! Tells nodes of two histories of one cluster id apart: after empty nodes have founded the cluster again, or after it
+//! was recovered from one node. Their Raft logs have different entries under the same terms and indexes, and must never
+//! meet.
 //!
 //! The metadata names the data directory of each node. Of two registered nodes of one history, the later one knows the
 //! directory of the earlier one. So each call names the caller's directory and the one that it knows for the receiver.

@@ -105,8 +105,8 @@ impl StoredLog {
         Ok(voters)
     }
 
-    /// Makes `node` the only member of `group`, and commits all its entries and then `commands`. These get the indexes from
-    /// two after [`StoredLog::end`] on. The caller removes the applied state, which may be ahead of the log.
+    /// Makes `node` the only member of `group`, and commits all its entries and then `commands`. These get the indexes
+    /// from two after [`StoredLog::end`] on. The caller removes the applied state, which may be ahead of the log.
     pub fn force_single_voter(
         &self,
         group: GroupId,

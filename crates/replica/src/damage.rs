@@ -1,4 +1,5 @@
-//! The segments of a replica that may be damaged. The owner verifies them, and replaces them with the help of other replicas.
+//! The segments of a replica that may be damaged. The owner verifies them, and replaces them with the help of other
+//! replicas.
 
 use bytes::Bytes;
 use milena_log::{Error, ReadPlan, SegmentCheck};

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerifyRequest {
-    /// Starts to verify the logs of a topic, or all. The answer is the [`Verification`] that runs, which may be an earlier one.
+    /// Starts to verify the logs of a topic, or all. The answer is the [`Verification`] that runs, which may be an
+    /// earlier one.
     Start(Option<String>),
     /// The latest [`Verification`].
     Progress,

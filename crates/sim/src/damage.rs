@@ -1,5 +1,5 @@
-//! Flips a bit in a segment. A reader must get the right batches or an error, and the replica must repair itself from the
-//! others. All of it is one event, because the oracles read the files.
+//! Flips a bit in a segment. A reader must get the right batches or an error, and the replica must repair itself from
+//! the others. All of it is one event, because the oracles read the files.
 
 use bytes::Bytes;
 use milena_log::FileSystem;

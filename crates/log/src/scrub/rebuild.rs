@@ -19,8 +19,8 @@ use crate::error::Error;
 use crate::segment::Segment;
 
 impl SegmentCheck {
-    /// The replacement of a closed segment, for [`crate::Log::swap`]; `None` if no other replica has the damaged batches.
-    /// `fetch` reads another replica's batches from an offset on. No cleaning of the log may run meanwhile.
+    /// The replacement of a closed segment, for [`crate::Log::swap`]; `None` if no other replica has the damaged
+    /// batches. `fetch` reads another replica's batches from an offset on. No cleaning of the log may run meanwhile.
     pub fn rebuild(
         &self,
         finding: &Finding,

@@ -56,9 +56,9 @@ pub fn found_damaged(
 }
 
 /// Handles corrupt batches that a broker found in these logs. If enough other replicas are in sync, the broker leaves
-/// the ISR and copies the log again. Otherwise a leader stays in the ISR and only hands over leadership: the new leader may
-/// have those batches for a replica that is catching up. It does so only once, because the other copy may be corrupt
-/// too; `true` means that it has already tried. The rest of the log stays readable.
+/// the ISR and copies the log again. Otherwise a leader stays in the ISR and only hands over leadership: the new leader
+/// may have those batches for a replica that is catching up. It does so only once, because the other copy may be
+/// corrupt too; `true` means that it has already tried. The rest of the log stays readable.
 pub fn found_corrupt(
     image: &Image,
     config: &BrokerConfig,

@@ -1,6 +1,7 @@
 //! Elects the longest log when no replica is known to have all records, as after a loss of power everywhere.
 //!
-//! The candidates are the replicas that were last in sync. Each had all committed records, and has kept a beginning of them.
+//! The candidates are the replicas that were last in sync. Each had all committed records, and has kept a beginning of
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +36,8 @@ pub fn candidates(image: &Image, partition: &Partition) -> Vec<BrokerId> {
 
 /// The record that makes `me` the leader, if enough candidates have answered and its log is the longest.
 ///
-/// A candidate that is away may have more, unless the topic flushes every record. The partition goes on without it once it
-/// `has_waited`, but never on the word of one replica while another one is known to be complete.
+/// A candidate that is away may have more, unless the topic flushes every record. The partition goes on without it once
+/// it `has_waited`, but never on the word of one replica while another one is known to be complete.
 pub fn elect(
     image: &Image,
     config: &BrokerConfig,

@@ -24,8 +24,8 @@ pub struct Losses {
     pub shrunk: Vec<(String, i32, Vec<BrokerId>)>,
 }
 
-/// Removes the `lost` nodes. The node `me` gets a new `directory` id and the other brokers lose theirs, so that no node of the
-/// former history is let in.
+/// Removes the `lost` nodes. The node `me` gets a new `directory` id and the other brokers lose theirs, so that no node
+/// of the former history is let in.
 pub fn recover(image: &Image, me: BrokerId, directory: Uuid, lost: &BTreeSet<BrokerId>) -> Decision<Losses> {
     let mut records =
         vec![Record::from(ProducerIdsAllocated { next: image.next_producer_id() + SKIPPED_PRODUCER_IDS })];

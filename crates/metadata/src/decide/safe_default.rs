@@ -1,5 +1,5 @@
-//! The default of three brokers: three replicas, of which two must be in sync. It holds unless the brokers are configured
-//! otherwise.
+//! The default of three brokers: three replicas, of which two must be in sync. It holds unless the brokers are
+//! configured otherwise.
 
 use std::borrow::Cow;
 
@@ -14,8 +14,8 @@ const MIN_ISR: &str = "min.insync.replicas";
 const REPLICAS: usize = 3;
 const IN_SYNC: &str = "2";
 
-/// The image on which a topic with the default replication is placed. Founders that have not registered yet count as fenced
-/// brokers, and copy the topic when they come.
+/// The image on which a topic with the default replication is placed. Founders that have not registered yet count as
+/// fenced brokers, and copy the topic when they come.
 pub(super) fn with_founders<'a>(image: &'a Image, config: &BrokerConfig) -> Cow<'a, Image> {
     let is_founding = awaits_founder(image) || image.topic_count() == 0;
     let voters = config.quorum().voters.iter().map(|it| BrokerId(it.id));

@@ -12,8 +12,8 @@ impl GroupHandle {
         self.inner.state.upgrade().map(|it| it.recent_sums(self.id())).unwrap_or_default()
     }
 
-    /// Reads the snapshot, and for [`GroupId::CLUSTER`] the log that all groups share. A damaged snapshot is written again.
-    /// Returns the damage that remains.
+    /// Reads the snapshot, and for [`GroupId::CLUSTER`] the log that all groups share. A damaged snapshot is written
+    /// again. Returns the damage that remains.
     pub fn verify_files(&self) -> BoxFuture<'_, Vec<String>> {
         let inner = self.inner.clone();
         Box::pin(async move {

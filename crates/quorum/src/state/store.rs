@@ -393,10 +393,18 @@ fn open_when_there_is_space(
         disk.before_foreign_write()?;
         let mut db = open_db(dir, cache_bytes)?;
         let page_cache = disk.page_cache(dir)?;
-        let is_trusted = || Ok(check_sums(&db)? && db.get(PAGE_CACHE).map_err(from_sled)?.as_deref() == Some(page_cache.as_bytes()));
-let is_trusted = catch_unwind(AssertUnwindSafe(is_trusted)).unwrap_or_else(|_| Err(corrupt("database, sled panicked on it")))?;
-if db.was_recovered() && !is_trusted && !is_only_copy() {
-tracing::info!(dir = %dir.display(), "applied state is built again: the machine was restarted since, the disk mounted, or the release changed");
+        let is_trusted = || {
+            Ok(check_sums(&db)?
+                && db.get(PAGE_CACHE).map_err(from_sled)?.as_deref() == Some(page_cache.as_bytes()))
+        };
+        let is_trusted = catch_unwind(AssertUnwindSafe(is_trusted))
+            .unwrap_or_else(|_| Err(corrupt("database, sled panicked on it")))?;
+        if db.was_recovered() && !is_trusted && !is_only_copy() {
+            tracing::info!(
+                dir = %dir.display(),
+                "applied state is built again: the machine was restarted since, the disk mounted, \
+                 or the release changed"
+            );
             drop(db);
             wait_until_free(dir).map_err(io::Error::other)?;
             std::fs::remove_dir_all(dir)?;

@@ -1,5 +1,5 @@
-//! The checksum of a group's applied state. sled skips what it cannot read and goes on, so it may hold old values under a new
-//! position. The checksum is the sum of the pairs' hashes: a change updates it without reading the others.
+//! The checksum of a group's applied state. sled skips what it cannot read and goes on, so it may hold old values under
+//! a new position. The checksum is the sum of the pairs' hashes: a change updates it without reading the others.
 
 use crate::wal::crc32c;
 

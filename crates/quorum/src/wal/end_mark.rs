@@ -1,6 +1,6 @@
-//! The file `end`: how far the log went when the node last stopped. The log only grows, so the mark stays true, also under a
-//! release that does not write it. Without it a shortened log looks like an unfinished write, and a voter would forget what
-//! it has acknowledged.
+//! The file `end`: how far the log went when the node last stopped. The log only grows, so the mark stays true, also
+//! under a release that does not write it. Without it a shortened log looks like an unfinished write, and a voter would
+//! forget what it has acknowledged.
 
 use std::path::Path;
 

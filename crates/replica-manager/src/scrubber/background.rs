@@ -1,4 +1,5 @@
-//! The slow pass over all logs. Its progress is in the file `scrub-progress`, so that restarts do not keep it from ending.
+//! The slow pass over all logs. Its progress is in the file `scrub-progress`, so that restarts do not keep it from
+//! ending.
 
 use std::path::PathBuf;
 use std::sync::Arc;

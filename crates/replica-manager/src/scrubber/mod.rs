@@ -1,5 +1,5 @@
-//! Finds damage in this broker's logs and repairs it: slowly in the background, at once where a read has failed, and at full
-//! speed for `milena cluster verify`. Each of the three has a thread only while it works.
+//! Finds damage in this broker's logs and repairs it: slowly in the background, at once where a read has failed, and at
+//! full speed for `milena cluster verify`. Each of the three has a thread only while it works.
 
 mod background;
 mod compare;
@@ -196,8 +196,8 @@ impl Scrubber {
     }
 }
 
-/// Verifies the segments from that of `from` to the present log end, and suspects the damaged ones. `reached` gets the end
-/// of each.
+/// Verifies the segments from that of `from` to the present log end, and suspects the damaged ones. `reached` gets the
+/// end of each.
 fn verify(
     replica: &Replica,
     mut from: Offset,
