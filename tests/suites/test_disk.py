@@ -200,21 +200,20 @@ def test_rotten_segment_is_found_and_copied_anew(disks):
         load.kill()
 
 
-def test_leader_that_finds_rot_leaves_it_to_others_and_is_copied_anew(disks):
+def test_leader_that_finds_rot_repairs_it(disks):
     cluster, _ = disks
     broker = cluster.brokers[ROTTEN]
     load = begin(cluster, "rotting", ROTTEN)
     try:
         segment = broker.data / "rotting-0" / f"{0:020}.log"
         until(lambda: len(batch_ends(segment)) > 5, 20, lambda: f"batches end at {batch_ends(segment)}")
-        set_aside = metric(broker, "milena_damaged_logs_total")
+        repaired = metric(broker, "milena_repaired_segments_total")
         rot(segment)
         # Reads all of it, with its producer writing on.
         judged(cluster, load)
-        until(lambda: metric(broker, "milena_damaged_logs_total") == set_aside + 1, 10, lambda: "it is not copied anew")
+        until(lambda: metric(broker, "milena_repaired_segments_total") == repaired + 1, 10, lambda: "it is not repaired")
         cluster.wait_whole("rotting", 60)
-        (aside,) = broker.data.glob("rotting-0.*-damaged")
-        shutil.rmtree(aside)
+        assert not list(broker.data.glob("rotting-0.*-damaged"))
     finally:
         load.kill()
 

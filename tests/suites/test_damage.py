@@ -1,0 +1,215 @@
+# suite: damage, part repair, beside others
+"""Every kind of file in a data directory is flipped, zeroed, shortened and removed, on a stopped and on a running broker."""
+
+import itertools
+import re
+import shutil
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+from harness.broker import KIND
+from harness.cluster import Cluster
+from harness.damage import DAMAGES, LEVELS, SMALL_SEGMENTS, assert_all_is_read, fill, flip, kinds, read
+from harness.drivers import await_line, until
+from harness.monitoring import PATIENT, milena, milena_json, scrape, values, with_http
+from harness.recovery import recover
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka does not repair")
+
+SICK = 1
+SETTINGS = PATIENT | {"min.insync.replicas": "2", "log.retention.check.interval.ms": "500"}
+OF_SEGMENT = ["N.log", "N.index", "N.timeindex", "N.txnindex", "N.snapshot"]
+OF_LOG = ["leader-epoch-checkpoint", "partition.metadata", "segment-summary"]
+CHECKPOINTS = [f"{name}-offset-checkpoint" for name in ("log-start", "recovery-point", "replication", "cleaner")]
+OF_NODE = [
+    *CHECKPOINTS,
+    *(f"{name}.crc" for name in CHECKPOINTS),
+    *(
+        ".kafka_cleanshutdown",
+        ".lock",
+        "events.jsonl",
+        "meta.properties",
+        "milena.ballast",
+        "running",
+        "scrub-progress",
+    ),
+    *("raft/N.log", "raft/end", "state/conf", "state/db", "state/snap.N"),
+]
+# Each has a partition: the kind of file, which of them, and what happens to it.
+CASES = [
+    *itertools.product(OF_SEGMENT, (0, 1, -1), DAMAGES),
+    *itertools.product(OF_LOG, (0,), DAMAGES),
+]
+STATES = ["stopped", "running", pytest.param("killed", marks=pytest.mark.full)]
+
+
+def halt(broker, state):
+    {"stopped": broker.stop, "killed": broker.kill, "running": lambda: None}[state]()
+
+
+def damage_each_log(broker):
+    assert set(kinds(broker.data)) <= {*OF_NODE, *(f"LOG/{kind}" for kind in OF_SEGMENT + OF_LOG)}
+    for partition, (kind, nth, how) in enumerate(CASES):
+        DAMAGES[how](kinds(broker.data / f"t-{partition}")[kind][nth])
+
+
+def batches(broker, partition):
+    return b"".join(path.read_bytes() for path in sorted(broker.data.glob(f"t-{partition}/*.log")))
+
+
+def verify(broker):
+    return milena_json(broker, "cluster", "verify", code=None)
+
+
+def assert_healed(cluster, wanted):
+    """The sick broker has the batches of a healthy one, and serves them when it leads."""
+    sick, healthy = cluster.brokers[SICK], cluster.brokers[2]
+    until(lambda: verify(healthy)["sound"], 60, lambda: verify(healthy))
+
+    def different():
+        return [it for it in wanted[LEVELS[0]] if batches(sick, it) != batches(healthy, it)]
+
+    until(lambda: not different(), 30, different)
+    cluster.wait_whole("t")
+    healthy.stop()
+    milena(sick, "kafka-leader-election", "--election-type", "preferred", "--all-topic-partitions", code=None)
+    until(lambda: {it["leader_id"] for it in cluster.partitions("t").values()} == {SICK}, 30, lambda: "others lead")
+    assert_all_is_read(sick.address, "t", wanted)
+
+
+@pytest.mark.parametrize("state", STATES)
+@pytest.mark.parametrize(
+    "replicas", [[1, 2, 3], pytest.param([2, 1, 3], marks=pytest.mark.full)], ids=["leader", "follower"]
+)
+def test_damaged_files_of_logs_heal(tmp_path, replicas, state):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t", assignment=[replicas] * len(CASES), **SMALL_SEGMENTS)
+        wanted = fill(cluster.bootstrap, "t", len(CASES))
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        halt(cluster.brokers[SICK], state)
+        damage_each_log(cluster.brokers[SICK])
+        cluster.make_whole()
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        assert_healed(cluster, wanted)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("state", ["stopped", "running"])
+def test_only_replica_names_the_damage_and_keeps_what_is_sound(tmp_path, state):
+    with Cluster(tmp_path, SETTINGS, count=1) as cluster:
+        broker = cluster.brokers[SICK]
+        cluster.create("t", len(CASES), 1, **SMALL_SEGMENTS)
+        wanted = fill(broker.address, "t", len(CASES))
+        assert_all_is_read(broker.address, "t", wanted)
+        halt(broker, state)
+        damage_each_log(broker)
+        left = [batches(broker, partition) for partition in range(len(CASES))]
+        cluster.make_whole()
+        assert not verify(broker)["sound"]
+        wrong = []
+        for level, records in wanted.items():
+            for partition, found in read(broker.address, "t", level, records, 10).items():
+                case = CASES[partition]
+                assert found == records[partition][: len(found)], case
+                assert batches(broker, partition) == left[partition], case
+                named = {"N.log": r"\d+\.log.*offset", "partition.metadata": "partition.metadata"}.get(case[0])
+                if found != records[partition] and not (
+                    named and re.search(f"t-{partition}/{named}", broker.log.read_text())
+                ):
+                    wrong.append((partition, case, level))
+        assert wrong == []
+        after = {nth: wanted[LEVELS[1]][nth][-3:] for nth, case in enumerate(CASES) if case[:2] == ("N.log", 1)}
+        assert read(broker.address, "t", LEVELS[1], after) == after
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("state", ["stopped", "running"])
+@pytest.mark.parametrize("how", DAMAGES)
+def test_damaged_files_of_a_node_cost_no_record(tmp_path, how, state):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        sick, healthy = cluster.brokers[SICK], cluster.brokers[3]
+        cluster.create("t", assignment=[[1, 2, 3], [2, 1, 3]], **SMALL_SEGMENTS)
+        wanted = fill(cluster.bootstrap, "t", 2)
+        assert verify(sick)["sound"]
+        sick.stop()
+        sick.start()
+        for kind in OF_NODE:
+            print(kind)
+            halt(sick, state)
+            for path in kinds(sick.data).get(kind, [])[-1:]:
+                DAMAGES[how](path)
+            assert_all_is_read(healthy.address, "t", wanted)
+            sick.stop()
+            try:
+                sick.start()
+            except RuntimeError as error:
+                assert kind in ("meta.properties", "raft/N.log") and kind.split("/")[0] in str(error), error
+                follow_recipe(kind, sick, healthy)
+            cluster.wait_whole("t")
+        assert_healed(cluster, wanted)
+
+
+@pytest.mark.full
+def test_damaged_raft_snapshot_is_written_again_for_a_voter_that_needs_it(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        *running, late = cluster.brokers.values()
+        cluster.create("t", 20)
+        late.stop()
+        consumer = Consumer({"bootstrap.servers": running[0].address, "group.id": "g"})
+        for offset in range(450):
+            consumer.commit(
+                offsets=[TopicPartition("t", nth, offset, "x" * 4000) for nth in range(20)], asynchronous=False
+            )
+        consumer.close()
+        for broker in running:
+            flip(broker.data / "raft/coordination.snapshot")
+        late.start()
+        until((late.data / "raft/coordination.snapshot").exists, 30, lambda: "it has got no snapshot")
+        assert any("a damaged snapshot is written again" in it.log.read_text() for it in running)
+
+
+def follow_recipe(kind, sick, healthy):
+    """That of docs/repair.md for damaged metadata."""
+    if kind == "meta.properties":
+        (sick.data / kind).unlink()
+        sick.start()
+    else:
+        milena(healthy, "cluster", "remove-voter", SICK)
+        recover(sick, "--rejoin")
+        sick.start()
+        milena(healthy, "cluster", "add-voter", SICK)
+
+
+def test_scrubber_heals_another_batch_on_each_replica_and_reports_the_same_batch_on_all(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS | {"milena.scrub.interval.ms": "500"})
+    brokers = [with_http(broker) for broker in cluster.brokers.values()]
+    with cluster:
+        cluster.create("t", 1, **SMALL_SEGMENTS)
+        wanted = fill(cluster.bootstrap, "t", 1)
+        segments = [min(broker.data.glob("t-0/*.log")) for broker in brokers]
+        sound = shutil.copy(segments[0], tmp_path / "sound")
+
+        def damage(positions):
+            for broker in brokers:
+                broker.freeze()
+            for segment, position in zip(segments, positions):
+                flip(segment, position)
+            cluster.make_whole()
+
+        def await_metric(name, value):
+            until(lambda: values(scrape(brokers), name) == [value] * 3, 60, lambda: values(scrape(brokers), name))
+
+        damage([70, 400, 800])
+        await_metric("milena_repaired_segments_total", 1)
+        assert {it.read_bytes() for it in segments} == {sound.read_bytes()}
+
+        damage([70] * 3)
+        await_metric("milena_damaged_segments", 1)
+        await_line(brokers[0], f"{segments[0]} is damaged at position 0, offsets 0 to 0")
+        assert "damaged" in milena(brokers[0], "cluster", "health", code=1).stdout
+        assert {"damage", "repaired"} <= {it["check"] for it in milena_json(brokers[0], "doctor", code=1)["findings"]}
+        assert read(cluster.bootstrap, "t", LEVELS[0], wanted[LEVELS[0]], 1) == {0: []}
+
+        flip(segments[2], 70)
+        await_metric("milena_damaged_segments", 0)
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
