@@ -99,7 +99,7 @@ def test_lost_packets_fence_no_broker_and_shrink_no_isr_but_a_cut_does(tmp_path)
         try:
             load.wait_acked(100)
             before = log_ends(cluster)
-            cluster.lose_packets(0.02)
+            cluster.lose_packets(0.05)
             time.sleep(45)
             load.wait_acked(10)
             assert found(cluster, r".*(?:broker fenced|ISR changed).*", before) == []

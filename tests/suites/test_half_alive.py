@@ -1,0 +1,92 @@
+# suite: half-alive, part repair, beside others
+"""A node runs, but its clock is wrong or some of its connections do not work."""
+
+import glob
+import subprocess
+import time
+
+import pytest
+from harness import network
+from harness.broker import KIND
+from harness.cluster import Cluster, Load, judged
+from harness.damage import SMALL_SEGMENTS, assert_all_is_read, fill
+from harness.drivers import BY_NAME, await_line, until
+from harness.monitoring import PATIENT, milena
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka notices neither")
+cuts = pytest.mark.skipif(not network.can_lose_packets(), reason="needs network namespaces and iptables")
+
+FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+SETTINGS = PATIENT | {
+    "min.insync.replicas": "2",
+    "log.retention.check.interval.ms": "200",
+    "log.initial.task.delay.ms": "0",
+}
+
+
+def iptables(cluster, node, words):
+    subprocess.run([*cluster.brokers[node].namespace.prefix, "iptables", *words.split()], check=True)
+
+
+@pytest.mark.skipif(not FAKETIME, reason="needs faketime")
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_wrong_clock_of_a_leader_deletes_only_what_is_old(tmp_path, restarts):
+    cluster, shift = Cluster(tmp_path, SETTINGS), tmp_path / "shift"
+    wrong = cluster.brokers[1]
+    shift.write_text("+0")
+    faked = [f"LD_PRELOAD={FAKETIME[0]}", f"FAKETIME_TIMESTAMP_FILE={shift}", "FAKETIME_CACHE_DURATION=1"]
+    command = ["env", *faked, "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1", *wrong.milena_command()]
+    wrong.milena_command = lambda: command
+    with cluster:
+        for topic, replicas in {"fresh": [1, 2, 3], "single": [1], "old": [1]}.items():
+            cluster.create(topic, assignment=[replicas], retention_ms=3_600_000, **SMALL_SEGMENTS)
+        wanted = {topic: fill(cluster.bootstrap, topic, 1) for topic in ("fresh", "single", "old")}
+        if restarts:
+            wrong.stop()
+        shift.write_text("+3h")
+        cluster.make_whole()
+        await_line(wrong, "the clock of this machine differs")
+        milena(wrong, "config", "alter", "topic", "old", "--set", "retention.ms=1")
+        until(lambda: not (wrong.data / f"old-0/{0:020}.log").exists(), 30, lambda: "retention does not run")
+        for topic in ("fresh", "single"):
+            assert_all_is_read(cluster.bootstrap, topic, wanted[topic])
+        shift.write_text("+0")
+        await_line(wrong, "agrees with the other nodes' clocks again")
+
+
+@cuts
+@pytest.mark.parametrize("count", [3, pytest.param(6, marks=pytest.mark.full)], ids=["by all", "by its followers"])
+def test_leader_that_cannot_be_dialled_gives_way_and_comes_back(tmp_path, count):
+    with network.NamespacedCluster(tmp_path, SETTINGS, count) as cluster:
+        controller = cluster.controller()
+        sick, *followers = sorted(range(count - 2, count + 1), key=lambda node: node == controller)
+        healthy = cluster.brokers[controller]
+        cluster.create("t", assignment=[[sick, *followers]])
+        load = Load(BY_NAME["confluent-kafka"], cluster, "t", 1, every_ms=20)
+        try:
+            load.wait_acked(10)
+            iptables(cluster, sick, f"-A INPUT -s {','.join(map(network.host, followers))} -p tcp --dport 9093 -j DROP")
+            until(lambda: cluster.leader("t", to=controller) != sick, 30, lambda: "it still leads")
+            load.wait_acked(10)
+            link = f"node {sick} runs, but cannot be reached from node"
+            until(lambda: link in milena(healthy, "doctor", code=1).stdout, 30, lambda: "the link is not named")
+            assert link in milena(healthy, "explain", "partition", "t", 0).stdout
+            iptables(cluster, sick, "-F")
+            cluster.wait_whole("t", 60)
+            judged(cluster, load)
+        finally:
+            load.kill()
+
+
+@cuts
+@pytest.mark.full
+def test_controller_that_alone_misses_three_brokers_hands_over(tmp_path):
+    with network.NamespacedCluster(tmp_path, SETTINGS, 6) as cluster:
+        cluster.create("t", assignment=[[4, 5, 6]])
+        deaf = cluster.controller()
+        iptables(cluster, deaf, f"-A INPUT -s {','.join(map(network.host, (4, 5, 6)))} -j DROP")
+        until(lambda: cluster.controller() != deaf, 30, lambda: "it is still the controller")
+        cluster.wait_whole("t")
+        successor = cluster.controller()
+        time.sleep(15)
+        assert cluster.controller() == successor and cluster.is_whole("t")

@@ -1,0 +1,174 @@
+# suite: lost-majority, part repair, beside others
+"""Most of a cluster is lost, loses power, or has not started yet."""
+
+import concurrent.futures
+import json
+import shutil
+import urllib.request
+
+import pytest
+from harness import wire
+from harness.broker import KIND, Broker, free_port
+from harness.cluster import Cluster, Isolated, read_all
+from harness.damage import assert_all_is_read, fill, shorten
+from harness.drivers import until
+from harness.monitoring import PATIENT, milena, milena_json
+from harness.recovery import recover
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka has no such recovery")
+
+SETTINGS = PATIENT | {"min.insync.replicas": "2"}
+REGISTRY = "milena.registry.listener"
+
+
+def start(*brokers):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(Broker.start, brokers))
+
+
+def kill_together(cluster):
+    for broker in cluster.brokers.values():
+        broker.freeze()
+    cluster.stop()
+
+
+def assert_is_refused(broker):
+    with pytest.raises(RuntimeError, match="has another history of this cluster"):
+        broker.start()
+
+
+def new_ids(cluster, node, name):
+    """A new producer id, a new schema id, and the leader epoch."""
+    producer = cluster.ask("InitProducerId", 1, to=node, transactional_id=None, transaction_timeout_ms=1000)
+    assert producer["error_code"] == 0
+    url = f"http://{cluster.brokers[node].settings[REGISTRY]}/subjects/{name}/versions"
+    body = json.dumps({"schema": json.dumps({"type": "fixed", "name": name, "size": 1})}).encode()
+    with urllib.request.urlopen(
+        urllib.request.Request(url, body, {"Content-Type": "application/json"}), timeout=30
+    ) as page:
+        return producer["producer_id"], json.load(page)["id"], cluster.partitions("t", node)[0]["leader_epoch"]
+
+
+def test_recipe_leads_from_the_last_voter_back_to_three(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS)
+    last, emptied, returning = cluster.brokers.values()
+    for broker in cluster.brokers.values():
+        broker.settings[REGISTRY] = f"127.0.0.1:{free_port(1)}"
+    with cluster:
+        cluster.create("t")
+        new_ids(cluster, 1, "known")
+        wanted = fill(cluster.bootstrap, "t", 3)
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        assert "in use" in recover(last, code=1)
+        last.stop()
+        unknown = new_ids(cluster, 2, "unknown")
+        cluster.stop()
+        before = {it.name: it.read_bytes() for it in last.data.glob("raft/*")}
+        assert "what only they had is lost" in recover(last, answer="no", code=1)
+        recover(last)
+        assert {it.name: it.read_bytes() for it in last.data.glob("before-recovery.1/raft/*")} == before
+
+        last.start()
+        assert_all_is_read(last.address, "t", wanted)
+        assert all(new > old for new, old in zip(new_ids(cluster, 1, "later"), unknown))
+        assert_is_refused(returning)
+        recover(returning, "--rejoin")
+        shutil.rmtree(emptied.data)
+        start(emptied, returning)
+        for node in (2, 3):
+            milena(last, "cluster", "add-voter", node)
+        plan = last.data / "before-recovery.1/replicas.json"
+        milena(last, "kafka-reassign-partitions", "--execute", "--reassignment-json-file", plan)
+        until(
+            lambda: all(len(it["isr_nodes"]) == 3 for it in cluster.partitions("t").values()), 30, lambda: "no copies"
+        )
+        milena(last, "cluster", "verify")
+        last.kill()
+        assert_all_is_read(emptied.address, "t", wanted)
+        assert_all_is_read(emptied.address, "t", fill(emptied.address, "t", 3))
+
+
+@pytest.mark.full
+def test_recipe_works_with_dedicated_controllers(tmp_path):
+    with Isolated(tmp_path, SETTINGS) as cluster:
+        last, *lost = cluster.controllers.values()
+        cluster.create("t")
+        wanted = fill(cluster.bootstrap, "t", 3)
+        cluster.stop()
+        recover(last)
+        last.start()
+        for node in [*cluster.brokers.values(), *lost]:
+            recover(node, "--rejoin")
+        cluster.make_whole()
+        for node in (102, 103):
+            milena(cluster.brokers[1], "cluster", "add-voter", node)
+        last.stop()
+        cluster.create("later")
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+
+
+def test_survivor_refuses_a_twin_and_keeps_its_data(tmp_path, monkeypatch):
+    monkeypatch.setenv("CLUSTER_ID", "5L6g3nShT-eMCtK--X86sw")
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        *others, survivor = cluster.brokers.values()
+        cluster.create("t")
+        wanted = fill(cluster.bootstrap, "t", 3)
+        kill_together(cluster)
+        for broker in others:
+            shutil.rmtree(broker.data)
+        start(*others)
+        assert_is_refused(survivor)
+        cluster.stop()
+        recover(survivor)
+        survivor.start()
+        assert_all_is_read(survivor.address, "t", wanted)
+
+
+@pytest.mark.parametrize("flushes", [True, False])
+def test_loss_of_power_everywhere(tmp_path, flushes):
+    """Two followers suffice for a topic that flushes. Otherwise the longest log leads."""
+    with Cluster(tmp_path, SETTINGS | {"milena.recovery.wait.ms": "600000"}) as cluster:
+        first, second, third = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2, 3]], **({"flush_messages": 1} if flushes else {}))
+        for nth in range(20):
+            cluster.produce("t", wire.batch([(None, b"%d" % nth)]))
+        written = read_all(cluster.bootstrap, "t")
+        kill_together(cluster)
+        for broker in cluster.brokers.values():
+            # Without this file, a broker cannot tell that its machine went on running.
+            (broker.data / "running").unlink()
+            if not flushes and broker is not third:
+                shorten(min(broker.data.glob("t-0/*.log")))
+        start(second, third if flushes else first)
+        if not flushes:
+            third.start()
+        cluster.produce("t", wire.batch([(None, b"20")]))
+        assert read_all(second.address, "t") == [*written, (0, len(written), 20)]
+        checks = {it["check"] for it in milena_json(second, "doctor", code=None)["findings"]}
+        assert ("lost-records" in checks) != flushes
+
+
+def test_safe_default_holds_for_an_early_topic_and_through_a_rewrite(tmp_path):
+    cluster = Cluster(tmp_path, PATIENT)
+    first, second, late = cluster.brokers.values()
+    try:
+        start(first, second)
+        milena(first, "topic", "create", "early")
+        late.start()
+        cluster.wait_whole("early")
+        resource = {
+            "resource_type": 2,
+            "resource_name": "early",
+            "configs": [{"name": "retention.ms", "value": "60000"}],
+        }
+        assert (
+            cluster.ask("AlterConfigs", 1, resources=[resource], validate_only=False)["responses"][0]["error_code"] == 0
+        )
+        assert "3 in sync, 2 needed" in milena(first, "explain", "partition", "early", 0).stdout
+        assert "min.insync.replicas" in milena(first, "topic", "create", "asked", "--replication-factor", 3).stderr
+        [problem] = [
+            it["problem"] for it in milena_json(first, "doctor", code=1)["findings"] if it["check"] == "min-isr-one"
+        ]
+        assert problem.endswith(": asked")
+    finally:
+        cluster.stop()
