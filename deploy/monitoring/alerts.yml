@@ -103,6 +103,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a damaged log and copies it anew."
           action: "Check the disk. `milena cluster events --kind disk` names the partition."
+      - alert: MilenaRepairedSegment
+        expr: increase(milena_repaired_segments_total[1h]) > 0
+          or (milena_repaired_segments_total > 0 unless milena_repaired_segments_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a damaged segment."
+          action: "Check the disk. `milena cluster events --kind disk` names the file."
+      - alert: MilenaDamagedSegment
+        expr: milena_damaged_segments > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair a damaged segment."
+          action: "Start the other replicas. `milena doctor` names the file and its offsets."
       - alert: MilenaUncleanablePartitions
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         labels: {severity: warning}
