@@ -22,6 +22,8 @@ use crate::network::limits::connection_gate::ConnectionGate;
 /// Interval of the checks while a disk stalls or no other broker is alive. The lease ends at about the time at which
 /// the others are found silent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How long others must report that they miss this broker. After a pause, their old reports arrive first.
+const UNREACHED: Duration = Duration::from_secs(1);
 
 /// Opens and closes the gate as long as it is polled. `cluster` is the metadata quorum; a broker that is its only voter
 /// is never isolated.
@@ -33,14 +35,16 @@ pub async fn send_away(
 ) {
     let mut peers = liveness.peers();
     let mut availability = ConnectionAvailability::default();
+    let mut unreached_since = None;
     loop {
         let disk_stalled = !stalled.borrow_and_update().is_zero();
         peers.mark_unchanged();
         // A broker that two others cannot reach gets no metadata, and would send its clients to former leaders.
         let is_unreached =
-            || liveness.beats().broken_links().iter().filter(|(_, to)| *to == cluster.node_id()).count() > 1;
+            liveness.beats().broken_links().iter().filter(|(_, to)| *to == cluster.node_id()).count() > 1;
+        unreached_since = unreached_since.or(Some(Instant::now())).filter(|_| is_unreached);
         let cut_off = (is_cut_off(&liveness.beats().own_verdicts())
-            || (!liveness.lease().holds() && is_unreached()))
+            || (!liveness.lease().holds() && unreached_since.is_some_and(|it| it.elapsed() > UNREACHED)))
             && cluster.status().voters.iter().ne([&cluster.node_id()]);
         let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
         let connections = gate.close(availability.is_closed(health, Instant::now().into_std()));
@@ -50,7 +54,7 @@ pub async fn send_away(
                 disk_stalled, cut_off, "client connections closed: clients look for other brokers"
             );
         }
-        let changed = match disk_stalled || cut_off {
+        let changed = match disk_stalled || cut_off || is_unreached {
             true => {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 Ok(())
