@@ -235,7 +235,8 @@ impl Recovery<'_> {
         let mut scanner = Scanner::new(&*file, start, end, segment.base_offset);
         // End of the previous batch. Unknown if the scan starts inside a segment.
         let mut previous_end = (start == 0).then_some(segment.base_offset);
-        let mut may_have_gaps = options.may_have_gaps || !is_last;
+        // Only a summary tells of a gap that a mirror has copied.
+        let mut may_have_gaps = options.may_have_gaps || !is_last || !storage.keeps_summaries();
         loop {
             match scanner.next(verify).map_err(Error::io("read", &path))? {
                 Found::Batch { header, position } => {
@@ -261,7 +262,7 @@ impl Recovery<'_> {
                     let begins = previous_end.unwrap_or(header.base_offset);
                     // No checksum covers the epoch of a batch, but the summary has confirmed the file.
                     if self.log.epochs.epoch_of(begins).is_none()
-                        || self.saved_epochs.is_none()
+                        || self.saved_epochs.as_ref().is_none_or(|it| it.epoch_of(begins).is_none())
                         || begins >= self.summary.end
                     {
                         self.log.epochs_changed |= epochs::recover(&mut self.log.epochs, &header, begins);

@@ -127,7 +127,8 @@ fn damaged_offset_does_not_make_a_log_longer_after_a_loss_of_power() {
             damage: DamagePolicy::CutUnflushed,
             ..options(LastShutdown::Unclean, recovery_point)
         };
-        assert_eq!(rig.open(&options).ok().map(|(log, _)| log.log_end().0), end, "{nth} {recovery_point}");
+        let opened = Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ());
+        assert_eq!(opened.ok().map(|(log, _)| log.log_end().0), end, "{nth} {recovery_point}");
     }
 }
 
