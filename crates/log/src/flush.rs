@@ -216,8 +216,11 @@ impl FlushHandle {
         let epochs = self.pending.epochs.is_some() && !is_on(Bug::SkipEpochFileSync);
         if epochs {
             let path = self.dir.join(EPOCHS);
-            let sync = || self.storage.fs.open(&path, Open::Existing)?.sync();
-            sync().map_err(Error::io("sync", &path))?;
+            match self.storage.fs.open(&path, Open::Existing) {
+                // A start gathers missing epochs from the batches.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                file => file.and_then(|it| it.sync()).map_err(Error::io("sync", &path))?,
+            }
         }
         if self.pending.names.is_some() || epochs {
             self.storage.fs.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))?;

@@ -141,3 +141,12 @@ fn gap_that_was_appended_is_no_damage_after_a_crash() {
         Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap();
     assert_eq!(log.log_end(), Offset(262));
 }
+
+#[test]
+fn removed_file_of_epochs_fails_no_flush() {
+    let rig = Rig::new(small());
+    let mut log = rig.create().unwrap();
+    log.append(&[batch(0, 3, 40, 0)], 0).unwrap();
+    rig.fs.remove_file(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
+    assert_eq!(log.flush().unwrap(), Offset(3));
+}
