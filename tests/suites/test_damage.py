@@ -6,7 +6,7 @@ import re
 import shutil
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from harness.broker import KIND
 from harness.cluster import Cluster
 from harness.damage import DAMAGES, LEVELS, SMALL_SEGMENTS, assert_all_is_read, fill, flip, kinds, read
@@ -213,3 +213,44 @@ def test_scrubber_heals_another_batch_on_each_replica_and_reports_the_same_batch
         flip(segments[2], 70)
         await_metric("milena_damaged_segments", 0)
         assert_all_is_read(cluster.bootstrap, "t", wanted)
+
+
+@pytest.mark.parametrize("keeps_cache", [True, pytest.param(False, marks=pytest.mark.full)], ids=["kill", "power"])
+def test_other_damaged_records_on_each_replica_heal_after_all_have_crashed(tmp_path, keeps_cache):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t", 1, flush_messages=1)
+        wanted = fill(cluster.bootstrap, "t", 1)
+        brokers = cluster.brokers.values()
+
+        def points():
+            return [it.read_text() for broker in brokers for it in broker.data.glob("recovery-point-*point")]
+
+        until(lambda: sum("t 0 42" in it for it in points()) == 3, 30, points)
+        sound = batches(cluster.brokers[1], 0)
+        for broker in brokers:
+            broker.freeze()
+        for nth, broker in enumerate(brokers):
+            broker.kill()
+            flip(min(broker.data.glob("t-0/*.log")), sound.index(f"ted 0 {nth + 3}".encode()))
+            if not keeps_cache:
+                (broker.data / "running").unlink()
+        cluster.make_whole()
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        until(lambda: {batches(it, 0) for it in brokers} == {sound}, 30, lambda: "a replica is still damaged")
+
+
+def test_compacted_segment_that_is_lost_with_its_summary_is_copied_again(tmp_path):
+    with Cluster(tmp_path, SETTINGS | {"log.cleaner.backoff.ms": "100"}) as cluster:
+        cluster.create("t", assignment=[[1, 2, 3]], cleanup_policy="compact", **SMALL_SEGMENTS)
+        sick, producer = cluster.brokers[SICK], Producer({"bootstrap.servers": cluster.bootstrap})
+        records = [(offset, b"%d" % offset) for offset in range(80)]
+        for _, value in records:
+            producer.produce("t", value, value)
+            assert producer.flush(30) == 0
+        until((sick.data / "cleaner-offset-checkpoint").exists, 30, lambda: "not compacted")
+        sick.stop()
+        lost = sorted(sick.data.glob("t-0/*.log"))[1]
+        for path in [*lost.parent.glob(f"{lost.stem}.*"), lost.with_name("segment-summary")]:
+            path.unlink()
+        cluster.make_whole()
+        assert_healed(cluster, {LEVELS[0]: {0: records}})

@@ -93,6 +93,8 @@ pub struct OpenReport {
     pub batches_walked: u64,
     /// Bytes of batches whose checksum was computed.
     pub bytes_verified: u64,
+    /// Whether the log has been compacted, and has lost the list of its segments in a way that no crash explains.
+    pub lacks_summary: bool,
 }
 
 /// What was cut off the end of a log.
@@ -137,13 +139,15 @@ impl Log {
     ) -> Result<(Self, OpenReport), Error> {
         let topic_id = topic_id.map_or_else(|| read_topic_id(&*storage.fs, dir), Ok)?;
         let mut files = Files::list(storage, dir)?;
-        if files.has_others {
+        let had_others = files.has_others;
+        if had_others {
             cleaner::finish_swaps(storage, dir)?;
             files = Files::list(storage, dir)?;
         }
         let summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
-        if storage.keeps_summaries() && summary.segments.is_empty() {
+        let has_no_summary = storage.keeps_summaries() && summary.segments.is_empty();
+        if has_no_summary {
             files.check_beginning(dir, options, epochs.as_ref())?;
         }
         let mut log = Self {
@@ -174,10 +178,19 @@ impl Log {
         if options.shutdown == LastShutdown::Unclean {
             log.epochs_changed |= log.epochs.truncate_from_end(options.recovery_point);
         }
+        let lacks_summary = has_no_summary
+            && options.cleaned_to > Offset::ZERO
+            && files.logs.values().any(|it| it.len > 0)
+            && match options.shutdown {
+                LastShutdown::Clean => true,
+                // The process may have died while it replaced segments.
+                LastShutdown::ProcessCrash => files.deleted.is_empty() && !had_others,
+                LastShutdown::Unclean => false,
+            };
         let recovery = Recovery {
             log,
             options,
-            report: OpenReport::default(),
+            report: OpenReport { lacks_summary, ..OpenReport::default() },
             saved_epochs: epochs,
             summary,
             transactions: OpenTransactions::default(),

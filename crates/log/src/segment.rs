@@ -88,6 +88,8 @@ pub(crate) struct Segment {
     pub lacks_files: bool,
     /// The `.log` file was missing or too short when the log was opened. Size and time are those of the summary.
     pub is_incomplete: bool,
+    /// Whether the producers were learnt from its headers although a checksum had failed.
+    pub is_suspected: bool,
     /// The `.log` file was there when the log was opened, so it may have a second name.
     pub may_be_linked: bool,
     /// The same for the index files, until they are first written.
@@ -131,6 +133,7 @@ impl Segment {
             aborted_were_cut: false,
             lacks_files: false,
             is_incomplete: false,
+            is_suspected: false,
             may_be_linked: false,
             indexes_may_be_linked: false,
             since_index_entry: 0,

@@ -124,8 +124,21 @@ impl Log {
         remove_if_there(self.place(), &self.dir.join(SUMMARY))
     }
 
-    /// Base offsets of the segments whose files were missing or too short when the log was opened.
-    pub fn incomplete_segments(&self) -> impl Iterator<Item = Offset> {
-        self.segments.iter().filter(|it| it.is_incomplete).map(|it| it.base_offset)
+    /// Writes the summary if the log has none, as when the cluster has just reached the level for it.
+    pub fn begin_summary(&mut self) {
+        if self.summarized_to <= Offset::ZERO {
+            self.summarize();
+        }
+    }
+
+    /// Notes that the log was opened in spite of a damaged batch at `offset`, and that later ones were not verified.
+    pub fn suspect_from(&mut self, offset: Offset) {
+        let at = self.segment_of(offset);
+        self.segments[at..].iter_mut().for_each(|it| it.is_suspected = true);
+    }
+
+    /// Base offsets of the segments that were missing, too short or damaged when the log was opened.
+    pub fn suspected_segments(&self) -> impl Iterator<Item = Offset> {
+        self.segments.iter().filter(|it| it.is_incomplete || it.is_suspected).map(|it| it.base_offset)
     }
 }

@@ -168,6 +168,7 @@ impl Applier {
         self.settings.apply(&image, self.broker);
         if delta.features {
             self.data_dirs.write_at(image.level());
+            self.partitions.all().iter().for_each(|it| it.begin_summary());
         }
         // A deleted topic goes first: a topic created again under its name needs the directory names.
         let mut removed_dirs = Vec::new();

@@ -17,8 +17,8 @@ use milena_disk::Health;
 use milena_levels::{Ability, Level};
 use milena_log::fs::{RealFs, WatchedFs};
 use milena_log::{
-    Checkpoint, CheckpointEntry, Damage, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage,
-    Synced, TopicId,
+    Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
+    TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_replica::{OnDamage, RecoveredLog};
@@ -298,7 +298,6 @@ impl DataDir {
             _ => {
                 let (dir, last_run) = ((&*left.path, found), (left.shutdown, left.offsets));
                 RecoveredLog::open_with_id(&self.storage, dir, last_run, config, on_damage, clock::unix_ms())
-                    .and_then(|opened| with_committed(opened, left.shutdown, on_damage))
             }
         };
         let is_damaged = match &opened {
@@ -412,24 +411,6 @@ impl DataDir {
         self.note_new_stray();
         warn!(topic, partition = index, path = %path.display(), "directory set aside: it is no replica of this broker");
         Ok(())
-    }
-}
-
-/// Refuses a log that may lead although it has lost committed records without a power failure. A shortened last segment
-/// looks like an unfinished write, and the followers would truncate their copies to it.
-fn with_committed(
-    opened: RecoveredLog,
-    shutdown: LastShutdown,
-    on_damage: OnDamage,
-) -> Result<RecoveredLog, Error> {
-    let (from, to) = (opened.log.log_end(), opened.high_watermark);
-    match from < to && shutdown != LastShutdown::Unclean && on_damage == OnDamage::Refuse {
-        true => Err(Error::Damaged {
-            path: opened.log.dir().into(),
-            position: 0,
-            damage: Damage::Gap { from, to },
-        }),
-        false => Ok(opened),
     }
 }
 

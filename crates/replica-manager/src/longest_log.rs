@@ -51,7 +51,7 @@ impl LongestLog {
     /// Runs until it is dropped.
     pub async fn run(self) {
         let mut changes = self.own.partitions.view().indexes();
-        // For each partition: who has answered, and since when.
+        // For each partition: the brokers that have answered, and since when.
         let mut waiting = BTreeMap::<PartitionKey, (Vec<BrokerId>, Instant)>::new();
         loop {
             tokio::time::sleep(PAUSE).await;

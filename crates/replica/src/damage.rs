@@ -28,6 +28,13 @@ impl Replica {
         self.suspects.remove(&offset);
     }
 
+    /// See [`milena_log::Log::begin_summary`]. Only a compacted log cannot do without one.
+    pub fn begin_summary(&mut self) {
+        if self.config.compacts() {
+            self.log.begin_summary();
+        }
+    }
+
     /// Closes the segment of `offset` if it is the active one, so that it can be replaced, and prepares its check.
     pub fn begin_repair(&mut self, offset: Offset, now: Now) -> Result<Option<SegmentCheck>, Error> {
         if self.log.outline_from(offset).len() == 1 && self.log.roll(now.unix_ms)? {

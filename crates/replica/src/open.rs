@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
 use milena_config::TopicConfig;
+use milena_levels::Ability;
 use milena_log::{
-    DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage, TopicId,
+    Damage, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, ReplayEvent, Storage,
+    TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::decide::longest_log;
@@ -60,6 +62,12 @@ pub enum OnDamage {
     /// Set the log aside and begin empty: the leader has all records, and this replica is not in the ISR until it has
     /// caught up. If only unflushed batches are missing, the log ends there instead, and less is copied.
     SetAside,
+    /// Like `Refuse` or `CutUnflushed`, except that the log opens if only records within batches are damaged. They are
+    /// then repaired from the other replicas, which may all have such damage.
+    Repair {
+        /// Whether it is otherwise like `CutUnflushed`.
+        cuts_unflushed: bool,
+    },
 }
 
 impl OnDamage {
@@ -83,10 +91,11 @@ impl OnDamage {
     pub fn in_cluster(setting: &str, me: BrokerId, partition: &Partition, image: &Image) -> Self {
         let is_compared =
             !partition.elr.contains(&me) && longest_log::candidates(image, partition).contains(&me);
-        if is_compared && setting == "refetch" {
-            Self::CutUnflushed
-        } else {
-            Self::of(setting, me, partition)
+        match Self::of(setting, me, partition) {
+            Self::Refuse if setting == "refetch" && image.level().allows(Ability::SelfRepair) => {
+                Self::Repair { cuts_unflushed: is_compared }
+            }
+            other => other,
         }
     }
 }
@@ -132,8 +141,10 @@ impl RecoveredLog {
     ) -> Result<Self, Error> {
         let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = offsets;
         let damage = match on_damage {
-            OnDamage::Refuse => DamagePolicy::Refuse,
-            OnDamage::CutUnflushed | OnDamage::SetAside => DamagePolicy::CutUnflushed,
+            OnDamage::Refuse | OnDamage::Repair { cuts_unflushed: false } => DamagePolicy::Refuse,
+            OnDamage::CutUnflushed | OnDamage::SetAside | OnDamage::Repair { cuts_unflushed: true } => {
+                DamagePolicy::CutUnflushed
+            }
             OnDamage::Cut => DamagePolicy::CutThere,
         };
         let options = OpenOptions {
@@ -145,10 +156,33 @@ impl RecoveredLog {
             may_begin_later: config.remote_storage_enable(),
             ..OpenOptions::new(shutdown, unix_ms)
         };
-        let mut producers = Producers::default();
-        let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
-        let (log, report) =
-            Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), &options, &mut replay)?;
+        let open = |options: &OpenOptions| {
+            let mut producers = Producers::default();
+            let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
+            Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), options, &mut replay)
+                .map(|(log, report)| (log, report, producers))
+        };
+        let (log, report, mut producers) = match (open(&options), on_damage) {
+            (Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }), OnDamage::Repair { .. }) => {
+                let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..options })?;
+                opened.0.suspect_from(offset);
+                opened
+            }
+            (opened, _) => opened?,
+        };
+        let damaged = |damage| Err(Error::Damaged { path: dir.into(), position: 0, damage });
+        // A shortened last segment looks like an unfinished write, and the followers would truncate their copies to it.
+        if log.log_end() < high_watermark
+            && shutdown != LastShutdown::Unclean
+            && damage == DamagePolicy::Refuse
+        {
+            return damaged(Damage::Gap { from: log.log_end(), to: high_watermark });
+        }
+        if report.lacks_summary && config.compacts() && on_damage == OnDamage::SetAside {
+            return damaged(Damage::Text(
+                "without segment-summary, a lost segment looks like a compacted one".into(),
+            ));
+        }
         restore_recent_batches(&log, &mut producers, unix_ms);
         if let Some(torn) = report.torn_tail {
             warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");

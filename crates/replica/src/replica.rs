@@ -54,7 +54,7 @@ impl Replica {
         Self {
             broker,
             config,
-            suspects: log.incomplete_segments().collect(),
+            suspects: log.suspected_segments().collect(),
             log,
             state: ReplicaState::new(broker, bounds, high_watermark),
             producers,

@@ -40,6 +40,8 @@ pub struct SegmentCheck {
     epochs: EpochCache,
     index_interval: u32,
     generation: u64,
+    /// Whether the producers depend on headers that may be damaged.
+    has_used_headers: bool,
     /// Bases and sizes of the segments before it, if it has aborted transactions: they may begin there.
     earlier: Vec<(Offset, u64)>,
 }
@@ -98,6 +100,7 @@ impl Log {
             epochs: self.epochs.clone(),
             index_interval: self.config.index_interval_bytes,
             generation,
+            has_used_headers: segment.is_suspected,
             earlier: earlier.iter().map(|it| (it.base_offset, it.size)).collect(),
         }))
     }

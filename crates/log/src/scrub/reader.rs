@@ -32,9 +32,7 @@ impl<'a, 'p> DiskReader<'a, 'p> {
         position: u64,
         least: Offset,
     ) -> Result<Result<(BatchHeader, Bytes), Damage>, CleaningError> {
-        let header = self
-            .bytes(position, BatchHeader::SIZE)?
-            .and_then(|it| BatchHeader::parse(&it).map_err(|error| error.to_string()));
+        let header = self.header(position)?;
         // A damaged length must not decide how much memory is taken.
         let size = header.as_ref().map_or(0, BatchHeader::total_size).min(SEARCH as usize);
         let bytes = self.bytes(position, size + BatchHeader::SIZE)?;
@@ -47,6 +45,13 @@ impl<'a, 'p> DiskReader<'a, 'p> {
             check_batch(&header, &batch, least..self.segment.offsets.end, || base_offset_in(&bytes))
                 .map(|()| (header, batch))
         }))
+    }
+
+    /// The header at `position`, which is not verified.
+    pub fn header(&mut self, position: u64) -> Result<Result<BatchHeader, String>, CleaningError> {
+        Ok(self
+            .bytes(position, BatchHeader::SIZE)?
+            .and_then(|it| BatchHeader::parse(&it).map_err(|error| error.to_string())))
     }
 
     /// At least `len` bytes from `position` on; fewer at the end of the segment or of its file.

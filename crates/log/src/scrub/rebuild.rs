@@ -54,6 +54,15 @@ impl SegmentCheck {
                 batch = other.filter(|_| batch.is_none() || !was_fetched);
             }
             let Some((header, bytes)) = batch else { return Ok(None) };
+            // Only a new copy of the log corrects what was learnt from a wrong header.
+            let learnt = |it: &BatchHeader| {
+                (it.attributes, it.producer_id, it.producer_epoch, it.base_sequence, it.next_offset())
+            };
+            if self.has_used_headers
+                && reader.header(new.size())?.is_ok_and(|own| learnt(&own) != learnt(&header))
+            {
+                return Ok(None);
+            }
             new.write(&header, &[&bytes], self.index_interval)?;
             if let Some(open) = &mut open {
                 let control = header

@@ -86,6 +86,11 @@ impl Replica {
         self.with(|state| state.log().check_segment(from)).unwrap_or(Ok(None))
     }
 
+    /// See [`State::begin_summary`].
+    pub(crate) fn begin_summary(&self) {
+        self.with(State::begin_summary);
+    }
+
     /// See [`State::begin_repair`].
     pub(crate) fn begin_repair(&self, offset: Offset) -> Result<Option<SegmentCheck>, Error> {
         self.with(|state| state.begin_repair(offset, now())).unwrap_or(Ok(None))
