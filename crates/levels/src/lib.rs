@@ -58,6 +58,8 @@ pub enum Ability {
     SelfRepair,
     /// A topic keeps its default minimum of in-sync replicas when its settings are replaced.
     DefaultMinIsr,
+    /// The writer of a store, the objects that a restored cluster owns, and the newer records of backups and mirrors.
+    Transfers,
 }
 
 /// What a level is made of.
@@ -160,6 +162,10 @@ pub static LEVELS: &[Row] = &[
             (
                 Ability::DefaultMinIsr,
                 "a default of min.insync.replicas for each topic, which an earlier release would ignore",
+            ),
+            (
+                Ability::Transfers,
+                "one writer for a store, fuller backups and the way back from a standby, which an earlier release could not read",
             ),
         ],
     },
