@@ -6,6 +6,7 @@ mod brokers;
 pub mod mirrors;
 pub mod registry;
 pub mod tiers;
+pub mod transfer;
 pub mod verification;
 pub mod words;
 
