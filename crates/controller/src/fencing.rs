@@ -1,6 +1,6 @@
 //! Decides which brokers are fenced and unfenced, from metadata and heartbeats. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_config::BrokerConfig;
@@ -65,11 +65,18 @@ pub(crate) struct Fencing {
     /// Metadata index at which each broker was first seen as fenced. It must have applied that index before it is
     /// unfenced; otherwise it would continue as if it had not been fenced.
     fenced_at: BTreeMap<BrokerId, u64>,
+    /// Full brokers that a tiered partition needs.
+    needed: BTreeSet<BrokerId>,
 }
 
 impl Fencing {
     pub(crate) fn new(disk_stall_limit: Duration) -> Self {
-        Self { disk_stall_limit, registered: BTreeMap::new(), fenced_at: BTreeMap::new() }
+        Self {
+            disk_stall_limit,
+            registered: BTreeMap::new(),
+            fenced_at: BTreeMap::new(),
+            needed: BTreeSet::new(),
+        }
     }
 
     /// The decisions at time `now` of a monotonic clock. `health` has every broker, including this one, except those
@@ -83,6 +90,7 @@ impl Fencing {
         self.registered.retain(|id, _| image.broker(*id).is_some());
         self.fenced_at.retain(|id, _| image.broker(*id).is_some_and(|broker| broker.fenced));
         let mut actions = Vec::new();
+        self.needed = crate::full_disks::needed(image, health);
         let may_fence_for_disk = self.others_can_take_over(image, health);
         for broker in image.brokers() {
             let known = self.registered.entry(broker.id).or_insert((broker.epoch, now));
@@ -96,7 +104,8 @@ impl Fencing {
             }
             let Some(peer) = health.get(&broker.id) else { continue };
             if !broker.fenced {
-                let disk = || self.disk_fault(peer).filter(|_| may_fence_for_disk && lives(broker, peer));
+                let disk =
+                    || self.disk_fault(broker.id, peer).filter(|_| may_fence_for_disk && lives(broker, peer));
                 let why = fence_reason(broker, peer, age).or_else(disk);
                 actions.extend(why.map(|why| Action::Fence(broker.id, why)));
             } else if self.is_back(broker, peer) {
@@ -112,9 +121,9 @@ impl Fencing {
     }
 
     /// Why to fence a broker whose process is alive: its disk accepts no writes.
-    fn disk_fault(&self, peer: &PeerHealth) -> Option<FenceReason> {
+    fn disk_fault(&self, id: BrokerId, peer: &PeerHealth) -> Option<FenceReason> {
         let stalled = Duration::from_millis(peer.saying.disk_still_ms.into());
-        match peer.saying.disk_full {
+        match peer.saying.disk_full && !self.needed.contains(&id) {
             true => Some(FenceReason::Full),
             false => {
                 (stalled >= self.disk_stall_limit).then_some(FenceReason::Stalled(peer.saying.disk_still_ms))
@@ -125,10 +134,11 @@ impl Fencing {
     /// Whether at least as many disks work as do not. If all brokers share one disk or hypervisor, fencing them in turn
     /// would only make things worse.
     fn others_can_take_over(&self, image: &Image, health: &BTreeMap<BrokerId, PeerHealth>) -> bool {
-        let peers = image.live_brokers().filter_map(|broker| health.get(&broker.id));
-        let (faulty, sound): (Vec<_>, Vec<_>) = peers
-            .filter(|peer| peer.verdict == Verdict::Alive)
-            .partition(|peer| self.disk_fault(peer).is_some());
+        let counted = image.live_brokers().filter(|broker| !self.needed.contains(&broker.id));
+        let (faulty, sound): (Vec<_>, Vec<_>) = counted
+            .filter_map(|broker| health.get_key_value(&broker.id))
+            .filter(|(_, peer)| peer.verdict == Verdict::Alive)
+            .partition(|(id, peer)| self.disk_fault(**id, peer).is_some());
         sound.len() >= faulty.len()
     }
 
@@ -137,7 +147,7 @@ impl Fencing {
             && !broker.in_controlled_shutdown
             && peer.saying.broker_epoch == broker.epoch.0
             && peer.saying.wants == Wants::Unfenced
-            && self.disk_fault(peer).is_none()
+            && self.disk_fault(broker.id, peer).is_none()
             && self.fenced_at.get(&broker.id).is_some_and(|index| peer.saying.applied >= *index)
     }
 }

@@ -8,6 +8,7 @@ pub mod coordination_voters;
 pub mod expired_tokens;
 pub mod failure_detection;
 pub mod fencing;
+mod full_disks;
 pub mod levels;
 mod links;
 pub mod peer_addresses;

@@ -98,6 +98,16 @@ impl ReplicaState {
     /// Call this periodically, and after each fetch by which a follower made progress. The call may advance the high
     /// watermark, because a replica that is about to join counts only for `lag_max_ms`.
     pub fn next_isr_change(&mut self, now_ms: i64, limits: &IsrLimits) -> Option<IsrChange> {
+        self.next_isr_change_without(now_ms, limits, &[])
+    }
+
+    /// The same, but no new change adds one of the `excluded` brokers.
+    pub fn next_isr_change_without(
+        &mut self,
+        now_ms: i64,
+        limits: &IsrLimits,
+        excluded: &[i32],
+    ) -> Option<IsrChange> {
         self.now_ms = self.now_ms.max(now_ms);
         self.lag_max_ms = limits.lag_max_ms;
         self.stall_max_ms = limits.stall_max_ms;
@@ -117,7 +127,8 @@ impl ReplicaState {
                 _ => None,
             };
         }
-        let joining = self.joiners();
+        let mut joining = self.joiners();
+        joining.retain(|id| !excluded.contains(id));
         let leaving = if joining.is_empty() { self.leavers(limits) } else { Vec::new() };
         if joining.is_empty() && leaving.is_empty() && !self.leadership.recovering {
             return None;

@@ -60,7 +60,17 @@ impl Replica {
 
     /// The ISR change to request now, if any.
     pub fn next_isr_change(&mut self, limits: &IsrLimits, now: Now) -> Option<IsrChange> {
-        let change = self.state.next_isr_change(now.monotonic_ms, limits);
+        self.next_isr_change_without(limits, &[], now)
+    }
+
+    /// The same, but no new change adds one of the `excluded` brokers.
+    pub fn next_isr_change_without(
+        &mut self,
+        limits: &IsrLimits,
+        excluded: &[i32],
+        now: Now,
+    ) -> Option<IsrChange> {
+        let change = self.state.next_isr_change_without(now.monotonic_ms, limits, excluded);
         self.commit_producers();
         change
     }

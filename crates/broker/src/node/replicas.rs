@@ -143,7 +143,7 @@ impl Replicas {
         let view = Arc::clone(&member.view);
         let lease = member.liveness.as_ref().map_or_else(|| Arc::new(Lease::always()), Liveness::lease);
         let partitions = Arc::new(Partitions::new(broker, fetch_max_bytes, answers, view, lease));
-        let isr = Arc::<IsrQueue>::default();
+        let isr = Arc::new(IsrQueue::with_liveness(member.liveness.clone()));
         let quota = |side| ReplicationQuota::new(Arc::clone(settings), side);
         if let Some(peering) = peering
             && let Some(identity) = peering.identity()

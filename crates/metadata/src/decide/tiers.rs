@@ -60,10 +60,19 @@ pub fn set_store_id(image: &Image, drawn: Uuid) -> Decision<Uuid> {
     image.tiers().store_id().map_or_else(set, Decision::unchanged)
 }
 
-/// Whether a topic may have a folder. The end of a mirrored topic may still be cut off.
+/// Whether a topic may have a folder. The end of a mirrored topic can be cut off only until it is uploaded, so its
+/// backup waits for the promotion. A tiered one may not fit the disks, and cannot wait.
 pub fn may_upload(image: &Image, topic: Uuid) -> bool {
-    image.topic_by_id(topic).is_some_and(|it| !it.is_internal())
-        && image.mirrors().unpromoted(topic).is_none()
+    image.topic_by_id(topic).filter(|it| !it.is_internal()).is_some_and(|it| {
+        image.mirrors().unpromoted(topic).is_none()
+            || (is_tiered(image, &it.name) && image.level().allows(milena_levels::Ability::Transfers))
+    })
+}
+
+/// Whether a topic has `remote.storage.enable`, for which brokers have no default.
+pub fn is_tiered(image: &Image, topic: &str) -> bool {
+    let settings = image.overrides(&Resource::Topic(topic.to_owned()));
+    settings.get("remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Gives a folder to each of these topics that needs one.

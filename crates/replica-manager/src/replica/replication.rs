@@ -14,9 +14,9 @@ impl Replica {
     }
 
     /// The ISR change to request now, if any.
-    pub(crate) fn next_isr_change(&self, limits: &IsrLimits) -> Option<IsrChange> {
+    pub(crate) fn next_isr_change(&self, limits: &IsrLimits, excluded: &[i32]) -> Option<IsrChange> {
         self.isr_considered.store(false, Ordering::Release);
-        self.change(|state| state.next_isr_change(limits, now()))?
+        self.change(|state| state.next_isr_change_without(limits, excluded, now()))?
     }
 
     /// Applies the controller's answer to a change returned by [`Replica::next_isr_change`].

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use milena_cluster::liveness::configured_session;
+use milena_cluster::liveness::{Liveness, broker, configured_session};
 use milena_cluster::{ChangeError, Controller};
 use milena_config::BrokerConfig;
 use milena_metadata::decide::isr::{self, NewIsr};
@@ -42,9 +42,30 @@ pub struct IsrQueue {
     watched: Mutex<Vec<Arc<Replica>>>,
     filled: Notify,
     delays: Mutex<FollowerDelays>,
+    liveness: Option<Liveness>,
 }
 
 impl IsrQueue {
+    /// A queue that learns from `liveness` which brokers are full.
+    pub fn with_liveness(liveness: Option<Liveness>) -> Self {
+        Self { liveness, ..Self::default() }
+    }
+
+    /// The brokers that join no ISR: the full ones, unless this one is full too. They are not fenced while a tiered
+    /// partition needs them.
+    fn excluded(&self) -> Vec<i32> {
+        let Some(liveness) = self.liveness.as_ref().filter(|it| !it.heartbeat_body().disk_full) else {
+            return Vec::new();
+        };
+        liveness
+            .peers()
+            .borrow()
+            .iter()
+            .filter(|(_, it)| it.saying.disk_full)
+            .map(|(id, _)| broker(*id).0)
+            .collect()
+    }
+
     /// Reports that a follower outside the ISR made progress.
     pub(crate) fn consider(&self, replica: &Arc<Replica>) {
         if !replica.isr_considered.swap(true, Ordering::AcqRel) {
@@ -151,10 +172,14 @@ impl IsrUpdater {
             // This process was paused or waited for its disk, and has not read the followers' latest positions yet.
             was_late = tick && !was_late && next_look.elapsed() > LATE;
             let limits = self.queue.limits(&self.settings.broker());
-            let mut asked = Vec::new();
+            let (mut asked, excluded) = (Vec::new(), self.queue.excluded());
             for replica in self.queue.take(tick && !was_late) {
                 replica.flush_if_owed();
-                if let Some(change) = replica.next_isr_change(&limits) {
+                if !excluded.is_empty() && replica.needs_isr_checks() {
+                    // An idle follower sends nothing when it has room again.
+                    self.queue.watch(&replica);
+                }
+                if let Some(change) = replica.next_isr_change(&limits, &excluded) {
                     asked.push(RequestedChange { replica, change });
                 }
             }

@@ -352,7 +352,7 @@ async fn a_follower_that_was_killed_goes_on_where_it_was() {
     cluster.restart(2).await;
     cluster.settle().await;
     let change = loop {
-        if let Some(change) = cluster.node(0).replica.next_isr_change(&IsrLimits::default()) {
+        if let Some(change) = cluster.node(0).replica.next_isr_change(&IsrLimits::default(), &[]) {
             break change;
         }
         tokio::task::yield_now().await;
@@ -489,7 +489,7 @@ async fn a_new_copy_is_on_disk_before_it_is_let_into_the_isr() {
     cluster.elect(0, &[0]);
     cluster.node(0).write(batch(&["months", "years"]));
     let joined = async {
-        while cluster.node(0).replica.next_isr_change(&IsrLimits::default()).is_none() {
+        while cluster.node(0).replica.next_isr_change(&IsrLimits::default(), &[]).is_none() {
             tokio::task::yield_now().await;
         }
     };
