@@ -1,11 +1,22 @@
 //! Tries each operation on a small object.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use milena_tier::{Store, TierError};
 
+const FOLDER: &str = "probes";
+/// One name for each process, so that a store which refuses deletions collects no objects.
+static NAME: LazyLock<String> = LazyLock::new(|| format!("{:016x}", milena_random::word()));
+
+/// Whether [`probe`] writes this key.
+pub(crate) fn is_probe(key: &str) -> bool {
+    key.rsplit('/').nth(1) == Some(FOLDER)
+}
+
 /// Writes, reads, lists and deletes an object below `folder`. An error names the step and the right that it needs.
 pub async fn probe(store: &dyn Store, folder: &str) -> Result<(), TierError> {
-    let (folder, name) = (format!("{folder}/probes"), format!("{:016x}", milena_random::word()));
+    let (folder, name) = (format!("{folder}/{FOLDER}"), &*NAME);
     let (key, content) = (format!("{folder}/{name}"), Bytes::from(name.clone()));
     let failed = |step: &'static str| {
         move |error| match error {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use milena_config::BrokerConfig;
 use milena_tier::Store;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3};
+use object_store::RetryConfig;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3, Checksum};
 use object_store::azure::{AzureConfigKey as Azure, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Google};
 use object_store::path::Path;
-use object_store::{ObjectStore, RetryConfig};
 
 use crate::LimitedStore;
-use crate::cloud::Cloud;
+use crate::cloud::{Bucket, Cloud, Fallback};
 use crate::connector::Connector;
 use crate::folder::Folder;
 
@@ -19,7 +19,7 @@ const FORMS: &str = "use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/
 const MACHINE: &str = "the machine's identity, since no key is set";
 
 /// A bucket, and where its credentials come from.
-type Opened = Result<(Arc<dyn ObjectStore>, &'static str), String>;
+type Opened = Result<(Bucket, &'static str), String>;
 
 /// The store that `milena.tier.store` names, if any. No request is made.
 pub fn open(config: &BrokerConfig) -> Result<Option<LimitedStore>, String> {
@@ -107,8 +107,22 @@ fn s3(config: &BrokerConfig, bucket: &str) -> Opened {
     ];
     let source =
         sources.iter().find(|it| builder.get_config_value(&it.0).is_some()).map_or(MACHINE, |it| it.1);
-    let built = builder.with_retry(no_retries()).with_http_connector(connector(config)).build();
-    Ok((Arc::new(built.map_err(|it| it.to_string())?), source))
+    if config.rsm_aws_checksum_check_enabled() {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    let builder =
+        builder.with_allow_http(true).with_retry(no_retries()).with_http_connector(connector(config));
+    Ok((s3_clients(builder).map_err(|it| it.to_string())?, source))
+}
+
+fn s3_clients(builder: AmazonS3Builder) -> object_store::Result<Bucket> {
+    let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?;
+    let deleting_singly = builder.clone().with_disable_bulk_delete(true).build()?;
+    Ok(Bucket {
+        with_checksums: Some(Fallback::new(with_checksums)),
+        deleting_singly: Some(Fallback::new(deleting_singly)),
+        ..Bucket::new(builder.build()?)
+    })
 }
 
 fn google(config: &BrokerConfig, bucket: &str) -> Opened {
@@ -126,17 +140,18 @@ fn google(config: &BrokerConfig, bucket: &str) -> Opened {
     let built = builder.with_retry(no_retries()).with_http_connector(connector(config)).build();
     // The library's error may quote the key.
     let unusable = "the credentials for Google Cloud cannot be read, or are not the JSON key of a service_account or an authorized_user";
-    Ok((Arc::new(built.map_err(|_| unusable)?), if has_key { "the key of an account" } else { MACHINE }))
+    Ok((Bucket::new(built.map_err(|_| unusable)?), if has_key { "the key of an account" } else { MACHINE }))
 }
 
 fn azure(config: &BrokerConfig, container: &str) -> Opened {
-    let pairs = || {
-        config
-            .rsm_azure_connection_string()
-            .unwrap_or_default()
-            .split(';')
-            .filter_map(|it| it.split_once('='))
-    };
+    let from_env = MicrosoftAzureBuilder::from_env();
+    // The variable may be meant for another program, so it never changes an account that is named otherwise.
+    let has_account =
+        given(config.rsm_azure_account_name()).or(given(config.rsm_azure_endpoint_url())).is_some()
+            || from_env.get_config_value(&Azure::AccountName).is_some();
+    let variable = std::env::var("AZURE_STORAGE_CONNECTION_STRING").ok().filter(|_| !has_account);
+    let connection = given(config.rsm_azure_connection_string()).or(variable.as_deref()).unwrap_or_default();
+    let pairs = || connection.split(';').filter_map(|it| it.split_once('='));
     let part = |name: &str| {
         pairs().find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     };
@@ -146,7 +161,7 @@ fn azure(config: &BrokerConfig, container: &str) -> Opened {
     let endpoint = config.rsm_azure_endpoint_url().or(part("BlobEndpoint")).or(regional.as_deref());
     // https://ACCOUNT.blob.core.windows.net, or an emulator's http://HOST/ACCOUNT.
     let in_endpoint = endpoint.and_then(|it| it.trim_end_matches('/').rsplit('/').next()?.split('.').next());
-    let from_env = MicrosoftAzureBuilder::from_env();
+
     let in_endpoint = in_endpoint.filter(|_| from_env.get_config_value(&Azure::AccountName).is_none());
     let settings = [
         (Azure::ContainerName, Some(container)),
@@ -165,8 +180,9 @@ fn azure(config: &BrokerConfig, container: &str) -> Opened {
     ];
     let source =
         sources.iter().find(|it| builder.get_config_value(&it.0).is_some()).map_or(MACHINE, |it| it.1);
-    let built = builder.with_retry(no_retries()).with_http_connector(connector(config)).build();
-    Ok((Arc::new(built.map_err(|it| it.to_string())?), source))
+    let built =
+        builder.with_allow_http(true).with_retry(no_retries()).with_http_connector(connector(config)).build();
+    Ok((Bucket::new(built.map_err(|it| it.to_string())?), source))
 }
 
 /// The library panics on an address that it cannot sign.
@@ -201,6 +217,7 @@ fn connector(config: &BrokerConfig) -> Connector {
         client: Arc::default(),
         allowed_hosts: config.tier_allowed_hosts().to_vec(),
         pace: Arc::default(),
+        needs_https: false,
         requests_per_second: config.tier_requests_per_second().into(),
     }
 }

@@ -125,12 +125,14 @@ settings! { BrokerConfig part 10 TIER:
     rsm_s3_endpoint_url: "rsm.config.storage.s3.endpoint.url", MaybeText = null, Any, ReadOnly, Now;
     /// With `false` the bucket is part of the host name, not of the path.
     rsm_s3_path_style_access_enabled: "rsm.config.storage.s3.path.style.access.enabled", MaybeText = null, Any, ReadOnly, Now;
-    /// Storage class of objects with records.
+    /// Storage class of objects with records. It must be readable at once, so no archive.
     rsm_s3_storage_class: "rsm.config.storage.s3.storage.class", MaybeText = null, Any, ReadOnly, Now;
     /// Id of the access key; else `AWS_ACCESS_KEY_ID`.
     rsm_aws_access_key_id: "rsm.config.storage.aws.access.key.id", Password = null, Any, ReadOnly, Now;
     /// The secret key; else `AWS_SECRET_ACCESS_KEY`.
     rsm_aws_secret_access_key: "rsm.config.storage.aws.secret.access.key", Password = null, Any, ReadOnly, Now;
+    /// Send a checksum with each object. Otherwise that begins when the store asks for one, as with Object Lock.
+    rsm_aws_checksum_check_enabled: "rsm.config.storage.aws.checksum.check.enabled", Boolean = false, Any, ReadOnly, Now;
     /// Name of the bucket at Google.
     rsm_gcs_bucket_name: "rsm.config.storage.gcs.bucket.name", MaybeText = null, Any, ReadOnly, Now;
     /// Address of a server that is not Google's.
@@ -149,7 +151,7 @@ settings! { BrokerConfig part 10 TIER:
     rsm_azure_sas_token: "rsm.config.storage.azure.sas.token", Password = null, Any, ReadOnly, Now;
     /// Address of a server that is not Azure's.
     rsm_azure_endpoint_url: "rsm.config.storage.azure.endpoint.url", MaybeText = null, Any, ReadOnly, Now;
-    /// Account, key and address in one text.
+    /// Account, key and address in one text; else `AZURE_STORAGE_CONNECTION_STRING`.
     rsm_azure_connection_string: "rsm.config.storage.azure.connection.string", Password = null, Any, ReadOnly, Now;
     /// A file with the keys for S3.
     rsm_aws_credentials_file: "rsm.config.storage.aws.credentials.file", MaybeText = null, Any, ReadOnly,
