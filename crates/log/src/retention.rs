@@ -60,6 +60,28 @@ impl Log {
     /// The same with other limits than those of the settings, for the segments below `upper`.
     pub fn retention_within(
         &mut self,
+        limits: (i64, i64),
+        now_ms: i64,
+        upper: Offset,
+        producers: impl FnOnce() -> Vec<ProducerEntry>,
+    ) -> Result<Vec<(Offset, Expired)>, Error> {
+        self.expire(Segment::largest_timestamp, limits, now_ms, upper, producers)
+    }
+
+    /// The same for segments that tiered storage has. None counts as newer than its last write.
+    pub fn local_retention(
+        &mut self,
+        limits: (i64, i64),
+        now_ms: i64,
+        upper: Offset,
+        producers: impl FnOnce() -> Vec<ProducerEntry>,
+    ) -> Result<Vec<(Offset, Expired)>, Error> {
+        self.expire(Segment::local_time, limits, now_ms, upper, producers)
+    }
+
+    fn expire(
+        &mut self,
+        time_of: fn(&Segment) -> i64,
         (max_age_ms, max_bytes): (i64, i64),
         now_ms: i64,
         upper: Offset,
@@ -71,7 +93,7 @@ impl Log {
             _ => 0,
         };
         let by_time = |segment: &Segment| {
-            let age_ms = now_ms.saturating_sub(segment.largest_timestamp());
+            let age_ms = now_ms.saturating_sub(time_of(segment));
             max_age_ms >= 0 && age_ms > max_age_ms
         };
         let mut reasons = Vec::new();

@@ -154,6 +154,11 @@ impl Segment {
         if self.newest.timestamp >= 0 { self.newest.timestamp } else { self.modified_ms }
     }
 
+    /// The time by which an uploaded segment leaves the disk. A timestamp in the future does not keep it (KAFKA-20609).
+    pub fn local_time(&self) -> i64 {
+        self.largest_timestamp().min(self.modified_ms)
+    }
+
     /// Notes a batch that has been written at the end of the segment.
     pub fn note(&mut self, batch: BatchExtent, index_interval: u32) {
         if self.size == 0 {

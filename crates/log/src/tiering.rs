@@ -15,7 +15,7 @@ pub struct SegmentOutline {
     pub end: Offset,
     /// Bytes of its batches.
     pub bytes: u64,
-    /// The time that counts for retention.
+    /// The time that counts for local retention.
     pub time_ms: i64,
 }
 
@@ -24,7 +24,7 @@ impl Log {
     pub fn outline_from(&self, offset: Offset) -> Vec<SegmentOutline> {
         let outline = |at: usize| {
             let (it, end) = (&self.segments[at], self.segment_end(at));
-            SegmentOutline { start: it.base_offset, end, bytes: it.size, time_ms: it.largest_timestamp() }
+            SegmentOutline { start: it.base_offset, end, bytes: it.size, time_ms: it.local_time() }
         };
         (self.segment_of(offset)..self.segments.len()).map(outline).collect()
     }

@@ -19,7 +19,7 @@ use crate::replica::Replica;
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Shortest time between two rounds, however small a topic's `flush.ms` is.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
-/// Longest time between two rounds while the disk is nearly full: retention frees space.
+/// Longest time between two rounds while the disk is nearly full or a tiered topic grows: retention frees space.
 const LOW_SPACE_PAUSE: Duration = Duration::from_secs(1);
 /// How often descriptors of idle files are closed.
 const IDLE_FILES: Duration = Duration::from_secs(60);
@@ -90,7 +90,7 @@ impl Housekeeping {
         let unix_ms = clock::unix_ms();
         for replica in &all {
             // From this level on, removed segments are deleted without waiting for `file.delete.delay.ms`.
-            let urgent = if replica.is_tiered() { SpaceLevel::Scarce } else { SpaceLevel::Full };
+            let urgent = if replica.is_tiered() { SpaceLevel::Low } else { SpaceLevel::Full };
             replica.purge(if replica.disk_space() >= urgent { i64::MAX } else { unix_ms });
         }
         if now >= due.checkpoint && !touched.is_empty() {
@@ -101,7 +101,9 @@ impl Housekeeping {
             self.data_dirs.close_idle_files();
             due.idle_files = now + IDLE_FILES;
         }
-        (due, if is_short { pause.min(LOW_SPACE_PAUSE) } else { pause })
+        let is_tiering = touched.iter().any(|it| it.is_tiered())
+            || all.iter().any(|it| it.is_tiered() && it.disk_space() >= SpaceLevel::Low);
+        (due, if is_short || is_tiering { pause.min(LOW_SPACE_PAUSE) } else { pause })
     }
 
     /// Flushes partitions whose `flush.ms` ends before the next round, and segments that were rolled.

@@ -14,6 +14,7 @@ mod damage;
 mod flush;
 mod follower;
 mod leader;
+mod local_retention;
 mod markers;
 mod messages;
 mod open;

@@ -42,6 +42,8 @@ pub struct Replica {
     pub(crate) suspects: BTreeSet<Offset>,
     pub(crate) copy: Option<Box<CopyState>>,
     pub(crate) tier: Option<Box<TierState>>,
+    /// See [`Replica::set_short_of_space`].
+    pub(crate) is_short_of_space: bool,
 }
 
 impl Replica {
@@ -65,6 +67,7 @@ impl Replica {
 
             copy: None,
             tier: None,
+            is_short_of_space: false,
         }
     }
 

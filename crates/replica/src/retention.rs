@@ -1,6 +1,8 @@
 //! Removes records from the start of a log: DeleteRecords and retention.
 
+use milena_config::AgeAndSize;
 use milena_log::{Error, Expired, Removed};
+use milena_metadata::tier::TierPointer;
 use milena_partition::Origin;
 use milena_records::Offset;
 use milena_wire::ErrorCode;
@@ -55,13 +57,44 @@ impl Replica {
     ) -> Result<Vec<(Offset, Expired)>, Error> {
         self.producers.expire(unix_ms, producer_expiration_ms);
         self.settle_log_start();
-        if self.remote_range().is_some() {
-            // The oldest records are in the tier, where the leader drops them.
-            return Ok(Vec::new());
+        if let Some(remote) = self.remote_range() {
+            return self.retain_after_tier(&remote.pointer, unix_ms);
         }
         let removed = self.log.retention(unix_ms, self.state.high_watermark(), || self.producers.entries());
         // After an error, too: some segments may be gone.
         self.raise_log_start(self.local_start());
+        removed
+    }
+
+    /// How much is kept in both tiers together. The log start offset of a mirrored partition follows only its source.
+    pub fn total_retention(&self) -> AgeAndSize {
+        match self.state.origin() {
+            Origin::Mirrored => AgeAndSize { ms: -1, bytes: -1 },
+            _ => self.config.total_retention(),
+        }
+    }
+
+    /// Retention of a log whose oldest records are in the tier. The leader drops those, but cannot while the store is
+    /// away. So a local segment that has expired goes without waiting, and the log start passes the tier.
+    fn retain_after_tier(
+        &mut self,
+        tier: &TierPointer,
+        unix_ms: i64,
+    ) -> Result<Vec<(Offset, Expired)>, Error> {
+        let kept = self.total_retention();
+        // Timestamps need not ascend: an old segment says nothing about the records before it.
+        let tier_ms = match tier.first.end >= self.local_start() {
+            true => tier.first.time_ms,
+            false => tier.first.time_ms.max(tier.uploaded_ms),
+        };
+        let limits = (if unix_ms.saturating_sub(tier_ms) > kept.ms { kept.ms } else { -1 }, kept.bytes);
+        let removed = self
+            .log
+            .retention_within(limits, unix_ms, self.state.high_watermark(), || self.producers.entries());
+        if removed.iter().flatten().any(|(_, why)| *why != Expired::LogStart) {
+            self.raise_log_start(self.local_start());
+        }
+        self.settle_log_start();
         removed
     }
 

@@ -2,7 +2,7 @@
 
 use milena_bugs::{Bug, is_on};
 use milena_metadata::Partition;
-use milena_partition::{Leadership, Lives, Origin, Transition};
+use milena_partition::{Leadership, Lives, Transition};
 use tracing::error;
 
 use crate::{Now, Replica};
@@ -53,13 +53,6 @@ impl Replica {
             self.producers = self.producers.emptied();
             self.log.take_offline();
         }
-        // The epochs of a mirrored log are the source's alone.
-        if self.state.origin() != Origin::Mirrored || is_on(Bug::BeginOwnEpochInMirror) {
-            self.log.assign_epoch(self.leader_epoch());
-        }
         self.lead_after_tier(now);
-        if !self.state.is_held() {
-            self.abort_copied_transactions(now);
-        }
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
 use milena_config::TopicConfig;
-use milena_log::{Error, Expired};
+use milena_log::Error;
 use milena_metadata::tier::TierPointer;
-use milena_partition::{LogBounds, Marker, ProducerEntry, ReplicaState};
+use milena_partition::{LogBounds, Marker, Origin, ProducerEntry, ReplicaState};
 use milena_records::{LeaderEpoch, Offset, TransactionResult};
 use tracing::{info, warn};
 
@@ -118,15 +118,22 @@ impl Replica {
                 "the new leader lacked records that tiered storage has; it goes on after them"
             );
         }
-        self.log.assign_epoch(self.leader_epoch());
         self.lead_after_tier(now);
         Ok(true)
     }
 
     /// A new leader serves nothing until its log continues the tier, and has the markers of the tier's transactions.
     pub(crate) fn lead_after_tier(&mut self, now: Now) {
-        let is_held = self.contradicts_tier() || !self.mark_tiered_transactions(now);
+        // The epochs and the markers of a mirrored log are the source's alone.
+        let is_mirrored = self.state.origin() == Origin::Mirrored;
+        if !is_mirrored || is_on(Bug::BeginOwnEpochInMirror) {
+            self.log.assign_epoch(self.leader_epoch());
+        }
+        let is_held = self.contradicts_tier() || !(is_mirrored || self.mark_tiered_transactions(now));
         self.state.hold(is_held);
+        if !is_held {
+            self.abort_copied_transactions(now);
+        }
     }
 
     /// Handles the leader's response that the next record is only in the tier.
@@ -140,23 +147,6 @@ impl Replica {
         }
         self.raise_log_start(leader_start);
         Ok(FollowStep::SendPosition)
-    }
-
-    /// Removes the segments that are uploaded and beyond the local retention.
-    pub fn retain_locally(&mut self, unix_ms: i64) -> Result<Vec<(Offset, Expired)>, Error> {
-        let Some(tier_end) = self.tier().map(|it| it.end) else { return Ok(Vec::new()) };
-        if self.agrees_with_tier() != Some(true) && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
-            return Ok(Vec::new());
-        }
-        let uploaded = if is_on(Bug::RemoveSegmentsBeforeCommit) { self.log_end() } else { tier_end };
-        let (kept, upper) = (self.config.local_retention(), uploaded.min(self.high_watermark()));
-        // A snapshot that no truncation removes must have the producers of those segments.
-        let snapshot = self.log.snapshot_up_to(self.high_watermark()).unwrap_or(Offset::ZERO);
-        let upper = if self.high_watermark() == self.log_end() { upper } else { upper.min(snapshot) };
-        let removed =
-            self.log.retention_within((kept.ms, kept.bytes), unix_ms, upper, || self.producers.entries());
-        self.settle_log_start();
-        removed
     }
 
     /// The offset below which a compacted topic may be cleaned. A newer value must be in the backup before an older goes.
@@ -189,7 +179,7 @@ impl Replica {
     }
 
     /// Whether the log reaches the tier's end with the same batch; `None` if it cannot be read.
-    fn agrees_with_tier(&mut self) -> Option<bool> {
+    pub(crate) fn agrees_with_tier(&mut self) -> Option<bool> {
         let Some((last, epoch)) = self.tier().map(|it| (it.end + -1, it.last_epoch)) else {
             return Some(true);
         };

@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
+use milena_config::{AgeAndSize, TopicConfig};
 use milena_metadata::tier::{ObjectSummary, TierPointer};
+use milena_partition::Origin;
 use milena_records::{LeaderEpoch, Offset};
 use milena_replica::Replica;
 use milena_wire::Uuid;
@@ -179,13 +181,17 @@ impl Schedule {
             replica.last_stable_offset()
         };
         let (config, segments) = (replica.config(), replica.log().outline_from(from));
-        let (lag, waited_ms) = (config.copy_lag(), timing.now_ms - since_ms);
+        let is_mirrored = replica.state().origin() == Origin::Mirrored;
+        let lag = if is_mirrored { settling(config) } else { config.copy_lag() };
+        let waited_ms = timing.now_ms - since_ms;
         let reaches = |value: i64, limit: i64| limit >= 0 && value.max(0) >= limit;
         let age_ms = |time_ms| timing.now_ms.saturating_sub(time_ms);
         let (active, closed) = segments.split_last().expect("a log has an active segment");
-        let is_eager = lag.ms == 0 || lag.bytes == 0 || config.tier_backup();
-        let must_leave =
-            config.remote_storage_enable() && reaches(age_ms(active.time_ms), config.local_retention().ms);
+        let is_eager =
+            lag.ms == 0 || lag.bytes == 0 || replica.gives_way() || (config.tier_backup() && !is_mirrored);
+        let kept_ms = if is_mirrored { lag.ms } else { config.local_retention().ms };
+        let must_leave = replica.gives_way()
+            || (config.remote_storage_enable() && reaches(age_ms(active.time_ms), kept_ms));
         if (is_eager && reaches(waited_ms, config.tier_max_delay_ms()))
             || (must_leave && waited_ms >= timing.interval_ms)
         {
@@ -217,7 +223,7 @@ impl Schedule {
 
 impl Expiry {
     fn of(replica: &Replica, now_ms: i64) -> Self {
-        let (kept, from) = (replica.config().total_retention(), first_pending(replica));
+        let (kept, from) = (replica.total_retention(), first_pending(replica));
         let excess_bytes = match replica.tier() {
             // The objects of a compacted topic have records that no longer count.
             Some(pointer) if kept.bytes >= 0 && !replica.config().compacts() => {
@@ -245,6 +251,13 @@ impl Expiry {
 /// About the bytes of a replica that are not uploaded.
 pub fn pending_bytes(replica: &Replica) -> u64 {
     replica.log().bytes_from(first_pending(replica))
+}
+
+/// The lag of a mirrored partition. The source may still lose its newest records, and what is uploaded cannot be cut off.
+fn settling(config: &TopicConfig) -> AgeAndSize {
+    let local = config.local_retention();
+    let ms = [local.ms, config.tier_max_delay_ms()].into_iter().filter(|it| *it >= 0).min();
+    AgeAndSize { ms: ms.unwrap_or(-1), ..local }
 }
 
 fn first_pending(replica: &Replica) -> Offset {

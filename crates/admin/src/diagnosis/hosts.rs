@@ -18,7 +18,8 @@ const STANDSTILL_MS: u64 = 5_000;
 const CERTIFICATE_DAYS: i64 = 14;
 /// Logs should be verified at least this often.
 const VERIFIED_MS: i64 = 30 * 86_400_000;
-const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES";
+const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --set retention.bytes=BYTES, which deletes \
+                          records; a tiered topic makes room by itself while its store works";
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {

@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use milena_log::{Error, RecordTime};
 use milena_metadata::tier::TierPointer;
-use milena_records::Offset;
+use milena_records::{BatchHeader, Offset};
 use milena_replica::{
-    FetchFrom, FetchRead, FetchRefusal, Fetched, FoundOffset, OffsetQuery, OffsetRead, RemoteRange, TierEnd,
+    FetchFrom, FetchRead, FetchRefusal, Fetched, FoundOffset, HeaderRead, OffsetQuery, OffsetRead,
+    RemoteRange, TierEnd,
 };
 use milena_tier::{FetchLimits, RemoteBatches};
 use milena_wire::ErrorCode;
 
 use super::{Replica, State, now};
+
+/// The pauses while a header is downloaded. They are short, because other partitions wait meanwhile.
+const HEADER_PAUSES_MS: [u64; 6] = [5, 10, 20, 40, 80, 0];
 
 /// How a reader goes through tiered storage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +82,30 @@ impl Replica {
             }
             None => fetched,
         })
+    }
+
+    /// A [`HeaderRead`] of the leader over both tiers. After an error a download may still be under way.
+    pub async fn header_at(self: &Arc<Self>, offset: Offset) -> Result<Option<BatchHeader>, String> {
+        if self.remote_end().is_none_or(|end| offset >= end) {
+            return self.read(HeaderRead(offset)).await;
+        }
+        for pause_ms in HEADER_PAUSES_MS {
+            let from = FetchFrom {
+                offset: offset.0,
+                max_bytes: 1,
+                current_leader_epoch: -1,
+                last_fetched_epoch: -1,
+                from_follower: false,
+            };
+            match self.fetch_as(ReadPattern::Scattered, from, false, true).await {
+                Ok(fetched) if fetched.remote.is_none() => {
+                    return Ok(BatchHeader::parse(&fetched.records).ok());
+                }
+                Ok(_) => tokio::time::sleep(Duration::from_millis(pause_ms)).await,
+                Err(_) => break,
+            }
+        }
+        Err(format!("tiered storage has not delivered offset {offset} yet"))
     }
 
     /// Answers ListOffsets over both tiers.

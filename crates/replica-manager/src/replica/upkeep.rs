@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_disk::Health;
+use milena_disk::{Health, SpaceLevel};
 use milena_log::{Error, Expired, FlushHandle, Synced};
 use milena_records::Offset;
 use milena_replica::{Checkpointed, DeleteRefusal};
@@ -51,6 +51,9 @@ impl Replica {
 
     /// Removes uploaded segments that are beyond the local retention.
     pub(crate) fn retain_locally(&self, now_ms: i64) {
+        if self.is_tiered() {
+            self.roll_for_tier(now_ms);
+        }
         // With another store than its leader's, this broker could not read them any more.
         if !self.remote.as_ref().is_some_and(|it| it.is_verified()) {
             return;
@@ -65,6 +68,18 @@ impl Replica {
                 info!(topic = %self.topic, partition = self.index, segments, %local_start, "local retention removed uploaded segments")
             }
             Err(error) => warn!(%error, "retention failed"),
+        }
+    }
+
+    fn roll_for_tier(&self, now_ms: i64) {
+        let rolled = self.with(|state| {
+            state.set_short_of_space(self.disk_space() >= SpaceLevel::Low);
+            state.roll_for_tier(now_ms)
+        });
+        match rolled {
+            Some(Ok(true)) => self.touched.store(true, Ordering::Relaxed),
+            Some(Err(error)) => warn!(%error, "segment not closed for its upload"),
+            Some(Ok(false)) | None => {}
         }
     }
 

@@ -1,0 +1,75 @@
+//! Removes uploaded segments from the disk: beyond the local retention, and when the disk is short of space.
+
+use milena_bugs::{Bug, is_on};
+use milena_log::{Error, Expired};
+use milena_records::Offset;
+
+use crate::Replica;
+
+/// No smaller segment is closed early: each one costs an upload.
+const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
+/// While space is short, a log gives way by this part of its size at a time.
+const PARTS: u64 = 8;
+
+impl Replica {
+    /// Says whether the disk runs low.
+    pub fn set_short_of_space(&mut self, is_short: bool) {
+        self.is_short_of_space = is_short;
+    }
+
+    /// Whether records are uploaded and removed before their local retention has passed.
+    pub fn gives_way(&self) -> bool {
+        self.is_short_of_space && self.moves_to_tier()
+    }
+
+    /// Closes an active segment that keeps too much on the disk, so that it can be uploaded and removed. This needs no
+    /// store: on a full disk the last records may never be committed, and they keep their whole segment.
+    pub fn roll_for_tier(&mut self, unix_ms: i64) -> Result<bool, Error> {
+        let kept = u64::try_from(self.config.local_retention().bytes).unwrap_or(u64::MAX);
+        let most = if self.gives_way() { kept.min(self.log.size_bytes() / PARTS) } else { kept };
+        let active = self.log.outline_from(self.log_end()).last().map_or(0, |it| it.bytes);
+        let is_due =
+            self.moves_to_tier() && active > most.max(SMALLEST_SEGMENT_BYTES) && !self.producers_are_old;
+        if is_due && self.log.roll(unix_ms)? {
+            self.segment_rolled(self.log_end());
+        }
+        Ok(is_due)
+    }
+
+    /// Removes the segments that are uploaded, and are beyond the local retention or must give way.
+    pub fn retain_locally(&mut self, unix_ms: i64) -> Result<Vec<(Offset, Expired)>, Error> {
+        let Some(tier_end) = self.tier().map(|it| it.end) else { return Ok(Vec::new()) };
+        if self.agrees_with_tier() != Some(true) && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
+            return Ok(Vec::new());
+        }
+        let uploaded = if is_on(Bug::RemoveSegmentsBeforeCommit) { self.log_end() } else { tier_end };
+        let upper = uploaded.min(self.high_watermark());
+        // A snapshot that no truncation removes must have the producers of those segments.
+        let snapshot = self.log.snapshot_up_to(self.high_watermark()).unwrap_or(Offset::ZERO);
+        let upper = if self.high_watermark() == self.log_end() { upper } else { upper.min(snapshot) };
+        let limits = (self.config.local_retention().ms, self.local_bytes_to_keep());
+        let producers = || self.producers.entries();
+        let removed = match self.moves_to_tier() {
+            true => self.log.local_retention(limits, unix_ms, upper, producers),
+            false => self.log.retention_within(limits, unix_ms, upper, producers),
+        };
+        self.settle_log_start();
+        removed
+    }
+
+    /// Negative for no limit.
+    fn local_bytes_to_keep(&self) -> i64 {
+        let kept = self.config.local_retention().bytes;
+        // Files that are about to be deleted may make enough room.
+        if !self.gives_way() || self.log.has_deleted() {
+            return kept;
+        }
+        let (size, segments) = (self.log.size_bytes(), self.log.outline_from(self.local_start()));
+        let left = (size - segments.first().map_or(0, |it| it.bytes).max(size / PARTS)) as i64;
+        if kept < 0 { left } else { left.min(kept) }
+    }
+
+    fn moves_to_tier(&self) -> bool {
+        self.config.remote_storage_enable() && self.config.uploads()
+    }
+}
