@@ -74,6 +74,13 @@ impl MirrorLeader<'_> {
                     "the source no longer has the records at the offsets {from} to {last}; this may be their only copy"
                 ),
             ),
+            CopyStep::TruncatedInTier(from) => failed(
+                MirrorFault::Replaced,
+                format!(
+                    "the source no longer has the records at the offsets {from} to {last}; this may be their only copy. \
+                     They cannot be cut off, because tiered storage has some of them"
+                ),
+            ),
             CopyStep::Compacted(from) => failed(
                 MirrorFault::MissedTombstones,
                 format!(

@@ -82,6 +82,8 @@ pub enum CopyStep {
     Overtaken(Range<Offset>),
     /// The source no longer has the copied records from this offset on.
     Truncated(Offset),
+    /// The same, but tiered storage has some of them, so they cannot be cut off.
+    TruncatedInTier(Offset),
     /// Compaction has removed records from this offset on.
     Compacted(Offset),
     /// The source does not know the epoch of the last copied record.
@@ -110,7 +112,7 @@ impl Replica {
     pub fn source_position(&self) -> Option<SourcePosition> {
         let copies = self.is_leader() && self.state.origin() == Origin::Mirrored && !self.log.has_failed();
         let has_no_epochs = self.copy.as_ref().is_some_and(|it| it.has_no_epochs);
-        copies.then(|| SourcePosition {
+        (copies && !self.state.is_held()).then(|| SourcePosition {
             leader_epoch: self.leader_epoch(),
             fetch_offset: self.log_end(),
             last_fetched_epoch: match has_no_epochs {
@@ -281,6 +283,9 @@ impl Replica {
     }
 
     fn cut(&mut self, to: Offset, permits: &CopyPermits, now: Now) -> Result<CopyStep, Error> {
+        if self.tier().is_some_and(|it| to < it.end) {
+            return Ok(CopyStep::TruncatedInTier(to));
+        }
         if !permits.truncate {
             return Ok(CopyStep::Truncated(to));
         }

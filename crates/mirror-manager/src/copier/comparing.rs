@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_mirror::Comparison;
 use milena_records::{BatchHeader, LeaderEpoch, Offset};
-use milena_replica::{HeaderRead, SourcePosition, SourceResponse};
+use milena_replica::{SourcePosition, SourceResponse};
 use milena_wire::fetch::PartitionData;
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +35,7 @@ impl<'a> Search<'a> {
     /// Reads the copy's next batch, and returns what to ask the source for.
     async fn next_question(&mut self) -> Option<Asked> {
         let fetch_offset = self.comparison.next_offset().filter(|_| self.error.is_none())?;
-        let read = self.asked.replica.read(HeaderRead(fetch_offset)).await;
+        let read = self.asked.replica.header_at(fetch_offset).await;
         self.ours =
             read.map_err(|error| self.error = Some(format!("the copy cannot be read: {error}"))).ok()?;
         let position =
@@ -54,15 +54,18 @@ impl Fetcher {
         connection: Instant,
         (version, rate): (i16, u64),
     ) -> Result<BTreeMap<Place, Result<SourceResponse, String>>, String> {
-        let is_due = |place| self.running.track(place, |track| track.compared_on != Some(connection));
-        let due = answers.iter().filter(|(it, data)| data.error_code == 0 && is_due(it.route.place()));
+        // In each leader epoch too: an upload that has overtaken a truncation brings the records back.
+        let occasion = |it: &Asked| Some((connection, it.position.leader_epoch));
+        let is_due =
+            |it: &Asked| self.running.track(it.route.place(), |track| track.compared_on != occasion(it));
+        let due = answers.iter().filter(|(it, data)| data.error_code == 0 && is_due(it));
         let mut searches = due.map(|(it, data)| (it.route.place(), Search::new(it, data))).collect();
         while self.compare_next(&mut searches, version, rate).await? {}
         let outcomes = searches.into_iter().filter_map(|(place, search)| {
             let rewritten = search.comparison.first_difference().map(SourceResponse::Rewritten);
             let outcome = search.error.map(Err).or(rewritten.map(Ok));
             if outcome.is_none() && search.is_complete {
-                self.running.track(place, |track| track.compared_on = Some(connection));
+                self.running.track(place, |track| track.compared_on = occasion(search.asked));
             }
             Some((place, outcome?))
         });

@@ -104,6 +104,15 @@ impl Fetcher {
                 self.running.hold(route.place(), "the disk of its leader is full", Duration::ZERO);
                 return None;
             }
+            // The rest of the disk is for the producers of other topics.
+            if replica.disk_space() == SpaceLevel::Scarce && replica.config().remote_storage_enable() {
+                self.running.hold(
+                    route.place(),
+                    "the disk of its leader is nearly full; it waits for uploads",
+                    Duration::ZERO,
+                );
+                return None;
+            }
             let is_due = self.running.track(route.place(), |track| {
                 track.lag.reach(offsets.high_watermark.0);
                 track.retry_at.is_none_or(|at| at <= now)

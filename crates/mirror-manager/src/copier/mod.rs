@@ -50,7 +50,7 @@ pub(crate) struct Track {
     /// An end offset of the source before which it has sent no batch, and since when.
     empty_since: Option<(i64, Instant)>,
     /// When the connection was opened on which the source had the copy's last batch.
-    compared_on: Option<Instant>,
+    compared_on: Option<(Instant, LeaderEpoch)>,
 }
 
 /// A partition and its leader's epoch at the source.

@@ -39,6 +39,37 @@ pub struct Chosen {
 }
 
 impl Chosen {
+    /// The copy of a tiered topic begins as a tiered one, since it may not fit the disks. Later the operator decides.
+    fn add_tiering(&mut self, source: &[SourceSetting], config: &BrokerConfig) {
+        const ENABLE: &str = "remote.storage.enable";
+        let value_of = |name: &str| source.iter().find(|it| it.name == name)?.value.clone();
+        if value_of(ENABLE).is_none_or(|it| it != "true") {
+            return;
+        }
+        let is_set = |name: &str| source.iter().any(|it| it.name == name && it.is_set);
+        for (name, has_default) in [
+            (ENABLE, false),
+            ("local.retention.ms", config.log_local_retention_ms() != -2),
+            ("local.retention.bytes", config.log_local_retention_bytes() != -2),
+        ] {
+            let Some(value) = value_of(name).filter(|it| is_set(name) || !(has_default || it == "-2")) else {
+                continue;
+            };
+            self.overrides.insert(name.to_owned(), value);
+        }
+        let is_tiering = |name: &str| name == ENABLE || name.starts_with("local.retention.");
+        self.left_out.retain(|(name, _)| !is_tiering(name));
+        if let Err(invalid) = TopicConfig::validate(&self.overrides, config) {
+            self.overrides.retain(|name, _| !is_tiering(name));
+            let why = match config.remote_log_storage_system_enable() {
+                true => invalid.to_string(),
+                false => "this cluster has no milena.tier.store".to_owned(),
+            };
+            self.left_out
+                .push((ENABLE.to_owned(), format!("the disks here must hold all its records: {why}")));
+        }
+    }
+
     /// Leaves out the settings that a cluster at `level` cannot store.
     #[must_use]
     pub fn within(mut self, level: Level) -> Self {
@@ -97,5 +128,6 @@ pub fn choose(source: &[SourceSetting], config: &BrokerConfig) -> Chosen {
             chosen.left_out.push((name.clone(), reason));
         }
     }
+    chosen.add_tiering(source, config);
     chosen
 }

@@ -172,7 +172,7 @@ fn update(
         let resource = Resource::Topic(entry.name.clone());
         let now = image.overrides(&resource);
         let removed = settings::copied(&now).filter(|(name, _)| !wanted.contains_key(*name));
-        let set = wanted.iter().filter(|(name, value)| now.get(*name) != Some(value));
+        let set = settings::copied(wanted).filter(|(name, value)| now.get(*name) != Some(value));
         let changes =
             removed.map(|(name, _)| (name, None)).chain(set.map(|(name, it)| (name, Some(it.clone()))));
         records.extend(changes.map(|(name, value)| {
