@@ -72,6 +72,7 @@ impl ExportArgs {
         let mut notes = Vec::new();
         let shared = Shared::new(&state, self.release, now_ms, &mut notes)?;
         let replicas = partitions::find(&node, &shared.metadata, &mut notes)?;
+        partitions::check_whole(&replicas, node.id, &shared.metadata, &state.image)?;
         let written = self.write(&node, &shared, &replicas, now_ms)?;
         if replicas.iter().any(|dir| !dir.are_closed && !dir.all.is_empty()) {
             notes.push(

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::some_of;
 use milena_kraft::metadata::Metadata;
 use milena_log::{Checkpoint, DirEntryKind, LastShutdown, LogDir};
-use milena_metadata::names;
-use milena_records::Offset;
+use milena_metadata::{Image, names};
+use milena_records::{BatchHeader, Offset};
 
 use crate::node::Node;
 use crate::{cannot, failure};
@@ -71,6 +72,33 @@ pub(crate) fn find(node: &Node, metadata: &Metadata, notes: &mut Vec<String>) ->
         notes.push(format!("left out: folders that are no replica of this node: {}", some_of(strays)));
     }
     Ok(found)
+}
+
+/// Fails if a replica lacks records that tiered storage has: Apache Kafka cannot read them there.
+pub(crate) fn check_whole(found: &[Replicas], node: i32, metadata: &Metadata, image: &Image) -> Outcome {
+    let is_partial = |replica: &&Replica| {
+        let topic = &metadata.topics[&replica.topic];
+        let Some(tier) = image.tiers().pointer(topic.id, replica.partition) else { return false };
+        let start = replica.offset(Checkpoint::LogStart).max(tier.start);
+        let first = replica.segments().first().map_or(tier.end, |(base, _)| *base);
+        // After a restore or an unclean election, a leader may not have moved to the tier's end yet.
+        let ends_early =
+            topic.partitions[&replica.partition].isr.contains(&node) && replica.ends_before(tier.end);
+        // A follower never fetches what lies before its first record, so the start counts outside the ISR too.
+        start < tier.end && (start < first || ends_early)
+    };
+    let partial = found.iter().flat_map(|dir| &dir.all).filter(is_partial);
+    let names = Vec::from_iter(partial.map(|it| format!("{}-{}", it.topic, it.partition)));
+    if names.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "Apache Kafka cannot read what node {node} has only in tiered storage: records of {}",
+        some_of(names)
+    );
+    Err(Failure::new(what).hint(
+        "copy them with MirrorMaker; or start Milena and switch it off for them, see docs/tiered-storage.md",
+    ))
 }
 
 fn in_dir(dir: &LogDir, node: i32, metadata: &Metadata, strays: &mut Vec<String>) -> Outcome<Replicas> {
@@ -221,12 +249,31 @@ impl Replica {
 
     /// The segments that end below high watermark and recovery point. The last one is never among them.
     fn settled_segments(&self) -> BTreeSet<&String> {
-        let offset =
-            |kind| self.offsets.iter().find(|(of, _)| *of == kind).map_or(Offset::ZERO, |(_, it)| *it);
-        let limit = offset(Checkpoint::HighWatermark).min(offset(Checkpoint::RecoveryPoint));
+        let limit = self.offset(Checkpoint::HighWatermark).min(self.offset(Checkpoint::RecoveryPoint));
+        self.segments().windows(2).filter(|pair| pair[1].0 < limit).map(|pair| pair[0].1).collect()
+    }
+
+    /// Whether its last batch ends before `offset`, or cannot be read.
+    fn ends_before(&self, offset: Offset) -> bool {
+        let Some((mut end, name)) = self.segments().pop() else { return true };
+        let Ok(file) = File::open(self.path.join(name)) else { return true };
+        let (mut position, mut bytes) = (0, [0; BatchHeader::SIZE]);
+        while end.max(self.offset(Checkpoint::HighWatermark)) < offset {
+            let read = file.read_exact_at(&mut bytes, position).ok();
+            let Some(header) = read.and_then(|()| BatchHeader::parse(&bytes).ok()) else { return true };
+            (end, position) = (header.next_offset(), position + header.total_size() as u64);
+        }
+        false
+    }
+
+    fn offset(&self, kind: Checkpoint) -> Offset {
+        self.offsets.iter().find(|(of, _)| *of == kind).map_or(Offset::ZERO, |(_, it)| *it)
+    }
+
+    /// Base offsets and file names, ascending.
+    fn segments(&self) -> Vec<(Offset, &String)> {
         let is_log = |name| parse(name).filter(|(_, suffix)| *suffix == "log");
-        let segments: Vec<_> = self.files.iter().filter_map(|name| Some((is_log(name)?.0, name))).collect();
-        segments.windows(2).filter(|pair| pair[1].0 < limit).map(|pair| pair[0].1).collect()
+        self.files.iter().filter_map(|name| Some((is_log(name)?.0, name))).collect()
     }
 }
 

@@ -119,12 +119,6 @@ fn check_image(image: &Image) -> Outcome {
             "start all nodes, and stop them when they are ready; or, after an import, use `milena import --undo`",
         ));
     }
-    let stored: Vec<_> = image.topics().filter(|topic| image.tiers().folder_of(topic.id).is_some()).collect();
-    if !stored.is_empty() {
-        let names = some_of(stored.iter().map(|topic| &topic.name));
-        return Err(Failure::new(format!("Apache Kafka cannot read what these topics have in tiered storage: {names}"))
-            .hint("copy them with MirrorMaker; or start Milena and switch it off for them, see docs/tiered-storage.md"));
-    }
     let mirrored: Vec<_> =
         image.topics().filter(|topic| image.mirrors().unpromoted(topic.id).is_some()).collect();
     if !mirrored.is_empty() {
