@@ -31,6 +31,20 @@ def ext4_disk(image: Path, directory: Path, size: int) -> Iterator[None]:
 
 
 @contextlib.contextmanager
+def small_disk(directory: Path, mebibytes: int) -> Iterator[None]:
+    """Creates the directory as a file system in memory. Skips the test where that is not possible."""
+    directory.mkdir()
+    try:
+        run("mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "none", directory)
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"cannot mount: {getattr(error, 'stderr', '') or error}")
+    try:
+        yield
+    finally:
+        run("umount", "--lazy", directory)
+
+
+@contextlib.contextmanager
 def held_still(directories: Iterable[Path]) -> Iterator[None]:
     frozen = []
     try:

@@ -50,6 +50,10 @@ class FaultyS3(http.server.ThreadingHTTPServer):
         # The share of requests that are throttled, and of answers that are lost.
         self.faults, self.random = 0.0, random.Random(1)
         self.delay_s = 0.0
+        # Variants of S3: Object Lock needs a checksum with each write, and some servers refuse DeleteObjects.
+        self.needs_checksums, self.bulk_refusal = False, 0
+        self.archived: set[str] = set()
+        self.refusal_body = b"<Error><Code>Refused</Code></Error>"
 
     def __enter__(self) -> Self:
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -89,7 +93,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         store.requests[operation] += 1
         time.sleep(store.delay_s)
         refusal = 503 if store.random.random() < store.faults else store.refusals.get(operation)
-        status, content = (refusal, b"<Error><Code>Refused</Code></Error>") if refusal else getattr(self, operation)()
+        status, content = (refusal, store.refusal_body) if refusal else getattr(self, operation)()
         if store.random.random() < store.faults:
             raise ConnectionError
         self.send_response(status)
@@ -101,6 +105,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_PUT = do_GET = do_POST = do_DELETE = serve
 
     def put(self) -> tuple[int, bytes]:
+        if self.server.needs_checksums != ("x-amz-checksum-sha256" in self.headers):
+            return 400, b"<Error><Code>InvalidRequest</Code><Message>about x-amz-checksum-</Message></Error>"
+        if self.headers["x-amz-storage-class"] == "GLACIER":
+            self.server.archived.add(self.key)
         if self.server.objects.setdefault(self.key, self.body) != self.body:
             self.server.overwritten.append(self.key)
         return 200, b""
@@ -108,6 +116,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def get(self) -> tuple[int, bytes | memoryview]:
         if (content := self.server.objects.get(self.key)) is None:
             return 404, b"<Error><Code>NoSuchKey</Code></Error>"
+        if self.key in self.server.archived:
+            return 403, b"<Error><Code>InvalidObjectState</Code></Error>"
         if "Range" not in self.headers:
             return 200, content
         first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
@@ -115,6 +125,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         return 206, memoryview(content)[first : last + 1]
 
     def delete(self) -> tuple[int, bytes]:
+        if self.command == "POST" and self.server.bulk_refusal:
+            return self.server.bulk_refusal, b""
         keys = re.findall(r"<Key>(.*?)</Key>", self.body.decode()) or [self.key]
         for key in keys:
             self.server.objects.pop(key, None)
