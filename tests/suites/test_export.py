@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 from confluent_kafka import KafkaError, Producer
-from harness import wire
+from harness import mirrors, tiers, wire
 from harness.apache import CURRENT, LAST_OF_3, PREVIOUS, ApacheCluster
 from harness.apache_moves import (
     Producers,
@@ -145,6 +145,40 @@ def test_wrong_directories_are_refused_and_nothing_is_written(filled, three, tmp
     succeeds("export", *to, first, second)
     assert "is not empty" in refusal(*to, first, second)
     assert "already holds an Apache Kafka" in refusal("--to", tmp_path / "x", to[1])
+
+
+def test_topics_in_a_store_are_exported_while_the_disk_has_all_their_records(tmp_path):
+    with Broker(tmp_path / "milena", tiers.in_folder(tmp_path / "store")) as broker:
+        for topic, setting in {"backup": "milena.tier.backup", "tiered": "remote.storage.enable"}.items():
+            mirrors.create(broker, topic, milena_tier_max_delay_ms=0, flush_ms=200, **{setting: "true"})
+            mirrors.write(broker, topic, "a")
+        tiers.wait_offset(broker, "tiered", tiers.LATEST_TIERED, 0)
+        cordon = ["--set", f"cordoned.log.dirs={broker.data}"]
+        succeeds("config", "alter", "broker", 1, *cordon, "-b", broker.address)
+        broker.stop()
+        said = succeeds("export", "--for", "3.9", "--to", tmp_path / "data", broker.data)
+        for name in ("remote.storage.enable", "cordoned.log.dirs", "defaults of topics"):
+            assert re.search(f"left out: .*{name}", said), said
+        broker.start()
+        succeeds("topic", "alter", "tiered", "--set", "local.retention.ms=0", "-b", broker.address)
+        tiers.wait_remote(broker, "tiered")
+    assert "only in tiered storage: records of tiered-0;" in refusal("--to", tmp_path / "later", broker.data)
+    succeeds("import", tmp_path / "data")
+    with Broker(tmp_path) as again:
+        assert mirrors.read(again, "backup") == mirrors.read(again, "tiered") == [(0, "a")]
+
+
+@pytest.mark.parametrize(
+    ("release", "settings", "limit"),
+    [("3.9", {}, 2**63 - 1), ("3.9", {"log.message.timestamp.after.max.ms": "5"}, 5), ("4.0", {}, 3_600_000)],
+)
+def test_import_keeps_the_limit_for_timestamps_that_the_release_had(tmp_path, release, settings, limit):
+    with Broker(tmp_path / "milena") as broker:
+        mirrors.create(broker, "t")
+    succeeds("export", "--for", release, "--to", tmp_path / "data", broker.data)
+    assert ("timestamp" in succeeds("import", tmp_path / "data")) == (release == "3.9")
+    with Broker(tmp_path, settings) as again:
+        assert [*mirrors.settings_of(again, "t", "message.timestamp.after.max.ms").values()] == [str(limit)]
 
 
 def test_running_broker_is_refused(tmp_path):

@@ -9,6 +9,7 @@ use milena_admin::some_of;
 use milena_kraft::metadata::Metadata;
 use milena_tool_common::output::{printable, say};
 use milena_tool_common::progress::Progress;
+use milena_transfer::{Plan, Verdict};
 
 use crate::digest::id_of;
 use crate::internal_topics::{self, InternalTopic};
@@ -17,7 +18,7 @@ use crate::partitions::{self, Replicas, Written};
 use crate::release::Release;
 use crate::state::State;
 use crate::target::Target;
-use crate::{failure, metadata};
+use crate::{failure, metadata, plan};
 
 /// Write a stopped node's data as directories on which Apache Kafka starts
 ///
@@ -69,25 +70,31 @@ impl ExportArgs {
         let nodes: Vec<&Node> = [&node].into_iter().chain(others.iter().flatten()).collect();
         let state = State::read(&nodes, self.without.iter().copied().collect())?;
         let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
-        let mut notes = Vec::new();
-        let shared = Shared::new(&state, self.release, now_ms, &mut notes)?;
-        let replicas = partitions::find(&node, &shared.metadata, &mut notes)?;
-        partitions::check_whole(&replicas, node.id, &shared.metadata, &state.image)?;
+        let mut plan = plan::of(&state, self.release);
+        let shared = Shared::new(&state, self.release, now_ms, &mut plan)?;
+        plan::check(&plan, self.release)?;
+        let replicas = partitions::find(&node, &shared.metadata, &mut plan)?;
+        partitions::check_whole(&replicas, node.id, &shared.metadata, &state.image, &mut plan);
+        plan::check(&plan, self.release)?;
         let written = self.write(&node, &shared, &replicas, now_ms)?;
-        if replicas.iter().any(|dir| !dir.are_closed && !dir.all.is_empty()) {
-            notes.push(
-                "the node was not stopped cleanly: Apache Kafka checks the logs at its first start"
-                    .to_owned(),
-            );
-        }
         self.report(&node, &state, replicas.iter().map(|dir| dir.all.len()).sum(), &written)?;
         if nodes.len() > 1 {
-            let fingerprint = Shared::new(&state, self.release, 0, &mut Vec::new())?.fingerprint();
+            let fingerprint = Shared::new(&state, self.release, 0, &mut Plan::default())?.fingerprint();
             say(format_args!(
                 "  fingerprint  {fingerprint}: start Apache Kafka only if every node has this one"
             ))?;
         }
-        notes.iter().try_for_each(|note| say(format_args!("  note         {}", printable(note))))
+        for what in plan.phrases(Verdict::Copied) {
+            say(format_args!("  copied       {what}"))?;
+        }
+        for what in plan.phrases(Verdict::LeftOut) {
+            say(format_args!("  note         left out: {}", printable(&what)))?;
+        }
+        if replicas.iter().any(|dir| !dir.are_closed && !dir.all.is_empty()) {
+            let note = "the node was not stopped cleanly: Apache Kafka checks the logs at its first start";
+            say(format_args!("  note         {note}"))?;
+        }
+        Ok(())
     }
 
     fn write(&self, node: &Node, shared: &Shared, replicas: &[Replicas], now_ms: i64) -> Outcome<Written> {
@@ -167,9 +174,9 @@ fn other_node(dir: &Path, node: &Node) -> Outcome<Option<Node>> {
 }
 
 impl Shared {
-    fn new(state: &State, release: Release, now_ms: i64, notes: &mut Vec<String>) -> Outcome<Self> {
-        let mut metadata = metadata::translate(state, release, notes)?;
-        let internal_topics = internal_topics::translate(state, release, now_ms, notes)?;
+    fn new(state: &State, release: Release, now_ms: i64, plan: &mut Plan) -> Outcome<Self> {
+        let mut metadata = metadata::translate(state, release, plan);
+        let internal_topics = internal_topics::translate(state, release, now_ms)?;
         internal_topics.iter().for_each(|topic| topic.register(&mut metadata, state));
         Ok(Self { metadata, internal_topics })
     }

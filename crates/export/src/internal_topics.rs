@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::some_of;
+
 use milena_group::{GroupType, StartFrom, offsets_partition};
 use milena_kraft::groups::{self, Group, OffsetKey};
 use milena_kraft::metadata::{Metadata, Partition, TOPIC_RESOURCE, Topic};
@@ -46,12 +46,7 @@ pub(crate) struct Segment {
 }
 
 /// The internal topics that have any record. Kafka creates the others when it needs them.
-pub(crate) fn translate(
-    state: &State,
-    release: Release,
-    now_ms: i64,
-    notes: &mut Vec<String>,
-) -> Outcome<Vec<InternalTopic>> {
+pub(crate) fn translate(state: &State, release: Release, now_ms: i64) -> Outcome<Vec<InternalTopic>> {
     let (mut offsets, mut starts) =
         (InternalTopic::new(groups::TOPIC, 0), InternalTopic::new(shares::TOPIC, 0));
     let mut share_groups = Vec::new();
@@ -75,9 +70,6 @@ pub(crate) fn translate(
         for &(id, epoch) in &share_groups {
             add_share_group(state, (id, epoch), &mut offsets, &mut starts, now_ms)?;
         }
-    } else if !share_groups.is_empty() {
-        let ids = some_of(share_groups.iter().map(|(id, _)| id));
-        notes.push(format!("left out: share groups, which Apache Kafka has from 4.2 on: {ids}"));
     }
     add_offsets(state, &mut offsets)?;
     let topics = [offsets, transactions_topic(state)?, starts];

@@ -12,6 +12,7 @@ mod internal_topics;
 mod metadata;
 mod node;
 mod partitions;
+mod plan;
 mod recover;
 mod release;
 mod state;

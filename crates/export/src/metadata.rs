@@ -6,63 +6,42 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use milena_admin::failure::{Failure, Outcome};
 use milena_admin::some_of;
 use milena_kraft::metadata::{self as kraft, METADATA_VERSION, Metadata, Position};
+use milena_metadata::decide::tiers;
 use milena_metadata::{BrokerId, Image, Partition, Resource, Topic, names};
+use milena_transfer::{Kind, Plan};
 
 use crate::digest::id_of;
 use crate::release::Release;
 use crate::state::State;
 
-/// The metadata without the internal topics. Adds to `notes` what an operator must know about it.
-pub(crate) fn translate(state: &State, release: Release, notes: &mut Vec<String>) -> Outcome<Metadata> {
+/// The metadata without the internal topics. Adds to `plan` what it cannot translate.
+pub(crate) fn translate(state: &State, release: Release, plan: &mut Plan) -> Metadata {
     let image = &*state.image;
-    check_ranges(image, release)?;
+
     let kept = image.features().filter(|(name, level)| *level > 0 && release.keeps_feature(name));
     let features = kept.chain([(METADATA_VERSION, release.metadata_version())]);
-    if !image.acls().is_empty() {
-        notes.push(
-            "Apache Kafka enforces the ACLs only if its settings have authorizer.class.name".to_owned(),
-        );
-    }
-    if let tokens @ 1.. = image.delegation_tokens().count() {
-        notes.push(format!("left out: {tokens} delegation tokens; their owners must create new ones"));
-    }
-    Ok(Metadata {
+    Metadata {
         // Kafka's broker epochs are offsets, ours are indexes: new ones must be greater.
         position: Position { epoch: 1, end_offset: image.index() as i64 + 1 },
         features: features
             .map(|(name, level)| (name.to_owned(), release.feature_level(name, level)))
             .collect(),
         brokers: image.brokers().map(|it| (it.id.0, broker(it))).collect(),
-        topics: topics(state)?,
-        configs: configs(image, release, notes),
+        topics: topics(state, plan),
+        configs: configs(image, release, plan),
         acls: image.acls().iter().zip(0_u64..).map(|(it, n)| (id_of([n.to_be_bytes()]), acl(it))).collect(),
         users: users(image),
         quotas: quotas(image),
         next_producer_id: image.next_producer_id(),
         ..Metadata::default()
-    })
+    }
 }
 
 /// The topics of clients. Milena's `__consumer_offsets` is only a copy for readers, and is written anew.
 pub(crate) fn exported_topics(image: &Image) -> impl Iterator<Item = &Topic> {
     image.topics().filter(|topic| !topic.is_internal())
-}
-
-/// Refuses ranges of addresses in ACLs if only one of the two brokers matches them.
-fn check_ranges(image: &Image, release: Release) -> Outcome {
-    let Some(acl) = image.acls().iter().find(|acl| acl.host.is_range()) else { return Ok(()) };
-    let (place, hint) = match (image.acls().matches_ranges(), release >= Release::V4_4) {
-        (true, false) => {
-            (format!("in Apache Kafka {release}"), "give --for 4.4, or replace it by single addresses")
-        }
-        (false, true) => (format!("here, and would in Apache Kafka {release}"), "delete the ACL"),
-        _ => return Ok(()),
-    };
-    Err(Failure::new(format!("an ACL names the range {}, which matches no client {place}", acl.host))
-        .hint(hint))
 }
 
 fn broker(it: &milena_metadata::Broker) -> kraft::Broker {
@@ -82,7 +61,7 @@ fn broker(it: &milena_metadata::Broker) -> kraft::Broker {
     }
 }
 
-fn topics(state: &State) -> Outcome<BTreeMap<String, kraft::Topic>> {
+fn topics(state: &State, plan: &mut Plan) -> BTreeMap<String, kraft::Topic> {
     let (mut topics, mut incomplete) = (BTreeMap::new(), Vec::new());
     for topic in exported_topics(&state.image) {
         let mut partitions = BTreeMap::new();
@@ -96,11 +75,11 @@ fn topics(state: &State) -> Outcome<BTreeMap<String, kraft::Topic>> {
     }
     if !incomplete.is_empty() {
         let what = format!("no exported node is known to have all records of {}", some_of(incomplete));
-        return Err(Failure::new(what).hint(
-            "start Milena and let them get a leader (`milena doctor` says how), or delete their topics",
-        ));
+        let remedy =
+            "start Milena and let them get a leader (`milena doctor` says how), or delete their topics";
+        plan.refuse(Kind::Topics, format!("{what}; {remedy}"));
     }
-    Ok(topics)
+    topics
 }
 
 /// The replicas that hold all acknowledged records, but those in `without`; `None` if there is none.
@@ -131,9 +110,9 @@ fn ids(brokers: &[BrokerId]) -> Vec<i32> {
 fn configs(
     image: &Image,
     release: Release,
-    notes: &mut Vec<String>,
+    plan: &mut Plan,
 ) -> BTreeMap<(i8, String), BTreeMap<String, String>> {
-    let (mut configs, mut unknown) = (BTreeMap::new(), BTreeSet::new());
+    let (mut configs, mut left_out) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
     for resource in image.resources() {
         if matches!(resource, Resource::Topic(name) if names::is_internal(name)) {
             continue;
@@ -145,24 +124,28 @@ fn configs(
         {
             overrides.insert("min.insync.replicas".to_owned(), first.min_insync_replicas.to_string());
         }
-        let (known, others): (BTreeMap<_, _>, _) =
-            overrides.into_iter().partition(|(name, _)| release.knows_setting(resource, name));
-        unknown.extend(others.into_keys());
-        if !known.is_empty() {
-            configs.insert((resource.code(), resource.name().to_owned()), known);
+        let is_tiered = tiers::is_tiered(image, resource.name()) && matches!(resource, Resource::Topic(_));
+        overrides.retain(|name, _| {
+            let why = match name.as_str() {
+                _ if !release.knows_setting(resource, name) => {
+                    format!("that Apache Kafka {release} does not have")
+                }
+                "cordoned.log.dirs" => "that name the old directories".to_owned(),
+                // Without a plug-in, Apache Kafka does not start with a tiered topic.
+                _ if is_tiered && (name.starts_with("remote.") || name.starts_with("local.")) => {
+                    "of tiered topics, which keep all records on the disks there".to_owned()
+                }
+                _ => return true,
+            };
+            left_out.entry((Kind::of_settings(resource), why)).or_default().insert(name.clone());
+            false
+        });
+        if !overrides.is_empty() {
+            configs.insert((resource.code(), resource.name().to_owned()), overrides);
         }
     }
-    if image.registry().is_formed {
-        notes.push(
-            "left out: the schema registry, unless `milena schema export --to-topic` has run before"
-                .to_owned(),
-        );
-    }
-    if !unknown.is_empty() {
-        notes.push(format!(
-            "left out: settings that Apache Kafka {release} does not have: {}",
-            some_of(unknown)
-        ));
+    for ((kind, why), names) in left_out {
+        plan.leave_out(kind, format!("settings {why}: {}", some_of(names)));
     }
     configs
 }

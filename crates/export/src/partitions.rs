@@ -12,6 +12,7 @@ use milena_kraft::metadata::Metadata;
 use milena_log::{Checkpoint, DirEntryKind, LastShutdown, LogDir};
 use milena_metadata::{Image, names};
 use milena_records::{BatchHeader, Offset};
+use milena_transfer::{Kind, Plan};
 
 use crate::node::Node;
 use crate::{cannot, failure};
@@ -43,7 +44,7 @@ pub(crate) struct Replica {
 }
 
 /// The replicas in each directory of `node`. Fails unless they are all that Kafka will rely on.
-pub(crate) fn find(node: &Node, metadata: &Metadata, notes: &mut Vec<String>) -> Outcome<Vec<Replicas>> {
+pub(crate) fn find(node: &Node, metadata: &Metadata, plan: &mut Plan) -> Outcome<Vec<Replicas>> {
     let mut strays = Vec::new();
     let found = node.dirs.iter().map(|dir| in_dir(dir, node.id, metadata, &mut strays));
     let found = found.collect::<Outcome<Vec<_>>>()?;
@@ -69,13 +70,22 @@ pub(crate) fn find(node: &Node, metadata: &Metadata, notes: &mut Vec<String>) ->
         );
     }
     if !strays.is_empty() {
-        notes.push(format!("left out: folders that are no replica of this node: {}", some_of(strays)));
+        plan.leave_out(
+            Kind::Topics,
+            format!("folders that are no replica of this node: {}", some_of(strays)),
+        );
     }
     Ok(found)
 }
 
-/// Fails if a replica lacks records that tiered storage has: Apache Kafka cannot read them there.
-pub(crate) fn check_whole(found: &[Replicas], node: i32, metadata: &Metadata, image: &Image) -> Outcome {
+/// Refuses a replica that lacks records that tiered storage has: Apache Kafka cannot read them there.
+pub(crate) fn check_whole(
+    found: &[Replicas],
+    node: i32,
+    metadata: &Metadata,
+    image: &Image,
+    plan: &mut Plan,
+) {
     let is_partial = |replica: &&Replica| {
         let topic = &metadata.topics[&replica.topic];
         let Some(tier) = image.tiers().pointer(topic.id, replica.partition) else { return false };
@@ -90,15 +100,15 @@ pub(crate) fn check_whole(found: &[Replicas], node: i32, metadata: &Metadata, im
     let partial = found.iter().flat_map(|dir| &dir.all).filter(is_partial);
     let names = Vec::from_iter(partial.map(|it| format!("{}-{}", it.topic, it.partition)));
     if names.is_empty() {
-        return Ok(());
+        return;
     }
     let what = format!(
         "Apache Kafka cannot read what node {node} has only in tiered storage: records of {}",
         some_of(names)
     );
-    Err(Failure::new(what).hint(
-        "copy them with MirrorMaker; or start Milena and switch it off for them, see docs/tiered-storage.md",
-    ))
+    let remedy =
+        "copy them with MirrorMaker; or start Milena and switch it off for them, see docs/tiered-storage.md";
+    plan.refuse(Kind::Topics, format!("{what}; {remedy}"));
 }
 
 fn in_dir(dir: &LogDir, node: i32, metadata: &Metadata, strays: &mut Vec<String>) -> Outcome<Replicas> {

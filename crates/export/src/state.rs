@@ -119,12 +119,5 @@ fn check_image(image: &Image) -> Outcome {
             "start all nodes, and stop them when they are ready; or, after an import, use `milena import --undo`",
         ));
     }
-    let mirrored: Vec<_> =
-        image.topics().filter(|topic| image.mirrors().unpromoted(topic.id).is_some()).collect();
-    if !mirrored.is_empty() {
-        let names = some_of(mirrored.iter().map(|topic| &topic.name));
-        return Err(Failure::new(format!("Apache Kafka cannot go on with mirrored topics: {names}"))
-            .hint("start Milena, and use `milena mirror promote` or `milena mirror failover`, or delete these topics"));
-    }
     Ok(())
 }

@@ -12,7 +12,7 @@ mod error;
 mod survey;
 pub mod tree;
 
-use milena_reports::words::{counted, some_of};
+use milena_reports::words::some_of;
 
 pub use error::Error;
 pub use survey::{Depth, Summary, Survey};

@@ -8,6 +8,7 @@ use milena_kraft::groups::Group;
 use milena_kraft::metadata::Metadata;
 use milena_kraft::transactions::Status;
 use milena_metadata::names;
+use milena_transfer::{Kind, Plan, PlanRow, Verdict};
 use milena_wire::Uuid;
 use serde::Serialize;
 
@@ -15,7 +16,8 @@ use crate::apache::{ApacheNode, PartitionFolder};
 use crate::decide::coordination::InternalState;
 use crate::decide::report::{NodeReport, ReplicaEnd};
 use crate::decide::settings;
-use crate::{Error, Progress, counted, some_of};
+use crate::decide::state::{self, InternalCounts};
+use crate::{Error, Progress, some_of};
 
 /// Bytes of records whose checksums [`Depth::Bounded`] verifies.
 const VERIFIED_BYTES: u64 = 256 << 20;
@@ -75,6 +77,15 @@ pub struct Summary {
     pub left_out: Vec<String>,
     /// What prevents the import, each with its remedy.
     pub obstacles: Vec<String>,
+    /// What happens to each kind of state. The two lists above are parts of it.
+    pub plan: Vec<PlanRow>,
+}
+
+impl Summary {
+    /// The kinds of state that are taken over.
+    pub fn copied(&self) -> impl Iterator<Item = &str> {
+        self.plan.iter().filter(|it| it.verdict == Verdict::Copied).map(|it| it.what.as_str())
+    }
 }
 
 /// A node that has been read.
@@ -89,6 +100,9 @@ pub struct Survey {
     found: BTreeSet<(String, i32)>,
     /// Names by what is to be said of them.
     remarks: BTreeMap<Remark, Vec<String>>,
+    /// What is left out or refused of the folders.
+    findings: Plan,
+    share_groups: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,9 +127,9 @@ impl Survey {
     ) -> Result<Self, Error> {
         let node = ApacheNode::open(paths)?;
         let metadata = node.metadata()?;
-        let (summary, report) = (summarize(&node, &metadata, config), NodeReport::of(&metadata));
-        let (replicas, found, remarks) = Default::default();
-        let mut survey = Self { summary, node, report, replicas, found, remarks };
+        let (summary, report) = (summarize(&node, &metadata), NodeReport::of(&metadata));
+        let (replicas, found, remarks, findings, share_groups) = Default::default();
+        let mut survey = Self { summary, node, report, replicas, found, remarks, findings, share_groups };
         let dirs = survey.node.dirs.iter().enumerate();
         let all: Vec<_> =
             dirs.flat_map(|(at, dir)| dir.partitions.iter().map(move |it| (at, it.clone()))).collect();
@@ -123,14 +137,37 @@ impl Survey {
             progress("reading", done, all.len());
             match survey.read_replica(*dir, name, &metadata, depth) {
                 Err(error) if error.is_unreadable() => return Err(error),
-                Err(error) => survey.summary.obstacles.push(error.to_string()),
+                Err(error) => survey.findings.refuse(Kind::Topics, error.to_string()),
                 Ok(()) => {}
             }
         }
         progress("reading", all.len(), all.len());
         survey.check_completeness(&metadata);
         survey.write_remarks();
+        survey.write_plan(&metadata, config);
         Ok(survey)
+    }
+
+    fn write_plan(&mut self, metadata: &Metadata, config: &BrokerConfig) {
+        let (translated, summary) = (settings::translate(metadata, config), &mut self.summary);
+        let internal = InternalCounts {
+            offsets: summary.offsets,
+            share_groups: self.share_groups.len(),
+            transactions: summary.transactional_ids,
+        };
+        let mut plan = state::plan(metadata, &translated, internal);
+        plan.append(std::mem::take(&mut self.findings));
+        let others = self.node.dirs.iter().flat_map(|dir| dir.others.iter().map(|name| dir.path.join(name)));
+        let others: Vec<_> = others.map(|path| path.display().to_string()).collect();
+        if !others.is_empty() {
+            plan.leave_out(
+                Kind::Topics,
+                format!("folders that hold no current replica: {}", some_of(others)),
+            );
+        }
+        summary.notes.extend(translated.notes);
+        (summary.left_out, summary.obstacles, summary.plan) =
+            (plan.phrases(Verdict::LeftOut), plan.phrases(Verdict::Refused), plan.rows());
     }
 
     fn read_replica(
@@ -148,7 +185,8 @@ impl Survey {
         }
         let known = metadata.topics.get(topic);
         let Some(id) = folder.topic_id()?.or(known.map(|it| it.id)) else {
-            self.summary.left_out.push(format!("{}: it belongs to no topic", folder.path.display()));
+            self.findings
+                .leave_out(Kind::Topics, format!("{}: it belongs to no topic", folder.path.display()));
             return Ok(());
         };
         let assigned = known.filter(|it| it.id == id).and_then(|it| it.partitions.get(index));
@@ -198,6 +236,7 @@ impl Survey {
                     found.values().filter(|it| !is_over(&it.status)).count();
             }
             InternalState::Shares(found) => {
+                self.share_groups.extend(found.keys().map(|it| it.group.clone()));
                 for (key, _) in found.iter().filter(|(_, it)| it.ranges > 0) {
                     self.remark(Remark::DeliveredAgain, format!("{:?}", key.group));
                 }
@@ -216,7 +255,7 @@ impl Survey {
         for id in registered.iter().filter(|id| self.node.dirs.iter().all(|dir| dir.id != Some(**id))) {
             let obstacle =
                 format!("the broker has one more directory, with the id {id}; give all of log.dirs");
-            self.summary.obstacles.push(obstacle);
+            self.findings.refuse(Kind::Topics, obstacle);
         }
         let (mut alone, mut replicated) = (Vec::new(), Vec::new());
         for (name, topic) in &metadata.topics {
@@ -228,7 +267,7 @@ impl Survey {
             }
         }
         if !alone.is_empty() {
-            self.summary.obstacles.push(format!(
+            self.findings.refuse(Kind::Topics, format!(
                 "the only replica of {} is in none of the directories. Give all of log.dirs, or restore the folders; \
                  Apache Kafka makes empty ones if it is started and stopped",
                 some_of(alone)
@@ -243,7 +282,7 @@ impl Survey {
     }
 
     fn write_remarks(&mut self) {
-        let Summary { notes, left_out, bytes, verified_bytes, .. } = &mut self.summary;
+        let Summary { notes, bytes, verified_bytes, .. } = &mut self.summary;
         for (remark, mut names) in std::mem::take(&mut self.remarks) {
             names.sort();
             names.dedup();
@@ -256,10 +295,10 @@ impl Survey {
                 Remark::Unassigned => notes.push(format!(
                     "this node's metadata does not assign {names} to it; unless newer metadata does, they are set aside"
                 )),
-                Remark::StreamsGroup => left_out.push(format!(
+                Remark::StreamsGroup => self.findings.leave_out(Kind::Offsets, format!(
                     "the topology of the streams groups {names}: their offsets are kept, and the first member sends it again"
                 )),
-                Remark::DeliveredAgain => left_out.push(format!(
+                Remark::DeliveredAgain => self.findings.leave_out(Kind::ShareProgress, format!(
                     "acknowledgements after the start offsets of the share groups {names}: those records come again"
                 )),
             }
@@ -272,8 +311,7 @@ impl Survey {
 }
 
 /// What the metadata and the directories' names say.
-fn summarize(node: &ApacheNode, metadata: &Metadata, config: &BrokerConfig) -> Summary {
-    let translated = settings::translate(metadata, config);
+fn summarize(node: &ApacheNode, metadata: &Metadata) -> Summary {
     let mut with_logs = node.dirs.iter().filter(|dir| !dir.partitions.is_empty());
     let is_broker = metadata.brokers.contains_key(&node.id());
     let mut summary = Summary {
@@ -289,26 +327,14 @@ fn summarize(node: &ApacheNode, metadata: &Metadata, config: &BrokerConfig) -> S
         users: metadata.users.keys().map(|(name, _)| name).collect::<BTreeSet<_>>().len(),
         acls: metadata.acls.len(),
         quotas: metadata.quotas.values().map(BTreeMap::len).sum(),
-        left_out: translated.left_out,
-        obstacles: translated.obstacles,
+
         ..Summary::default()
     };
-    let others = node.dirs.iter().flat_map(|dir| dir.others.iter().map(|name| dir.path.join(name)));
-    let others: Vec<_> = others.map(|path| path.display().to_string()).collect();
-    if !others.is_empty() {
-        summary.left_out.push(format!("folders that hold no current replica: {}", some_of(others)));
-    }
     summary.notes.push(
         "server.properties is not in the directories: start Milena with the same one, or its defaults apply, \
          retention of 7 days among them"
             .to_owned(),
     );
-    if summary.acls > 0 {
-        let acls = counted(summary.acls, "ACL");
-        summary
-            .notes
-            .push(format!("the cluster has {acls}, so Milena starts only with authorizer.class.name set"));
-    }
     if summary.brokers.iter().chain(&summary.voters).any(|id| *id != node.id()) {
         summary.notes.push(format!(
             "Milena serves clients once all brokers ({}) and a majority of the controllers are imported and started",

@@ -91,6 +91,11 @@ impl Plan {
         self.add(kind, Verdict::Refused, what.into());
     }
 
+    /// Adds the rows of `other`.
+    pub fn append(&mut self, other: Self) {
+        self.rows.extend(other.rows);
+    }
+
     /// The phrases with this verdict.
     pub fn phrases(&self, verdict: Verdict) -> Vec<String> {
         self.rows.iter().filter(|it| it.verdict == verdict).map(|it| it.what.clone()).collect()
@@ -116,7 +121,7 @@ impl Plan {
             None => {
                 return self.leave_out(
                     Kind::Acls,
-                    "the authorizer: ACLs count only where authorizer.class.name is set",
+                    "the authorizer: the target enforces the ACLs only if its settings have authorizer.class.name",
                 );
             }
             Some(Access::Open) => "this cluster has no authorizer; set authorizer.class.name on every node",

@@ -4,6 +4,7 @@ pub mod coordination;
 pub mod plan;
 pub mod report;
 pub(crate) mod settings;
+pub(crate) mod state;
 pub mod steps;
 #[cfg(test)]
 mod tests;

@@ -11,9 +11,10 @@ use milena_metadata::records::{ClusterSecretSet, PartitionSet, ProducerIdsAlloca
 use milena_metadata::{BrokerId, Partition, PartitionEpoch, Record, Resource, names};
 use milena_records::LeaderEpoch;
 use milena_security::Secret;
+use milena_transfer::Verdict;
 
 use super::report::{ReplicaEnd, Reports};
-use super::{Refusal, settings};
+use super::{Refusal, settings, state};
 use crate::some_of;
 
 /// Everything that the newest metadata becomes.
@@ -41,8 +42,10 @@ impl Plan {
         secret: &Secret,
     ) -> Result<Self, Refusal> {
         let translated = settings::translate(metadata, config);
-        if !translated.obstacles.is_empty() {
-            return Err(Refusal::Metadata(translated.obstacles));
+        let transfer = state::plan(metadata, &translated, Default::default());
+        let refused = transfer.phrases(Verdict::Refused);
+        if !refused.is_empty() {
+            return Err(Refusal::Metadata(refused));
         }
         // Kafka's coordinator epoch is the leader epoch of its partition of this topic.
         let of_coordinators = metadata.topics.get(milena_kraft::transactions::TOPIC);
@@ -54,7 +57,7 @@ impl Plan {
                 .chain(reports.values().map(|it| it.coordinator_epoch))
                 .fold(0, i32::max),
             has_acls: !metadata.acls.is_empty(),
-            left_out: translated.left_out.clone(),
+            left_out: transfer.phrases(Verdict::LeftOut),
             ..Self::default()
         };
         plan.records.push(ProducerIdsAllocated { next: metadata.next_producer_id }.into());

@@ -2,17 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use milena_config::{BrokerConfig, ClientMetricsConfig, GroupConfig, Overrides, TopicConfig};
+use milena_config::{BrokerConfig, Check, ClientMetricsConfig, GroupConfig, Overrides, TopicConfig, tables};
 use milena_kraft::metadata::{Metadata, OLDEST_METADATA_VERSION};
-use milena_metadata::records::{AclAdded, ConfigSet, METADATA_4_4, QuotaSet, ScramCredentialSet};
+use milena_metadata::records::{AclAdded, ConfigSet, QuotaSet, ScramCredentialSet};
 use milena_metadata::{Record, Resource, names};
 use milena_quotas::{Entity, Limit, QuotaKind};
 use milena_security::{Acl, AclFields, ScramCredential, ScramHash};
+use milena_transfer::{Kind, Plan, defaults, kept_defaults};
 
-use crate::{counted, some_of};
+use crate::some_of;
 
 /// States of `ZkMigrationStateRecord` in which ZooKeeper still has the metadata.
 const MIGRATING: [i8; 2] = [1, 2];
+
+/// The first `metadata.version` of Apache Kafka 4.0.
+const METADATA_4_0: i16 = 22;
+/// Up to 3.9 it had no limit by default (KIP-1030).
+const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 
 /// Everything in the metadata except brokers, topics and partitions.
 #[derive(Debug, Default)]
@@ -20,14 +26,17 @@ pub(crate) struct Translated {
     pub configs: BTreeMap<Resource, Overrides>,
     /// Of users, ACLs and quotas.
     pub records: Vec<Record>,
-    pub left_out: Vec<String>,
-    pub obstacles: Vec<String>,
+    /// What cannot be translated.
+    pub findings: Plan,
+    /// Values that are not in the metadata as they are here.
+    pub notes: Vec<String>,
 }
 
 pub(crate) fn translate(metadata: &Metadata, config: &BrokerConfig) -> Translated {
     let mut out = Translated::default();
     out.check(metadata);
     out.add_configs(metadata, config);
+    out.keep_old_defaults(metadata, config);
     out.add_security(metadata);
     out.add_quotas(metadata);
     out
@@ -47,15 +56,16 @@ impl Translated {
         match metadata.metadata_version() {
             Some(version) if version >= OLDEST_METADATA_VERSION => {}
             _ if metadata.position.end_offset == 0 => {
-                self.obstacles.push("Apache Kafka has never run here; give Milena an empty directory".to_owned());
+                self.findings.refuse(Kind::Topics, "Apache Kafka has never run here; give Milena an empty directory".to_owned());
             }
-            _ => self.obstacles.push(
+            _ => self.findings.refuse(Kind::Topics, 
                 "metadata.version is older than 3.3; raise it with `kafka-features.sh upgrade`, or use `milena mirror`"
                     .to_owned(),
             ),
         }
         if MIGRATING.contains(&metadata.zk_migration) {
-            self.obstacles.push(
+            self.findings.refuse(
+                Kind::Topics,
                 "a migration from ZooKeeper is under way; finish it first, or use `milena mirror`".to_owned(),
             );
         }
@@ -63,13 +73,16 @@ impl Translated {
             if names::fault(name).is_some()
                 || !topic.partitions.keys().copied().eq(0..topic.partitions.len() as i32)
             {
-                self.obstacles.push(format!("the metadata of topic {name:?} is damaged; delete the topic"));
+                self.findings.refuse(
+                    Kind::Topics,
+                    format!("the metadata of topic {name:?} is damaged; delete the topic"),
+                );
             }
         }
     }
 
     fn add_configs(&mut self, metadata: &Metadata, config: &BrokerConfig) {
-        let (mut tiered, mut unknown) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
+        let (mut tiered, mut unknown) = (Vec::new(), BTreeMap::<_, Vec<String>>::new());
         for ((code, owner), values) in &metadata.configs {
             let resource = match Resource::from_code(*code, owner) {
                 Some(Resource::Topic(name))
@@ -81,6 +94,7 @@ impl Translated {
                 // The levels of loggers, which Kafka does not keep over a restart either.
                 None => continue,
             };
+            let values = &self.modernize(&resource, values.clone());
             // A value may be valid only together with another one.
             let all_valid = are_valid(&resource, values.clone().into_iter().collect(), config);
             for (name, value) in values {
@@ -88,31 +102,74 @@ impl Translated {
                 if name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
                     tiered.push(owner);
                 } else if matches!(resource, Resource::Broker(_)) && protects_listener(name) {
-                    self.obstacles.push(format!(
-                        "{name} of {} was changed at run time; write it into server.properties, and delete it with \
+                    self.findings.refuse(Kind::ClusterSettings, format!(
+"{name} of {} was changed at run time; write it into server.properties, and delete it with \
                          `kafka-configs.sh --delete-config`",
                         describe(&resource)
                     ));
                 } else if all_valid || are_valid(&resource, alone(), config) {
                     self.configs.entry(resource.clone()).or_default().insert(name.clone(), value.clone());
                 } else {
-                    unknown.entry(name).or_default().push(describe(&resource));
+                    unknown
+                        .entry((Kind::of_settings(&resource), name.clone()))
+                        .or_default()
+                        .push(describe(&resource));
                 }
             }
         }
         if !tiered.is_empty() {
-            self.obstacles.push(format!(
+            self.findings.refuse(Kind::Topics, format!(
                 "remote.storage.enable is set for {}: the older records are in tiered storage, which Milena cannot \
                  read. Use `milena mirror`, which copies them too",
                 some_of(tiered)
             ));
         }
         // Values are not shown: those of brokers may be passwords.
-        for (name, owners) in unknown {
+        for ((kind, name), owners) in unknown {
             let owners = some_of(owners);
-            self.left_out.push(format!(
-                "{name} of {owners}: Milena has no such setting, or does not accept the value"
+            self.findings.leave_out(
+                kind,
+                format!("{name} of {owners}: Milena has no such setting, or does not accept the value"),
+            );
+        }
+    }
+
+    /// Replaces values that only Apache Kafka 3 accepts by the nearest ones.
+    fn modernize(&mut self, resource: &Resource, mut values: Overrides) -> Overrides {
+        let prefix = if matches!(resource, Resource::Broker(_)) { "log." } else { "" };
+        if let Some(limit) = values.remove(&format!("{prefix}message.timestamp.difference.max.ms")) {
+            for side in ["before", "after"] {
+                values.entry(format!("{prefix}message.timestamp.{side}.max.ms")).or_insert(limit.clone());
+            }
+        }
+        if let Some(Check::AtLeast(least)) = tables::topic("segment.bytes").map(|it| it.check)
+            && let Some(value) = values.get_mut(&format!("{prefix}segment.bytes"))
+            && value.trim().parse().is_ok_and(|bytes: i64| bytes < least)
+        {
+            *value = least.to_string();
+            self.notes.push(format!(
+                "{prefix}segment.bytes of {} is raised to {least}, the minimum",
+                describe(resource)
             ));
+        }
+        values
+    }
+
+    /// The same server.properties would otherwise refuse records that Apache Kafka 3 has accepted.
+    fn keep_old_defaults(&mut self, metadata: &Metadata, config: &BrokerConfig) {
+        if metadata.metadata_version() >= Some(METADATA_4_0) {
+            return;
+        }
+        let old = Overrides::from([(AFTER_MAX.to_owned(), i64::MAX.to_string())]);
+        for (name, value) in kept_defaults(&old, &defaults(config)) {
+            let (name, dynamic) =
+                (format!("log.{name}"), self.configs.entry(Resource::ALL_BROKERS).or_default());
+            if !config.is_set(&name) && !dynamic.contains_key(&name) {
+                self.notes.push(format!(
+                    "unless server.properties has {name}, it is set for the cluster to {value}, the default of Apache Kafka 3"
+                ));
+                dynamic.insert(name, value);
+            }
         }
     }
 
@@ -121,7 +178,10 @@ impl Translated {
             let (Some(hash), Ok(iterations)) =
                 (ScramHash::from_code(*mechanism), u32::try_from(it.iterations))
             else {
-                self.obstacles.push(format!("user {user:?} has a password of an unknown kind; delete it"));
+                self.findings.refuse(
+                    Kind::Users,
+                    format!("user {user:?} has a password of an unknown kind; delete it"),
+                );
                 continue;
             };
             let (stored_key, server_key) = (it.stored_key.clone().into(), it.server_key.clone().into());
@@ -139,18 +199,17 @@ impl Translated {
                 operation: it.operation,
                 permission_type: it.permission,
             };
-            match enforceable(fields, metadata) {
+            match enforceable(fields) {
                 Ok(acl) => self.records.push(AclAdded(acl).into()),
                 // Without it a client might be allowed more.
-                Err(why) => self.obstacles.push(format!(
-                    "the ACL of {:?} on {:?} cannot be enforced ({why}); delete it",
-                    it.principal, it.resource_name
-                )),
+                Err(why) => self.findings.refuse(
+                    Kind::Acls,
+                    format!(
+                        "the ACL of {:?} on {:?} cannot be enforced ({why}); delete it",
+                        it.principal, it.resource_name
+                    ),
+                ),
             }
-        }
-        if !metadata.delegation_tokens.is_empty() {
-            let tokens = counted(metadata.delegation_tokens.len(), "delegation token");
-            self.left_out.push(format!("{tokens}: their owners must create new ones"));
         }
     }
 
@@ -164,26 +223,21 @@ impl Translated {
                     Some((entity, (kind, limit))) => {
                         self.records.push(QuotaSet { entity, kind, limit: Some(limit) }.into());
                     }
-                    None => self
-                        .left_out
-                        .push(format!("the quota {name}={value} of {parts:?}: it is not valid here")),
+                    None => self.findings.leave_out(
+                        Kind::Quotas,
+                        format!("the quota {name}={value} of {parts:?}: it is not valid here"),
+                    ),
                 }
             }
         }
     }
 }
 
-/// The entry, if it is known to match the same clients here as in Apache Kafka.
-fn enforceable(fields: AclFields<'_>, metadata: &Metadata) -> Result<Acl, String> {
+/// The entry, if it is valid here.
+fn enforceable(fields: AclFields<'_>) -> Result<Acl, String> {
     let acl = Acl::new(fields).map_err(|why| why.to_string())?;
     if acl.host.is_range() {
         acl.host.check().map_err(|why| why.to_string())?;
-        if metadata.metadata_version() < Some(METADATA_4_4) {
-            return Err(format!(
-                "it names the range {}, which matches no client before Apache Kafka 4.4",
-                acl.host
-            ));
-        }
     }
     Ok(acl)
 }

@@ -15,6 +15,7 @@ use milena_levels::Level;
 use milena_metadata::decide::{Decision, features};
 use milena_metadata::records::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH, ImportNoteSet};
 use milena_metadata::{BrokerId, Image, Record};
+use milena_transfer::Access;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -185,7 +186,7 @@ pub fn check_protection(image: &Image, config: &BrokerConfig) -> Result<(), Refu
 
 /// Refuses settings without an authorizer for a cluster with this many ACLs.
 pub fn check_authorizer(acls: usize, config: &BrokerConfig) -> Result<(), Refusal> {
-    match acls > 0 && config.authorizer_class_name().trim().is_empty() {
+    match Access::of(!config.authorizer_class_name().trim().is_empty(), true) < super::state::access(acls) {
         true => Err(Refusal::NoAuthorizer(acls)),
         false => Ok(()),
     }
