@@ -24,10 +24,10 @@ use std::time::Duration;
 
 use milena_cluster::{Cluster, raft_status};
 use milena_coordinators::groups::CoordinationState;
-use milena_group::TopicId;
+use milena_group::{ShareQuorum, TopicId};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_share::{ConnectionId, Member, Sessions, SharePartitionId};
-use milena_wire::ErrorCode;
+use milena_wire::{ErrorCode, Uuid};
 use tokio::sync::{Notify, watch};
 
 pub use partition::{Confirmation, SharePartition, now_ms};
@@ -142,6 +142,29 @@ impl Shares {
         for partition in held {
             partition.change(|window| window.release_all_of(&member.id, &limits));
         }
+    }
+
+    /// The first unfinished offset in each share partition of the cluster; `None` while too few voters answer.
+    pub async fn start_offsets(&self) -> Option<Vec<(SharePartitionId, i64)>> {
+        if self.cluster.members.share_stage() == ShareQuorum::Formed {
+            drop(self.store.read().await?);
+        }
+        let (image, mut found) = (self.cluster.view.image(), Vec::new());
+        let (groups, states) = (self.coordinated.groups.read().unwrap(), self.store.states.read().unwrap());
+        for (group, ..) in groups.generations() {
+            for topic in groups.share_topics(group).iter().filter_map(|id| image.topic_by_id(Uuid(id.0))) {
+                found.extend(topic.iter().filter_map(|(partition, _)| {
+                    let id = SharePartitionId { group: group.into(), topic_id: topic.id, partition };
+                    let (window, _) = store::window(
+                        &states,
+                        &id,
+                        groups.share_start(group, TopicId(topic.id.0), partition)?,
+                    )?;
+                    Some((id, window.start_offset))
+                }));
+            }
+        }
+        Some(found)
     }
 
     /// Changes when the start of any share group changes.

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_cluster::raft_status;
+use milena_group::{ShareStart, StartFrom};
 use milena_levels::whole;
 use milena_peer::Peers;
 use milena_peer::share::{StoreRequest, StoreResponse, Storing};
 use milena_quorum::Proposer;
-use milena_share::ShareStates;
-use milena_share::message::{Answer, Command};
+use milena_share::message::{Answer, Command, Progress};
+use milena_share::{SharePartitionId, ShareStates};
 use prost::Message;
 use tokio::time::timeout;
 
@@ -62,6 +63,16 @@ impl ShareStore {
 
     async fn propose_here(&self, command: Bytes) -> Option<Answer> {
         Some(timeout(TIMEOUT, self.raft.propose(command)).await.ok()?.ok()?.answer)
+    }
+}
+
+/// The stored window and leader epoch of a share partition, if its start offset is known.
+pub fn window(states: &ShareStates, id: &SharePartitionId, start: ShareStart) -> Option<(Progress, i32)> {
+    match (states.get(id).filter(|it| it.state_epoch >= start.state_epoch), start.from) {
+        (Some(state), _) => Some((state.progress.clone().unwrap_or_default(), state.leader_epoch)),
+        (None, StartFrom::Offset(offset @ 0..)) => Some((Progress::at(offset), 0)),
+        (None, StartFrom::Beginning) => Some((Progress::at(0), 0)),
+        (None, _) => None,
     }
 }
 

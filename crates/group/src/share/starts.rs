@@ -37,6 +37,14 @@ impl Groups {
         self.entries.get(group)?.share_group().map(ShareGroup::describe)
     }
 
+    /// Whether a share group takes another cluster's start offsets: no member has read the topic here.
+    pub(crate) fn takes_share_starts(&self, group: &str, topic: TopicId) -> bool {
+        let is_unused = |it: &ShareGroup| {
+            it.members.is_empty() && it.topics.get(&topic).is_none_or(|it| it.state_epoch == 0)
+        };
+        self.entries.get(group).is_none_or(|it| it.share_group().is_some_and(is_unused))
+    }
+
     /// The topics in which a share group has a start.
     pub fn share_topics(&self, group: &str) -> Vec<TopicId> {
         self.entries.get(group).into_iter().flat_map(StoredGroup::share_topic_ids).collect()

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use milena_cluster::Explained;
 use milena_coordinators::groups::Coordination;
-use milena_group::{Groups, ShareQuorum, ShareStart, StartFrom, TopicId};
+use milena_group::{Groups, ShareQuorum, ShareStart, TopicId};
 use milena_peer::share::Inspected;
 use milena_security::{Operation, ResourceType};
 use milena_share::message::Progress;
 use milena_share::{SharePartitionId, ShareStates};
-use milena_share_manager::Shares;
+use milena_share_manager::{Shares, store};
 use milena_wire::describe_share_group_offsets::{
     BlockingKey, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup as RequestGroup,
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
@@ -134,13 +134,11 @@ fn windows(
 ) -> BTreeMap<PartitionId, (Progress, i32)> {
     let group: Arc<str> = group.into();
     let windows = starts.into_iter().filter_map(|((topic_id, partition), start)| {
-        let stored = states.get(&SharePartitionId { group: Arc::clone(&group), topic_id, partition });
-        let window = match (stored.filter(|it| it.state_epoch >= start.state_epoch), start.from) {
-            (Some(state), _) => (state.progress.clone().unwrap_or_default(), state.leader_epoch),
-            (None, StartFrom::Offset(offset @ 0..)) => (Progress::at(offset), 0),
-            (None, StartFrom::Beginning) => (Progress::at(0), 0),
-            (None, _) => return None,
-        };
+        let window = store::window(
+            states,
+            &SharePartitionId { group: Arc::clone(&group), topic_id, partition },
+            start,
+        )?;
         Some(((topic_id, partition), window))
     });
     windows.collect()
