@@ -1,18 +1,27 @@
 //! Answers what replicas ask each other: batches for a repair, digests for a comparison, and the ends of logs.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
+use milena_cluster::Cluster;
+use milena_cluster::liveness::node;
 use milena_metadata::BrokerEpoch;
 use milena_peer::replica::CopyHolder;
 use milena_peer::replica::message::{EndsRequest, EndsResponse, Key, LogEnd, ReadRequest, ReadResponse};
 use milena_records::Offset;
 use milena_replica::RepairRead;
+use milena_server_common::task;
 use tokio::runtime::Handle;
 
 use crate::partitions::Partitions;
 use crate::replica::Replica;
 use crate::replication::PartitionKey;
 
+/// Longest wait for the ends of another broker's logs.
+pub(crate) const ENDS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A digest ends with the batch that reaches this many bytes.
 const DIGEST_BYTES: usize = 16 << 20;
 
@@ -49,18 +58,50 @@ impl CopyHolder for CopyService {
 
     async fn ends(&self, request: EndsRequest) -> EndsResponse {
         let partitions = Arc::clone(&self.partitions);
-        let end = move |key: Key| {
-            let (leader_epoch, last) = find(&partitions, &key)?.end()?;
-            Some(LogEnd {
-                key: Some(key),
-                leader_epoch: leader_epoch.0,
-                last_epoch: last.epoch.0,
-                end_offset: last.end_offset.0,
-            })
-        };
-        let ends = self.runtime.spawn_blocking(|| request.keys.into_iter().filter_map(end).collect());
+        let ends = self.runtime.spawn_blocking(move || own_ends(&partitions, request));
         EndsResponse { broker_epoch: self.epoch.0, ends: ends.await.unwrap_or_default() }
     }
+}
+
+/// The offsets on the leaders' disks, for those of the partitions whose leader answers. It needs level 10.
+pub async fn held_by_leaders(
+    cluster: &Cluster,
+    partitions: &Arc<Partitions>,
+    wanted: &[PartitionKey],
+) -> BTreeMap<PartitionKey, Range<i64>> {
+    let (image, mut requests) = (Arc::clone(&cluster.view.image()), BTreeMap::<_, EndsRequest>::new());
+    for key in wanted {
+        if let Some(leader) = image.partition(key.topic, key.index).and_then(|it| it.leader) {
+            requests.entry(leader).or_default().keys.push(key.to_message());
+        }
+    }
+    let ask = |(id, request)| async move {
+        let partitions = Arc::clone(partitions);
+        match cluster.members.peers.as_ref().filter(|_| id != cluster.broker_id) {
+            Some(peers) => {
+                peers.ends_of_copies(node(id), request, ENDS_TIMEOUT).await.unwrap_or_default().ends
+            }
+            None => task::blocking(move || own_ends(&partitions, request)).await.unwrap_or_default(),
+        }
+    };
+    let ends = join_all(requests.into_iter().map(ask)).await.into_iter().flatten();
+    ends.map(|it| (PartitionKey::from_message(&it.key.unwrap_or_default()), it.log_start..it.end_offset))
+        .collect()
+}
+
+fn own_ends(partitions: &Partitions, request: EndsRequest) -> Vec<LogEnd> {
+    let end = |key: Key| {
+        let replica = find(partitions, &key)?;
+        let ((leader_epoch, last), (held, _)) = replica.end().zip(replica.held())?;
+        Some(LogEnd {
+            key: Some(key),
+            leader_epoch: leader_epoch.0,
+            last_epoch: last.epoch.0,
+            end_offset: last.end_offset.0,
+            log_start: held.start.0,
+        })
+    };
+    request.keys.into_iter().filter_map(end).collect()
 }
 
 fn find(partitions: &Partitions, key: &Key) -> Option<Arc<Replica>> {

@@ -19,13 +19,11 @@ use milena_reports::LONGEST_LOG_EVENT;
 use milena_server_common::settings::Settings;
 use tracing::{debug, warn};
 
-use crate::copies::CopyService;
+use crate::copies::{CopyService, ENDS_TIMEOUT};
 use crate::replication::PartitionKey;
 
 /// Pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Longest wait for another broker.
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// Most partitions in one command.
 const BATCH: usize = 5_000;
 /// Most partitions that an event names; the log names all.
@@ -86,7 +84,7 @@ impl LongestLog {
             match id == self.broker {
                 true => (id, self.own.ends(request).await),
                 false => {
-                    (id, self.peers.ends_of_copies(node(id), request, TIMEOUT).await.unwrap_or_default())
+                    (id, self.peers.ends_of_copies(node(id), request, ENDS_TIMEOUT).await.unwrap_or_default())
                 }
             }
         };

@@ -149,6 +149,8 @@ pub struct LogEnd {
     pub last_epoch: i32,
     #[prost(int64, tag = "4")]
     pub end_offset: i64,
+    #[prost(int64, tag = "5")]
+    pub log_start: i64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EndsResponse {

@@ -9,9 +9,9 @@ use crate::replica::Replica;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionKey {
     /// Id of the topic.
-    pub(crate) topic: Uuid,
+    pub topic: Uuid,
     /// Partition index.
-    pub(crate) index: i32,
+    pub index: i32,
 }
 
 impl PartitionKey {
