@@ -5,6 +5,7 @@
 
 mod batches;
 mod formation;
+mod import;
 mod machine;
 mod manager;
 mod pages;
@@ -12,6 +13,7 @@ mod store;
 
 pub use batches::{Batch, Verdict};
 pub use formation::form;
+pub use import::ImportError;
 pub use machine::{SchemaMachine, StoredSchemas};
 pub use manager::RegistryManager;
 pub use pages::RegistryPages;

@@ -76,6 +76,11 @@ impl Page {
 }
 
 impl Registry {
+    /// The highest id that each context has had.
+    pub fn last_ids(&self) -> impl Iterator<Item = (String, i32)> {
+        self.contexts.values().map(|it| (it.name.clone(), it.last_id))
+    }
+
     /// The state without its first `skipped` items.
     pub fn items_from(&self, skipped: usize) -> impl Iterator<Item = Item> {
         let contexts =
