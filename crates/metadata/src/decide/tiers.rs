@@ -10,7 +10,7 @@ use milena_wire::Uuid;
 
 use super::topics::{self, NewTopic};
 use super::{Decision, Random};
-use crate::records::{TierFolderSet, TierPointerSet, TierStoreSet};
+use crate::records::{ConfigSet, TierFolderSet, TierPointerSet, TierStoreSet};
 use crate::tier::{DeletedTier, TierFolder, TierPointer};
 use crate::{Image, Record, Refusal, Resource};
 
@@ -126,7 +126,8 @@ pub fn restore_deleted(
     Ok(Decision { records, answer: topic })
 }
 
-/// The records for a topic as it was, on today's brokers.
+/// The records for a topic as it was, on today's brokers. Its settings are not validated: defaults may have changed
+/// since they were.
 pub fn create_again(
     image: &Image,
     config: &BrokerConfig,
@@ -138,14 +139,21 @@ pub fn create_again(
         partitions: was.partitions,
         replication_factor: was.replication_factor.min(image.brokers().count() as i32) as i16,
         assignments: Vec::new(),
-        configs: was.configs.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect(),
+        configs: Vec::new(),
     };
     let mut records = Vec::new();
     topics::create_one(image, config, &new, &BTreeMap::new(), &mut records, random)?;
+    records.retain(|it| !matches!(it, Record::ConfigSet(_)));
+    let set = |(name, value)| {
+        ConfigSet { resource: Resource::Topic(was.name.clone()), name, value: Some(value) }.into()
+    };
+    records.splice(1..1, was.configs.clone().into_iter().map(set));
+    let minimum = TopicConfig::resolve(&was.configs, config).min_insync_replicas();
     for record in &mut records {
         match record {
             Record::TopicCreated(it) => it.id = id,
             Record::PartitionSet(it) => {
+                it.partition.min_insync_replicas = minimum;
                 it.topic = id;
                 it.partition.leader_epoch = LeaderEpoch(was.leader_epoch.saturating_add(EPOCH_MARGIN));
             }
