@@ -61,7 +61,15 @@ pub fn topic(overrides: &Overrides, broker: &BrokerConfig) -> Vec<Entry> {
     resource(TOPIC, Source::Topic, overrides, broker)
 }
 
-/// The same for the settings whose names are `wanted`. The others are not computed.
+/// What a topic inherits from these brokers, also where DescribeConfigs does not show it.
+pub fn topic_defaults(broker: &BrokerConfig) -> Overrides {
+    let inherited = TOPIC.iter().filter_map(|row| {
+        Some(entry(row, broker_sources(row.synonyms().first()?.name, broker), inherited(row, broker), false))
+    });
+    inherited.filter_map(|it| Some((it.name, it.value?))).collect()
+}
+
+/// As [`topic`], for the settings whose names are `wanted`. The others are not computed.
 pub fn some_of_topic(
     overrides: &Overrides,
     broker: &BrokerConfig,

@@ -62,6 +62,7 @@ pub fn plan(transfer: Transfer, source: &ClusterState, target: &Target) -> Plan 
         let what = match part {
             Part::Read(0) => continue,
             Part::Read(count) => format!("{} ({count})", kind.name()),
+            Part::Uncounted if transfer.carries(*kind).is_ok() => kind.name().to_owned(),
             Part::Uncounted | Part::Unreadable(_) => format!("any {}", kind.name()),
         };
         match (transfer.carries(*kind), part) {

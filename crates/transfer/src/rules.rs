@@ -35,15 +35,13 @@ impl Access {
 
 /// The settings that these brokers give a topic which has none of its own.
 pub fn defaults(config: &BrokerConfig) -> Overrides {
-    describe::topic(&Overrides::new(), config)
-        .into_iter()
-        .filter_map(|it| Some((it.name, it.value?)))
-        .collect()
+    describe::topic_defaults(config)
 }
 
 /// The defaults of a source that its topics get as their own settings: those that differ, unless the target's are safer.
 pub fn kept_defaults(source: &Overrides, target: &Overrides) -> Overrides {
-    let number = |text: &str| text.parse::<i64>().ok();
+    // A negative limit is none.
+    let number = |text: &str| text.parse().unwrap_or(u64::MAX);
     let is_kept = |name: &str, old: &str, new: &str| match name {
         _ if old == new => false,
         "min.insync.replicas" => number(old) > number(new),
