@@ -22,7 +22,7 @@ pub struct BrokerMonitor {
     pub(crate) traffic_history: TrafficHistory,
     pub(crate) mirrors: Arc<MirrorManager>,
     /// `None` without a store.
-    pub(crate) tiers: Option<Arc<TierManager>>,
+    pub tiers: Option<Arc<TierManager>>,
 }
 
 impl BrokerMonitor {

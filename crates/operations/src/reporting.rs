@@ -91,9 +91,11 @@ impl Query {
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
             }
-            Self::Report(Tier(TierRequest::RestoreTopic { .. } | TierRequest::RestoreCluster { .. })) => {
-                Permission::AlterCluster
-            }
+            Self::Report(Tier(
+                TierRequest::RestoreTopic { .. }
+                | TierRequest::RestoreCluster { .. }
+                | TierRequest::RestoreWith(_),
+            )) => Permission::AlterCluster,
             Self::Report(
                 Events(_) | Traffic | Brokers | Host | Metrics | Mirror(_) | Tier(TierRequest::Status),
             ) => Permission::Cluster("this needs the operation Describe on the cluster"),

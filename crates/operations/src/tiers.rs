@@ -1,7 +1,7 @@
 //! Answers the requests about tiered storage, and writes the changes of a restore to the audit log.
 
 use milena_cluster::Explained;
-use milena_reports::tiers::{TierReport, TierRequest};
+use milena_reports::tiers::{RestoreOptions, TierReport, TierRequest};
 use milena_requests::api::context::Context;
 use milena_server_common::audit::Change;
 use milena_wire::ErrorCode;
@@ -23,12 +23,17 @@ pub(crate) async fn answer(
             .ok_or_else(|| refused("milena.tier.store is not set on this broker".to_owned()))
     };
     let answer = match request {
+        TierRequest::RestoreWith(options) => {
+            serde_json::to_vec(&manager()?.restore(&options, &mut audited.records).await?)
+        }
         TierRequest::Status => serde_json::to_vec(&report(monitor)),
         TierRequest::RestoreTopic { name, new_name } => {
             serde_json::to_vec(&manager()?.restore_topic(&name, &new_name).await.map_err(refused)?)
         }
         TierRequest::RestoreCluster { from, dry_run } => serde_json::to_vec(
-            &manager()?.restore_cluster(&from, dry_run, &mut audited.records).await.map_err(refused)?,
+            &manager()?
+                .restore(&RestoreOptions { from, dry_run, ..Default::default() }, &mut audited.records)
+                .await?,
         ),
     };
     Ok(answer.expect("a report has only names as keys"))

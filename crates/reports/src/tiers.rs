@@ -24,6 +24,24 @@ pub enum TierRequest {
         /// Whether nothing is changed.
         dry_run: bool,
     },
+    /// The same with options that an earlier release must not ignore.
+    RestoreWith(RestoreOptions),
+}
+
+/// Which backup is restored, and how.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RestoreOptions {
+    /// The address of the store, perhaps with a store id.
+    pub from: String,
+    /// Whether nothing is changed.
+    pub dry_run: bool,
+    /// The latest time at which the backup was written, in milliseconds since 1970.
+    pub at_ms: Option<i64>,
+    /// Whether groups get their latest offsets, even if their output is missing.
+    pub latest_offsets: bool,
+    /// Whether this cluster may be more open than the old one.
+    pub open_to_everybody: bool,
 }
 
 /// What one broker knows.
@@ -113,7 +131,7 @@ pub struct DeletedTopic {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Restored {
-    /// When settings and offsets last changed in the backup, in milliseconds since 1970.
+    /// When the backup was written, in milliseconds since 1970.
     pub backup_ms: Option<i64>,
     /// All partitions.
     pub partitions: Vec<RestoredPartition>,
@@ -123,6 +141,26 @@ pub struct Restored {
     pub groups: usize,
     /// What was not restored, besides later records; each a phrase.
     pub missing: Vec<String>,
+    /// When the groups had the offsets that they get; `None` if they begin with the first records.
+    pub offsets_ms: Option<i64>,
+    /// What happens to each kind of state.
+    pub plan: Vec<crate::transfer::PlanRow>,
+}
+
+/// The result of `milena backup verify`.
+#[derive(Debug, Clone, Serialize)]
+pub struct Verified {
+    /// The store id of the cluster.
+    pub store_id: String,
+    /// Age of the backup.
+    pub age_seconds: f64,
+    /// When each backup of that cluster was written, the newest first.
+    pub backups_ms: Vec<i64>,
+    /// Objects that are missing or damaged, each a phrase.
+    pub problems: Vec<String>,
+    /// What a restore would give.
+    #[serde(flatten)]
+    pub restored: Restored,
 }
 
 /// What a restored partition has.

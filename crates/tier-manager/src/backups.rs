@@ -3,16 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_group::GroupType;
+use milena_cluster::raft_status;
+use milena_config::TopicConfig;
+use milena_levels::Ability;
 use milena_metadata::decide::{Decision, tiers};
 use milena_metadata::records::TierFolderRemoved;
+use milena_metadata::{Image, Resource, Topic};
+use milena_replica_manager::copies::held_by_leaders;
 use milena_replica_manager::replica::RemoteReader;
-use milena_server_common::clock;
-use milena_tier::backup::{self, Backup, GroupOffset};
+use milena_replica_manager::replication::PartitionKey;
+use milena_server_common::{clock, task};
+use milena_tier::backup::{self, Backup, GroupOffset, PartitionEnd};
 use milena_tier::{Store, TierError, keys};
 use milena_wire::Uuid;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::TierManager;
 use crate::manager::COORDINATION_TIMEOUT;
@@ -20,30 +25,35 @@ use crate::observed::Activity;
 
 /// How often a broker checks whether it has such work.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// An unchanged backup is written again after this time, so that its age tells whether backups work.
+const REFRESH_MS: i64 = 600_000;
+/// Longest that the last uploads delay a stop. Docker kills a process after ten seconds.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a stopping broker looks whether they have ended.
+const STOP_INTERVAL: Duration = Duration::from_millis(50);
 /// Most objects of one deletion.
 const DELETED_AT_ONCE: usize = 1_000;
 
 impl TierManager {
     pub(crate) async fn back_up(self: Arc<Self>) {
-        let (mut written, mut named, mut revision) = (None, Vec::new(), 0);
+        let mut named = None;
         loop {
             let interval = Duration::from_millis(self.cluster.settings().tier_backup_interval_ms() as u64);
             sleep(INTERVAL.min(interval)).await;
             let Some(store_id) = self.image().tiers().store_id().filter(|_| self.is_coordinator()) else {
                 let mut observed = self.downloads.observed();
-                (written, observed.backed_up_at) = (None, None);
+                observed.backed_up_at = None;
                 observed.problems.remove(&Activity::Backups);
                 continue;
             };
-            let (began, places) = (Instant::now(), backup::places(&self.image()));
+            let (began, places) =
+                (Instant::now(), Some((backup::places(&self.image()), self.registry.state().revision() > 0)));
             let is_current = places == named
-                && (revision > 0 || self.registry.state().revision() == 0)
                 && self.downloads.observed().backed_up_at.is_some_and(|at| began - at < interval);
             if is_current || !self.downloads.is_verified() {
                 continue;
             }
-            let of_schemas = self.back_up_schemas(store_id, &mut revision).await;
-            let result = self.write_backup(store_id, &mut written).await.and(of_schemas);
+            let result = self.write_backups(store_id).await;
             let mut observed = self.downloads.observed();
             if result.is_ok() {
                 (observed.backed_up_at, named) = (Some(began), places);
@@ -52,42 +62,138 @@ impl TierManager {
         }
     }
 
-    /// Writes a backup unless it equals the one that was `written` last.
-    async fn write_backup(
-        self: &Arc<Self>,
-        store_id: Uuid,
-        written: &mut Option<Backup>,
-    ) -> Result<(), String> {
-        let _whole = self.restoring.lock().await;
-        if !matches!(timeout(COORDINATION_TIMEOUT, self.coordination.read_index()).await, Ok(Ok(_))) {
-            return Err("too few voters answer".to_owned());
+    /// Uploads what this broker leads and writes a backup, before it stops. Every broker does, because the last one has no
+    /// majority any more.
+    pub async fn complete_backup(self: Arc<Self>) {
+        self.stopping.get_or_init(|| ());
+        let back_up = || async {
+            match self.image().tiers().store_id() {
+                Some(store_id) if self.downloads.is_verified() => self.write_backups(store_id).await,
+                Some(_) => Err("the store cannot be used".to_owned()),
+                None => Ok(()),
+            }
+        };
+        // Other brokers may be stopping too, so the first backup does not wait. The second has the folders of new topics.
+        let completed = async {
+            back_up().await?;
+            self.until_uploaded().await;
+            back_up().await
+        };
+        self.has_work.notify_one();
+        if let Err(cause) = timeout(STOP_TIMEOUT, completed)
+            .await
+            .unwrap_or_else(|_| Err("the store or the voters have not answered in time".to_owned()))
+        {
+            warn!(cause, event = "tier", "the backup may lack the latest records and offsets of this broker");
         }
-        let manager = Arc::clone(self);
-        let backup =
-            tokio::task::spawn_blocking(move || manager.backup()).await.map_err(|it| it.to_string())?;
-        if written.as_ref() != Some(&backup) {
-            let writing =
-                backup.write(&self.downloads.store, store_id, clock::unix_ms(), milena_random::word());
-            writing.await.map_err(|it| it.to_string())?;
-            *written = Some(backup);
-        }
-        Ok(())
     }
 
-    fn backup(&self) -> Backup {
-        let groups = self.groups.read().unwrap();
-        let offsets =
-            Vec::from_iter(groups.all_offsets().map(|(group, topic, _, partition, it)| GroupOffset {
-                group: group.to_owned(),
-                topic: topic.0.to_vec().into(),
-                partition,
-                offset: it.offset,
-                metadata: it.metadata.clone(),
-            }));
-        let shares = groups.generations().filter(|(_, kind, ..)| *kind == GroupType::Share);
-        let left_out = shares.map(|(group, ..)| format!("the progress of share group {group}")).collect();
-        drop(groups);
-        Backup::of(&self.image(), &self.cluster.settings(), self.has_authorizer, offsets, left_out)
+    /// Waits for the records that are stable now.
+    async fn until_uploaded(&self) {
+        let mut waiting = Vec::from_iter(
+            self.partitions
+                .all()
+                .into_iter()
+                .filter(|it| {
+                    tiers::may_upload(&self.image(), it.topic_id)
+                        && self.image().mirrors().unpromoted(it.topic_id).is_none()
+                })
+                .map(|it| (it, None)),
+        );
+        while !waiting.is_empty() {
+            sleep(STOP_INTERVAL).await;
+            let left = task::blocking(move || {
+                waiting.retain_mut(|(replica, end)| {
+                    Some(true)
+                        == replica.look(|it| {
+                            let uploaded =
+                                it.tier().map(|it| it.end).unwrap_or_default().max(it.local_start());
+                            it.is_leader()
+                                && it.config().uploads_eagerly()
+                                && uploaded < *end.get_or_insert(it.last_stable_offset())
+                        })
+                });
+                waiting
+            });
+            waiting = left.await.unwrap_or_default();
+        }
+    }
+
+    /// Writes what the store does not have in its present form.
+    async fn write_backups(self: &Arc<Self>, store_id: Uuid) -> Result<(), String> {
+        let _whole = self.restoring.lock().await;
+        let backup = self.backup().await.ok_or("too few voters answer")?;
+        let (store, now_ms) = (&self.downloads.store, clock::unix_ms());
+        let of_schemas = self.back_up_schemas(store_id).await;
+        if backup.is_stored(store, store_id, now_ms - REFRESH_MS).await != Ok(true) {
+            backup
+                .write(store, store_id, now_ms, milena_random::word())
+                .await
+                .map_err(|it| it.to_string())?;
+        }
+        of_schemas
+    }
+
+    async fn backup(self: &Arc<Self>) -> Option<Backup> {
+        let caught_up = raft_status::catch_up(&self.coordination, self.cluster.members.peers.as_ref());
+        timeout(COORDINATION_TIMEOUT, caught_up).await.ok().filter(|it| *it)?;
+        let offset = |group: &str, topic: [u8; 16], partition, offset, metadata| GroupOffset {
+            group: group.to_owned(),
+            topic: topic.to_vec().into(),
+            partition,
+            offset,
+            metadata,
+        };
+        let starts = match &self.shares {
+            Some(shares) => shares.start_offsets().await?,
+            None => Vec::new(),
+        };
+        let starts = starts
+            .iter()
+            .map(|(id, start)| offset(&id.group, id.topic_id.0, id.partition, *start, String::new()))
+            .collect();
+        let this = Arc::clone(self);
+        let (backup, image) = task::blocking(move || {
+            let offsets = Vec::from_iter(this.groups.read().unwrap().all_offsets().map(
+                |(group, topic, _, partition, it)| {
+                    offset(group, topic.0, partition, it.offset, it.metadata.clone())
+                },
+            ));
+            let image = this.image();
+            (Backup::of(&image, &this.cluster.settings(), this.has_authorizer, offsets, Vec::new()), image)
+        })
+        .await?;
+        Some(backup.with(starts, self.ends(&image).await, self.schema_contexts()))
+    }
+
+    /// Up to where each partition must be uploaded to have all that was written until now.
+    async fn ends(&self, image: &Image) -> Vec<PartitionEnd> {
+        let uploads = |it: &&Topic| {
+            image.level().allows(Ability::Transfers)
+                && tiers::may_upload(image, it.id)
+                && TopicConfig::resolve(
+                    &image.overrides(&Resource::Topic(it.name.to_string())),
+                    &self.cluster.settings(),
+                )
+                .uploads()
+        };
+        let keys = Vec::from_iter(
+            image
+                .topics()
+                .filter(uploads)
+                .flat_map(|topic| topic.iter().map(|(index, _)| PartitionKey { topic: topic.id, index })),
+        );
+        let held = held_by_leaders(&self.cluster, &self.partitions, &keys).await;
+        Vec::from_iter(keys.iter().map(|key| {
+            let end = match held.get(key) {
+                Some(held) if held.is_empty() => {
+                    image.tiers().pointer(key.topic, key.index).map_or(0, |it| it.end.0)
+                }
+                Some(held) => held.end,
+                None => i64::MAX,
+            };
+            PartitionEnd { topic: key.topic.0.to_vec().into(), partition: key.index, end }
+        }))
     }
 
     /// Any coordinator does this, so it does not depend on the brokers that led the topic.

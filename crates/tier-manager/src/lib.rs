@@ -1,6 +1,7 @@
 //! Runs tiered storage on a broker: downloads for consumers, uploads of leaders, backups and restores on the coordinator.
 //! Crate `tier` decides. A broker without `milena.tier.store` has no task for any of it.
 
+mod backup_check;
 mod backups;
 mod cache;
 mod commits;
@@ -15,7 +16,9 @@ mod tier_ends;
 mod uploads;
 mod verification;
 
+pub use backup_check::verify_backup;
 pub use downloads::Downloads;
 pub use manager::TierManager;
+pub use milena_tier::TierError;
 pub use status::without_store;
 pub use verification::open;

@@ -1,6 +1,6 @@
 //! What the tasks of tiered storage share.
 
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
 use milena_cluster::{Cluster, Controller};
@@ -13,6 +13,7 @@ use milena_registry_manager::RegistryManager;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::task;
+use milena_share_manager::Shares;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -49,6 +50,9 @@ pub struct TierManager {
     pub(crate) data_dirs: Arc<DataDirs>,
     pub(crate) coordination: Proposer<Applied>,
     pub(crate) groups: Arc<RwLock<Groups>>,
+    pub(crate) shares: Option<Arc<Shares>>,
+    /// Set when the broker is about to stop.
+    pub(crate) stopping: OnceLock<()>,
     /// Whether this broker enforces ACLs.
     pub(crate) has_authorizer: bool,
     pub(crate) commits: Commits,
@@ -77,11 +81,19 @@ impl TierManager {
             data_dirs,
             coordination,
             groups,
+            shares: None,
+            stopping: OnceLock::new(),
             has_authorizer,
             commits,
             has_work,
             restoring,
         }
+    }
+
+    /// Lets backups have the progress of share groups.
+    #[must_use]
+    pub fn with_shares(self, shares: Arc<Shares>) -> Self {
+        Self { shares: Some(shares), ..self }
     }
 
     /// Runs until it is dropped, on threads of its own: sending an object would hold up the clients of a thread.

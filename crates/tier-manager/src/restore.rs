@@ -1,26 +1,27 @@
 //! Carries out `milena cluster restore` and `milena topic restore`. The caller has checked the permission.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use milena_cluster::Explained;
 use milena_group::{Command, OffsetToCommit, TopicId};
 use milena_metadata::decide::{Decision, tiers};
-use milena_metadata::tier::TierPointer;
-use milena_metadata::{Record, Refusal, Topic};
-use milena_reports::tiers::{Restored, RestoredPartition};
+use milena_registry_manager::ImportError;
+use milena_transfer::{Kind, Plan, Verdict};
+use milena_wire::ErrorCode;
+
+use milena_metadata::{Record, Refusal};
+use milena_reports::tiers::{RestoreOptions, Restored, RestoredPartition};
 use milena_server_common::clock;
-use milena_tier::backup::Backup;
 use milena_tier::restore::Restore;
-use milena_tier::{Store, keys};
+use milena_tier::survey::Survey;
+use milena_tier::{TierError, keys};
 use tokio::time::timeout;
 use tracing::info;
 
 use crate::TierManager;
 use crate::manager::COORDINATION_TIMEOUT;
 
-/// Most partitions that are looked up at once.
-const LOOKUPS: usize = 64;
-/// About so many partitions, records or offsets make one command.
+/// About so many partitions or records make one command.
 const COMMAND_ITEMS: usize = 1_000;
 /// Longest wait until all brokers have a restored topic.
 const TIMEOUT_MS: i32 = 15_000;
@@ -47,9 +48,10 @@ impl TierManager {
         self.until_applied_everywhere().await;
         let image = self.image();
         let topic = image.topic_by_id(id).ok_or("the topic was deleted again")?;
-        let partitions = topic
-            .iter()
-            .map(|(index, _)| restored(topic, index, image.tiers().pointer(id, index).map(|it| &**it), None));
+        let partitions = topic.iter().map(|(index, _)| {
+            let (start, end) = image.tiers().pointer(id, index).map_or((0, 0), |it| (it.start.0, it.end.0));
+            RestoredPartition { topic: topic.name.to_string(), index, start, end, last_time_ms: None }
+        });
         Ok(Restored {
             partitions: partitions.collect(),
             missing: vec!["the offsets of groups in this topic".to_owned()],
@@ -64,20 +66,64 @@ impl TierManager {
         is_dry_run: bool,
         audited: &mut Vec<Record>,
     ) -> Result<Restored, String> {
-        let _alone = self.restoring.lock().await;
-        let mut restore = self.find_backup(from).await?;
-        if let Some(obstacle) = restore.obstacle(&self.image(), self.has_authorizer) {
-            return Err(obstacle);
+        let options =
+            RestoreOptions { from: from.to_owned(), dry_run: is_dry_run, ..RestoreOptions::default() };
+        self.plan_and_restore(&options, audited).await.map_err(|it| it.to_string())
+    }
+
+    /// The same with all options. The error's code is retriable if another attempt may succeed.
+    pub async fn restore(
+        &self,
+        options: &RestoreOptions,
+        audited: &mut Vec<Record>,
+    ) -> Result<Restored, Explained> {
+        self.plan_and_restore(options, audited).await.map_err(|error| match error {
+            TierError::Unavailable(why) => {
+                Explained::new(ErrorCode::RequestTimedOut, format!("{why}; run the command again"))
+            }
+            error => Explained::new(ErrorCode::InvalidRequest, error.to_string()),
+        })
+    }
+
+    async fn plan_and_restore(
+        &self,
+        options: &RestoreOptions,
+        audited: &mut Vec<Record>,
+    ) -> Result<Restored, TierError> {
+        let (_alone, store) = (self.restoring.lock().await, &self.downloads.store);
+        let survey = Survey::read((store, &store.address), options, &self.image(), clock::unix_ms()).await?;
+        let (mut schemas, versions) = crate::schemas::items(&survey).await?;
+        let mut plan = survey.plan_for(
+            (&self.image(), &self.cluster.settings()),
+            (self.has_authorizer, options.open_to_everybody),
+            versions,
+        );
+        if survey.restore.has_reached_topics(&self.image()) {
+            schemas.clear();
         }
-        self.locate_partitions(&mut restore).await?;
-        let mut report = self.report_of(&restore);
-        let is_first = !restore.has_reached_topics(&self.image());
-        if is_first {
-            self.restore_schemas(restore.source, true).await?;
+        match self.registry.import(schemas.clone(), true).await {
+            Err(error @ ImportError::Refused(_)) => plan.refuse(Kind::Schemas, error.to_string()),
+            tried => tried.map_err(|it| TierError::Unavailable(it.to_string()))?,
         }
-        if is_dry_run {
-            return Ok(report);
+        if let refusals @ [_, ..] = &plan.phrases(Verdict::Refused)[..] {
+            return Err(TierError::Refused(refusals.join(". Also, ")));
         }
+        let offsets = self.offset_commands(&survey, &mut plan);
+        if !options.dry_run {
+            self.carry_out(&survey.restore, schemas, offsets, audited)
+                .await
+                .map_err(TierError::Unavailable)?;
+        }
+        Ok(survey.report(&plan))
+    }
+
+    async fn carry_out(
+        &self,
+        restore: &Restore,
+        schemas: Vec<milena_registry::transfer::Item>,
+        offsets: Vec<Command>,
+        audited: &mut Vec<Record>,
+    ) -> Result<(), String> {
         self.store_id().await?;
         let secret = format!("{}{}", milena_random::uuid_text(), milena_random::uuid_text());
         let mut next_records = |image: &_| {
@@ -88,11 +134,13 @@ impl TierManager {
         while let records @ [_, ..] = &self.change(&mut next_records).await?[..] {
             audited.extend_from_slice(records);
         }
-        if is_first {
-            self.restore_schemas(restore.source, false).await?;
+        self.registry.import(schemas, false).await.map_err(|it| it.to_string())?;
+        self.create_topics(restore).await?;
+        for command in offsets {
+            let stored =
+                timeout(COORDINATION_TIMEOUT, self.coordination.propose(command.encode().into())).await;
+            stored.ok().and_then(Result::ok).ok_or("the offsets of groups are not stored")?;
         }
-        self.create_topics(&restore).await?;
-        report.missing.extend(self.store_offsets(&restore).await?);
         self.until_applied_everywhere().await;
         info!(
             from = keys::text(restore.source),
@@ -100,58 +148,6 @@ impl TierManager {
             event = "tier",
             "cluster restored"
         );
-        Ok(report)
-    }
-
-    async fn find_backup(&self, from: &str) -> Result<Restore, String> {
-        let (store, address) = (&self.downloads.store, &self.downloads.store.address);
-        let other_store = || {
-            format!(
-                "the records stay where they are, so milena.tier.store must name their store; it is {address}"
-            )
-        };
-        let candidates = match from.trim_end_matches('/').strip_prefix(address).ok_or_else(other_store)? {
-            "" => store
-                .folders()
-                .await
-                .map_err(|it| it.to_string())?
-                .iter()
-                .filter_map(|it| keys::id(it))
-                .collect(),
-            rest => vec![rest.strip_prefix('/').and_then(keys::id).ok_or_else(other_store)?],
-        };
-        let (own, mut found) = (self.image().tiers().store_id(), Vec::new());
-        for source in candidates {
-            if Some(source) != own
-                && let Some((backup, old)) =
-                    Backup::newest(store, source).await.map_err(|it| it.to_string())?
-            {
-                found.push(Restore { source, backup, old, partitions: BTreeMap::new() });
-            }
-        }
-        if found.len() > 1 {
-            let each = Vec::from_iter(found.iter().map(|it| {
-                let (id, age_s) = (keys::text(it.source), (clock::unix_ms() - it.backup.time_ms()) / 1_000);
-                format!("{address}/{id} (topics: {}, written {age_s} s ago)", it.old.topic_count())
-            }));
-            return Err(format!(
-                "the store has backups of several clusters; give one of these to --from: {}",
-                each.join(", ")
-            ));
-        }
-        found.pop().ok_or_else(|| format!("{from} has no backup of another cluster"))
-    }
-
-    async fn locate_partitions(&self, restore: &mut Restore) -> Result<(), String> {
-        let places = Vec::from_iter(
-            restore.old.topics().flat_map(|topic| topic.iter().map(|(index, _)| (topic.id, index))),
-        );
-        let lookups = Vec::from_iter(
-            places.iter().map(|(topic, index)| restore.locate(&self.downloads.store, *topic, *index)),
-        );
-        let found: Vec<_> =
-            stream::iter(lookups).buffered(LOOKUPS).try_collect().await.map_err(|it| it.to_string())?;
-        places.into_iter().zip(found).for_each(|(place, it)| restore.add(place, it));
         Ok(())
     }
 
@@ -171,102 +167,40 @@ impl TierManager {
         Ok(())
     }
 
-    /// Returns a phrase for each group that has kept offsets of its own.
-    async fn store_offsets(&self, restore: &Restore) -> Result<BTreeSet<String>, String> {
-        let offsets = Vec::from_iter(restore.offsets().map(|(it, topic, offset)| {
-            let (topic_id, topic, metadata) =
-                (TopicId(topic.id.0), topic.name.to_string(), it.metadata.clone());
-            (
-                it.group.clone(),
-                vec![OffsetToCommit {
-                    topic_id,
-                    topic,
-                    partition: it.partition,
-                    offset,
-                    leader_epoch: -1,
-                    metadata,
-                }],
-            )
-        }));
-        let (now_ms, topics) =
-            (clock::unix_ms(), Vec::from_iter(restore.old.topics().map(|it| TopicId(it.id.0))));
-        let mut commands = Vec::from_iter(
-            offsets.chunks(COMMAND_ITEMS).map(|it| Command::copy_offsets(now_ms, it.to_vec())),
-        );
-        commands.push(Command::release_copies(now_ms, &topics));
-        for command in commands {
-            if !matches!(
-                timeout(COORDINATION_TIMEOUT, self.coordination.propose(command.encode().into())).await,
-                Ok(Ok(_))
-            ) {
-                return Err("the offsets of groups are not stored; run the command again".to_owned());
+    /// A group that is in use here keeps its own offsets, and is named in the plan.
+    fn offset_commands(&self, survey: &Survey, plan: &mut Plan) -> Vec<Command> {
+        let (groups, mut offsets, mut used) = (self.groups.read().unwrap(), Vec::new(), BTreeSet::new());
+        for it in survey.positions.iter().cloned() {
+            let (topic_id, leader_epoch) =
+                (TopicId(it.topic.0.0), if it.is_share { OffsetToCommit::SHARE_START } else { -1 });
+            let offset = OffsetToCommit {
+                topic_id,
+                topic: it.topic.1,
+                partition: it.partition,
+                offset: it.offset,
+                leader_epoch,
+                metadata: it.metadata,
+            };
+            if groups.takes_copy(&it.group, &offset) {
+                offsets.push((it.group, offset));
+            } else if !groups.has_copy(&it.group, &offset) {
+                used.insert(it.group);
             }
         }
-        let groups = self.groups.read().unwrap();
-        let differing = offsets.iter().filter(|(group, it)| {
-            groups.offset(group, it[0].topic_id, it[0].partition).map(|it| it.offset) != Some(it[0].offset)
+        used.iter().for_each(|group| {
+            plan.leave_out(Kind::Offsets, format!("the offsets of group {group}, which is in use here"))
         });
-        Ok(differing
-            .map(|(group, _)| format!("the offsets of group {group}, which is in use here"))
-            .collect())
-    }
-
-    fn report_of(&self, restore: &Restore) -> Restored {
-        let (mut partitions, mut missing) = (Vec::new(), restore.left_out().to_vec());
-        for topic in restore.old.topics() {
-            for (index, _) in topic.iter() {
-                let stored = restore.partitions.get(&(topic.id, index));
-                partitions.push(restored(
-                    topic,
-                    index,
-                    stored.map(|it| &*it.pointer),
-                    stored.and_then(|it| it.last_time_ms),
-                ));
-            }
-            if restore.old.tiers().folder_of(topic.id).is_none() {
-                missing.push(format!(
-                    "all records of topic {}, which was neither tiered nor backed up",
-                    topic.name
-                ));
-            }
-        }
-        let (brokers, most) =
-            (self.image().brokers().count(), restore.old.topics().map(Topic::replication_factor).max());
-        missing.extend(
-            most.filter(|it| *it > brokers)
-                .map(|most| format!("replicas: topics had up to {most}, and get at most {brokers}")),
-        );
-        let moved = BTreeSet::from_iter(
-            restore
-                .offsets()
-                .filter(|(it, _, offset)| it.offset > *offset)
-                .map(|(it, topic, _)| (&it.group, &topic.name)),
-        );
-        missing.extend(moved.iter().map(|(group, topic)| {
-            format!("records of {topic} that group {group} had read; it goes on at the end")
-        }));
-        let groups = BTreeSet::from_iter(restore.offsets().map(|(it, ..)| &it.group)).len();
-        Restored {
-            backup_ms: Some(restore.backup.time_ms()),
-            partitions,
-            acls: restore.old.acls().len(),
-            groups,
-            missing,
-        }
+        let (now_ms, topics) =
+            (clock::unix_ms(), Vec::from_iter(survey.restore.old.topics().map(|it| TopicId(it.id.0))));
+        groups
+            .copy_commands(now_ms, offsets)
+            .into_iter()
+            .chain([Command::release_copies(now_ms, &topics)])
+            .collect()
     }
 
     /// A broker that is late refuses clients for a moment, so that is no error.
     async fn until_applied_everywhere(&self) {
         let _ = self.cluster.change(TIMEOUT_MS, |_| Ok(Decision::unchanged(()))).await;
     }
-}
-
-fn restored(
-    topic: &Topic,
-    index: i32,
-    pointer: Option<&TierPointer>,
-    last_time_ms: Option<i64>,
-) -> RestoredPartition {
-    let (start, end) = pointer.map_or((0, 0), |it| (it.start.0, it.end.0));
-    RestoredPartition { topic: topic.name.to_string(), index, start, end, last_time_ms }
 }

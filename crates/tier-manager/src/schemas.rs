@@ -1,65 +1,64 @@
 //! Backs up and restores the schema registry, without which records cannot be decoded.
 
-use std::sync::Arc;
-
-use milena_registry::api::IMPORT_PATH;
 use milena_registry::entry::to_json;
-use milena_registry::transfer::{Imported, Item, Page};
-use milena_reports::registry::RegistryRequest;
-use milena_tier::schemas;
+use milena_registry::transfer::{Item, Page};
+use milena_tier::backup::SchemaContext;
+use milena_tier::survey::Survey;
+use milena_tier::{TierError, schemas};
+use milena_transfer::{Kind, SCHEMA_ID_MARGIN};
 use milena_wire::Uuid;
 use tokio::task::spawn_blocking;
 
 use crate::TierManager;
 
-/// More ids than a context gives out after its last backup. Restored records may name them.
-const ID_MARGIN: i32 = 100_000;
-
 impl TierManager {
-    /// Writes a backup unless the registry has the revision that was `written` last.
-    pub(crate) async fn back_up_schemas(&self, store_id: Uuid, written: &mut u64) -> Result<(), String> {
+    /// Writes a backup unless the store has one of this revision.
+    pub(crate) async fn back_up_schemas(&self, store_id: Uuid) -> Result<(), String> {
         if !self.registry.catch_up().await {
             return Err("too few voters answer".to_owned());
         }
-        let state = self.registry.state();
+        let (state, store) = (self.registry.state(), &self.downloads.store);
         let revision = state.revision();
-        if revision != *written {
+        if revision > 0 && schemas::has(store, store_id, revision).await != Ok(true) {
             let export =
                 spawn_blocking(move || to_json(&Page { revision, items: state.items_from(0).collect() }));
             let export = export.await.map_err(|it| it.to_string())?.into();
-            let writing =
-                schemas::write(&self.downloads.store, store_id, (revision, milena_random::word()), export);
-            writing.await.map_err(|it| it.to_string())?;
-            *written = revision;
+            schemas::write(store, store_id, (revision, milena_random::word()), export)
+                .await
+                .map_err(|it| it.to_string())?;
         }
         Ok(())
     }
 
-    /// Imports the schemas of the cluster `source`, if it had any.
-    pub(crate) async fn restore_schemas(&self, source: Uuid, is_dry_run: bool) -> Result<(), String> {
-        let failed = |why: &dyn ToString| format!("the schemas cannot be restored: {}", why.to_string());
-        let Some(export) = schemas::newest(&self.downloads.store, source).await.map_err(|it| failed(&it))?
-        else {
-            return Ok(());
-        };
-        let all = spawn_blocking(move || serde_json::from_slice::<Page>(&export))
-            .await
-            .map_err(|it| failed(&it))?;
-        let mut items = all.map_err(|it| failed(&it))?.items.into_iter().map(|item| match item {
-            Item::Context { name, last_id } => {
-                Item::Context { name, last_id: last_id.saturating_add(ID_MARGIN) }
-            }
-            item => item,
-        });
-        let target = format!("{IMPORT_PATH}{}", if is_dry_run { "?dryRun=true" } else { "" });
-        while let Some(page) = Page::take(&mut items) {
-            let response = Arc::clone(&self.registry)
-                .answer(None, RegistryRequest::new("POST", &target, &to_json(&page)))
-                .await;
-            let imported: Imported =
-                serde_json::from_str(&response.body).map_err(|_| failed(&response.body))?;
-            imported.conflicts.first().map_or(Ok(()), |it| Err(failed(it)))?;
-        }
-        Ok(())
+    pub(crate) fn schema_contexts(&self) -> Vec<SchemaContext> {
+        Vec::from_iter(
+            self.registry.state().last_ids().map(|(name, last_id)| SchemaContext { name, last_id }),
+        )
     }
+}
+
+/// What a restore imports, and the number of versions in it. Ids skip ahead even if the schemas are lost.
+pub(crate) async fn items(survey: &Survey) -> Result<(Vec<Item>, usize), TierError> {
+    let mut items = Vec::from_iter(
+        survey.contexts().iter().map(|it| Item::Context { name: it.name.clone(), last_id: it.last_id }),
+    );
+    if survey.faults.iter().any(|it| it.0 == Kind::Schemas) {
+        items.push(Item::Context { name: ".".to_owned(), last_id: 0 });
+    }
+    if let Some(export) = survey.schemas.clone() {
+        let page = spawn_blocking(move || serde_json::from_slice::<Page>(&export).ok()).await.ok().flatten();
+        items.extend(
+            page.ok_or_else(|| {
+                TierError::Refused("the schemas are of a later release; restore with that".to_owned())
+            })?
+            .items,
+        );
+    }
+    for item in &mut items {
+        if let Item::Context { last_id, .. } = item {
+            *last_id = last_id.saturating_add(SCHEMA_ID_MARGIN);
+        }
+    }
+    let versions = items.iter().filter(|it| matches!(it, Item::Schema(_))).count();
+    Ok((items, versions))
 }

@@ -175,6 +175,9 @@ impl Uploads {
     fn begin_rounds(&mut self, store_id: Uuid, timing: Timing) {
         let idle = self.led.iter_mut().filter(|(_, led)| !led.is_running);
         let mut due = Vec::from_iter(idle.filter_map(|(tenure, led)| {
+            if self.manager.stopping.get().is_some() {
+                led.schedule.upload_all();
+            }
             let work = led.replica.look(|state| led.schedule.next(state, store_id, timing))??;
             Some((*tenure, led, work))
         }));

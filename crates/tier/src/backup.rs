@@ -1,25 +1,23 @@
 //! The backup of everything but records: topics, settings, ACLs, quotas, pointers and the offsets of groups.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_config::{BrokerConfig, Overrides, describe, tables};
-use milena_metadata::records::{
-    AclAdded, ConfigSet, FeatureSet, PartitionSet, ProducerIdsAllocated, QuotaSet, ScramCredentialSet,
-    TierFolderSet, TierPointerSet, TopicCreated,
-};
+use milena_config::{BrokerConfig, tables};
+use milena_levels::Ability;
+use milena_metadata::records::{FeatureSet, ProducerIdsAllocated};
 use milena_metadata::{Command, Image, Record, Resource};
+use milena_transfer::Kind;
 use milena_wire::Uuid;
 
 use crate::part::{seal, unseal};
-pub use crate::stored::GroupOffset;
 use crate::stored::{self, TopicDefault};
+pub use crate::stored::{GroupOffset, PartitionEnd, SchemaContext};
 use crate::{Store, TierError, keys};
 
 /// How many backups are kept.
 const KEPT: usize = 60;
-/// With other defaults for these, a restored topic would lose records or stop its backup.
+/// The defaults that a backup has below level 10.
 const DECISIVE: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
 /// A backup.
@@ -35,34 +33,58 @@ impl Backup {
         offsets: Vec<GroupOffset>,
         mut left_out: Vec<String>,
     ) -> Self {
-        let mut records = [of_topics(image), of_cluster(image, config.tier_backup_users())].concat();
+        let kinds = Kind::ALL.iter().filter(|it| **it != Kind::Users || config.tier_backup_users());
+        let mut records = Vec::from_iter(kinds.flat_map(|it| it.records(image)));
+        records.retain(|record| match record {
+            Record::ConfigSet(it) if !is_portable(&it.resource, &it.name) => {
+                left_out.push(format!("the setting {}", it.name));
+                false
+            }
+            _ => true,
+        });
         records.push(ProducerIdsAllocated { next: image.next_producer_id() }.into());
         if image.acls().matches_ranges() && image.acls().iter().any(|acl| acl.host.is_range()) {
             // The level tells a restore that these ranges were in force.
-            let level = milena_levels::Ability::Kafka44.level().0;
+            let level = Ability::Kafka44.level().0;
             records.push(FeatureSet { name: milena_levels::FEATURE.to_owned(), level }.into());
         }
         if !config.tier_backup_users() {
             let users = BTreeSet::from_iter(image.users().map(|(user, ..)| user));
             left_out.extend(users.iter().map(|user| format!("the password of user {user}")));
         }
-        left_out.extend(image.tiers().deleted().map(|(_, it)| format!("the deleted topic {}", it.name)));
         left_out.extend(image.mirrors().all().map(|it| format!("mirror {}", it.name)));
         left_out.extend(image.delegation_tokens().next().map(|_| "delegation tokens".to_owned()));
-        for resource in image.resources() {
-            let overrides = image.overrides(resource);
-            let names = overrides.keys().filter(|name| !is_portable(resource, name));
-            left_out.extend(names.map(|name| format!("the setting {name}")));
-        }
+        let all = Vec::from_iter(
+            milena_transfer::defaults(config).into_iter().map(|(name, value)| TopicDefault { name, value }),
+        );
+        let is_decisive = |it: &&TopicDefault| {
+            DECISIVE.contains(&&*it.name) || (it.name == "milena.tier.backup" && config.tier_backup())
+        };
+        let defaults = all.iter().filter(is_decisive).cloned().collect();
+        let details = image.level().allows(Ability::Transfers).then(|| stored::BackupDetails {
+            allows_everyone: config.allow_everyone_if_no_acl_found(),
+            defaults: all,
+            ..Default::default()
+        });
         let metadata = Command { decided_at: 0, records }.encode();
-        Self(stored::Backup {
-            time_ms: 0,
-            metadata,
-            offsets,
-            has_authorizer,
-            left_out,
-            defaults: defaults(config),
-        })
+        Self(stored::Backup { time_ms: 0, metadata, offsets, has_authorizer, left_out, defaults, details })
+    }
+
+    /// Adds what a backup has from level 10 on. The `ends` must have been read after the offsets and `share_starts`.
+    #[must_use]
+    pub fn with(
+        mut self,
+        share_starts: Vec<GroupOffset>,
+        ends: Vec<PartitionEnd>,
+        contexts: Vec<SchemaContext>,
+    ) -> Self {
+        match &mut self.0.details {
+            Some(it) => (it.share_starts, it.ends, it.contexts) = (share_starts, ends, contexts),
+            None => self.0.left_out.extend(BTreeSet::from_iter(
+                share_starts.iter().map(|it| format!("the progress of share group {}", it.group)),
+            )),
+        }
+        self
     }
 
     /// Writes it, and deletes the oldest backups.
@@ -80,31 +102,116 @@ impl Backup {
             names.first().and_then(|it| order_of(it)).map_or(time_ms, |it| time_ms.max(it.saturating_add(1)));
         let bytes = seal(&stored::Backup { time_ms, ..self.0.clone() });
         store.put(format!("{folder}/{order:014}-{random:016x}"), vec![bytes]).await?;
-        let old = Vec::from_iter(names.iter().skip(KEPT - 1).map(|name| format!("{folder}/{name}")));
+        let old = Vec::from_iter(names.iter().skip(KEPT - 2).map(|name| format!("{folder}/{name}")));
+        let old = self.unneeded(store, old).await?;
         if old.is_empty() { Ok(()) } else { store.delete(old).await }
+    }
+
+    /// Those of the `oldest` backups that are deleted. The first of them stays. So does the newest one whose groups have all
+    /// their output in the store, and its successor, which will take its place however long uploads take.
+    async fn unneeded(&self, store: &dyn Store, mut oldest: Vec<String>) -> Result<Vec<String>, TierError> {
+        let Some(image) = self.image().filter(|_| oldest.len() > 1) else { return Ok(Vec::new()) };
+        let uploaded = |topic, index| {
+            image.topic_by_id(topic).map(|_| image.tiers().pointer(topic, index).map_or(0, |it| it.end.0))
+        };
+        let mut at = 0;
+        while at + 1 < oldest.len()
+            && !Self::read(store, &oldest[at]).await?.is_some_and(|it| it.is_within(uploaded))
+        {
+            at += 1;
+        }
+        oldest.drain(at.saturating_sub(1).max(1)..at + 1);
+        Ok(oldest.split_off(1))
     }
 
     /// The newest backup of a cluster that can be read, with the metadata in it.
     pub async fn newest(store: &dyn Store, store_id: Uuid) -> Result<Option<(Self, Image)>, TierError> {
         let mut damaged = Vec::new();
-        for name in names(store, &keys::backups(store_id)).await? {
-            let key = format!("{}/{name}", keys::backups(store_id));
-            match Self::decode(store.get(key.clone(), None).await?) {
-                Some((mut backup, image)) => {
-                    backup.0.left_out.extend(damaged.iter().map(|it| format!("a newer backup: {it}")));
-                    return Ok(Some((backup, image)));
-                }
-                None => damaged.push(TierError::Damaged(key)),
+        let mut found =
+            Self::first(store, &mut listed(store, store_id).await?.into_iter().map(|it| it.1), &mut damaged)
+                .await?;
+        found.iter_mut().for_each(|(it, _)| it.0.left_out.append(&mut damaged));
+        Ok(found)
+    }
+
+    /// The first of `keys` that can be read. `damaged` gets a phrase for each one before it.
+    pub(crate) async fn first(
+        store: &dyn Store,
+        keys: &mut (dyn Iterator<Item = String> + Send),
+        damaged: &mut Vec<String>,
+    ) -> Result<Option<(Self, Image)>, TierError> {
+        let mut result = Ok(None);
+        for key in keys {
+            if let Some(backup) = Self::read(store, &key).await?
+                && let Some(image) = backup.image()
+            {
+                return Ok(Some((backup, image)));
             }
+            damaged.push(format!("a newer backup: {}", TierError::Damaged(key.clone())));
+            result = result.and(Err(TierError::Damaged(key)));
         }
-        damaged.into_iter().next().map_or(Ok(None), Err)
+        result
+    }
+
+    /// `None` if it is damaged, or was deleted since it was listed.
+    pub(crate) async fn read(store: &dyn Store, key: &str) -> Result<Option<Self>, TierError> {
+        match store.get(key.to_owned(), None).await {
+            Err(TierError::Missing(_)) => Ok(None),
+            bytes => Ok(unseal(bytes?).map(Self)),
+        }
+    }
+
+    /// Whether the newest backup of a cluster is this one, written at `since_ms` or later.
+    pub async fn is_stored(
+        &self,
+        store: &dyn Store,
+        store_id: Uuid,
+        since_ms: i64,
+    ) -> Result<bool, TierError> {
+        let Some((_, key)) = listed(store, store_id).await?.into_iter().next() else { return Ok(false) };
+        Ok(Self::read(store, &key)
+            .await?
+            .is_some_and(|it| it.0.time_ms >= since_ms && stored::Backup { time_ms: 0, ..it.0 } == self.0))
+    }
+
+    /// Whether all that its groups had written lies below these ends. A topic without one no longer exists.
+    pub(crate) fn is_within(&self, end: impl Fn(Uuid, i32) -> Option<i64>) -> bool {
+        self.0
+            .details
+            .iter()
+            .flat_map(|it| &it.ends)
+            .all(|it| end(topic_id(&it.topic), it.partition).is_none_or(|end| it.end <= end))
+    }
+
+    /// The defaults of topics, as far as it has them.
+    pub(crate) fn defaults(&self) -> milena_config::Overrides {
+        let known = self.0.details.as_ref().map_or(&self.0.defaults, |it| &it.defaults);
+        known.iter().map(|it| (it.name.clone(), it.value.clone())).collect()
+    }
+
+    /// What the cluster had and it has not. The format has only the phrases.
+    pub(crate) fn left_out(&self) -> impl Iterator<Item = (Kind, &String)> {
+        let kinds = [
+            ("the password", Kind::Users),
+            ("the deleted", Kind::DeletedTopics),
+            ("mirror", Kind::Mirrors),
+            ("delegation", Kind::Tokens),
+            ("the progress", Kind::ShareProgress),
+            ("the setting", Kind::ClusterSettings),
+        ];
+        self.0.left_out.iter().map(move |phrase| {
+            (kinds.iter().find(|it| phrase.starts_with(it.0)).map_or(Kind::Topics, |it| it.1), phrase)
+        })
+    }
+
+    fn image(&self) -> Option<Image> {
+        Some(Image::default().with(0, &Command::decode(&self.0.metadata).ok()?.records))
     }
 
     /// Reads an object; `None` if it is no valid backup.
     pub fn decode(bytes: Bytes) -> Option<(Self, Image)> {
-        let backup: stored::Backup = unseal(bytes)?;
-        let image = Image::default().with(0, &Command::decode(&backup.metadata).ok()?.records);
-        Some((Self(backup), image))
+        let backup = Self(unseal(bytes)?);
+        backup.image().map(|image| (backup, image))
     }
 
     /// When it was written, in milliseconds since 1970.
@@ -131,53 +238,18 @@ fn order_of(name: &str) -> Option<i64> {
     name.split_once('-').filter(|(_, random)| u64::from_str_radix(random, 16).is_ok())?.0.parse().ok()
 }
 
-pub(crate) fn defaults(config: &BrokerConfig) -> Vec<TopicDefault> {
-    let decisive =
-        describe::topic(&Overrides::new(), config).into_iter().filter(|it| DECISIVE.contains(&&*it.name));
-    let backup = config
-        .tier_backup()
-        .then(|| TopicDefault { name: "milena.tier.backup".into(), value: "true".into() });
-    decisive.filter_map(|it| Some(TopicDefault { name: it.name, value: it.value? })).chain(backup).collect()
-}
-
-fn of_topics(image: &Image) -> Vec<Record> {
-    let mut records = Vec::new();
-    for topic in image.topics().filter(|it| !it.is_internal()) {
-        records.push(TopicCreated { id: topic.id, name: topic.name.to_string() }.into());
-        records.extend(settings(image, &Resource::Topic(topic.name.to_string())));
-        for (index, partition) in topic.iter() {
-            records.push(PartitionSet { topic: topic.id, index, partition: (**partition).clone() }.into());
-        }
-    }
-    for folder in image.tiers().folders().filter(|it| it.deleted.is_none()) {
-        records.push(TierFolderSet((**folder).clone()).into());
-        records.extend(
-            image.tiers().pointers_in(folder.id).map(|it| Record::from(TierPointerSet(Arc::clone(it)))),
-        );
-    }
-    records
-}
-
-/// The records for what belongs to no topic.
-pub(crate) fn of_cluster(image: &Image, with_users: bool) -> Vec<Record> {
-    let acls = image.acls().iter().map(|acl| AclAdded(acl.clone()).into());
-    let quotas = image
-        .quotas()
+/// Time and key of a cluster's backups, the newest first.
+pub(crate) async fn listed(store: &dyn Store, store_id: Uuid) -> Result<Vec<(i64, String)>, TierError> {
+    let folder = keys::backups(store_id);
+    Ok(names(store, &folder)
+        .await?
         .iter()
-        .map(|(entity, kind, limit)| QuotaSet { entity: entity.clone(), kind, limit: Some(limit) }.into());
-    let users = image.users().filter(|_| with_users).map(|(user, hash, credential)| {
-        ScramCredentialSet { user: user.into(), hash, credential: Some(credential.clone()) }.into()
-    });
-    let resources = image.resources().filter(|it| !matches!(it, Resource::Topic(_)));
-    acls.chain(quotas).chain(users).chain(resources.flat_map(|it| settings(image, it))).collect()
+        .filter_map(|it| Some((order_of(it)?, format!("{folder}/{it}"))))
+        .collect())
 }
 
-fn settings(image: &Image, resource: &Resource) -> Vec<Record> {
-    let overrides = Overrides::clone(&image.overrides(resource));
-    let portable = overrides.into_iter().filter(|(name, _)| is_portable(resource, name));
-    portable
-        .map(|(name, value)| ConfigSet { resource: resource.clone(), name, value: Some(value) }.into())
-        .collect()
+pub(crate) fn topic_id(stored: &[u8]) -> Uuid {
+    Uuid(stored.try_into().unwrap_or_default())
 }
 
 /// Whether a setting is no secret, and does not name brokers.

@@ -17,6 +17,7 @@ mod round;
 mod schedule;
 pub mod schemas;
 pub mod store;
+pub mod survey;
 #[cfg(test)]
 mod tests;
 

@@ -1,4 +1,4 @@
-//! Makes a cluster of a backup. No record is copied: the new cluster reads the old one's objects and never deletes them.
+//! Makes a cluster of a backup. No record is copied: the new cluster reads the old one's objects.
 //! Each step can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,14 +9,13 @@ use milena_metadata::decide::{Decision, Random, tiers};
 use milena_metadata::records::{ClusterSecretSet, ProducerIdsAllocated, TierFolderSet, TierPointerSet};
 use milena_metadata::tier::{TierFolder, TierPointer};
 use milena_metadata::{Image, Record, Topic};
+use milena_transfer::{
+    Access, ClusterState, Kind, PRODUCER_ID_MARGIN, Part, Plan, Target, Transfer, Verdict, kept_defaults,
+};
 use milena_wire::Uuid;
 
 use crate::backup::{self, Backup, GroupOffset};
 use crate::{Manifest, Store, TierError, keys};
-
-/// More producer ids than a cluster gives out after its last backup. A new producer with the id of an old one would have
-/// its batches taken for repeats.
-const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
 
 /// A restore from one backup.
 pub struct Restore {
@@ -37,14 +36,14 @@ pub struct StoredPartition {
     pub pointer: Arc<TierPointer>,
     /// The largest timestamp in its last object.
     pub last_time_ms: Option<i64>,
-    leader_epoch: i32,
+    pub(crate) leader_epoch: i32,
 }
 
 /// The newest manifest of a partition that can be read, and why a newer one or an object cannot.
 #[derive(Debug, Default)]
 pub struct Located {
-    stored: Option<StoredPartition>,
-    unreadable: Option<TierError>,
+    pub(crate) stored: Option<StoredPartition>,
+    pub(crate) unreadable: Option<TierError>,
 }
 
 impl StoredPartition {
@@ -72,10 +71,6 @@ impl Restore {
         all.extend(known.map(|it| TierPointer::clone(it)));
         all.sort_by(|one, other| other.manifest.cmp(&one.manifest));
         all.dedup_by(|one, other| one.manifest == other.manifest);
-        let folder = keys::partition(self.source, &place);
-        let objects = BTreeSet::from_iter(store.list(folder.clone()).await?);
-        let is_missing =
-            |key: &String| key.strip_prefix(&folder).is_some_and(|name| !objects.contains(&name[1..]));
         let mut unreadable = None;
         // Several may continue the same manifest. A later leader would not have, if an earlier one had committed.
         for rivals in
@@ -84,7 +79,7 @@ impl Restore {
             let mut read = Vec::new();
             for named in rivals {
                 match with_keys(store, named).await {
-                    Ok((stored, keys)) => read.push((stored, keys.into_iter().find(is_missing))),
+                    Ok((stored, keys)) => read.push((stored, first_missing(store, &keys).await?)),
                     Err(error @ (TierError::Missing(_) | TierError::Damaged(_))) => {
                         unreadable = unreadable.or(Some(error))
                     }
@@ -115,29 +110,72 @@ impl Restore {
 
     /// Why the cluster of `image` cannot take the backup.
     pub fn obstacle(&self, image: &Image, has_authorizer: bool) -> Option<String> {
-        let foreign = image.topics().find(|it| !it.is_internal() && self.old.topic_by_id(it.id).is_none());
-        if let Some(topic) = foreign {
-            return Some(format!(
-                "this cluster is not empty: it has the topic {}; stop its clients and delete that",
-                topic.name
-            ));
-        }
-        let is_reused = |it: &Arc<TierFolder>| {
-            it.deleted.is_some() && self.old.tiers().folder_of(it.topic) == Some(it.id)
+        let target = Target {
+            access: Some(Access::of(has_authorizer, false)),
+            may_be_open: false,
+            matches_ranges: image.acls().matches_ranges(),
+            replicas: usize::MAX,
         };
-        if image.tiers().folders().any(is_reused) {
-            return Some("this cluster has deleted topics of that backup; use `milena topic restore`, or a new cluster".to_owned());
+        self.plan(image, &target, Part::Uncounted).phrases(Verdict::Refused).into_iter().next()
+    }
+
+    /// What becomes of each kind of state in the cluster of `image`.
+    pub(crate) fn plan(&self, image: &Image, target: &Target, schemas: Part) -> Plan {
+        let (stored, details) = (&self.backup.0, self.backup.0.details.as_ref());
+        let groups = |offsets: &[GroupOffset]| {
+            Part::Read(BTreeSet::from_iter(offsets.iter().map(|it| &it.group)).len())
+        };
+        let mut source = ClusterState::new(
+            Access::of(stored.has_authorizer, details.is_some_and(|it| it.allows_everyone)),
+            |kind| match kind {
+                Kind::Topics
+                | Kind::DeletedTopics
+                | Kind::ClusterSettings
+                | Kind::Users
+                | Kind::Acls
+                | Kind::Quotas
+                | Kind::Tokens
+                | Kind::GroupSettings
+                | Kind::Mirrors => Part::Read(kind.count(&self.old)),
+                Kind::Defaults if details.is_none() => Part::Unreadable(
+                    "a backup below level 10 has only those of retention and cleanup.policy".to_owned(),
+                ),
+                Kind::Defaults | Kind::Transactions => Part::Uncounted,
+                Kind::Offsets => groups(&stored.offsets),
+                Kind::ShareProgress => groups(details.map_or(&[], |it| &it.share_starts)),
+                Kind::Schemas => schemas.clone(),
+            },
+        );
+        source.range = self
+            .old
+            .acls()
+            .iter()
+            .find(|it| it.host.is_range())
+            .map(|it| (it.host.to_string(), self.old.acls().matches_ranges()));
+        source.replicas = self.old.topics().map(Topic::replication_factor).max().unwrap_or(0);
+        let mut plan = milena_transfer::plan(Transfer::Restore, &source, target);
+        self.backup.left_out().for_each(|(kind, what)| plan.leave_out(kind, what));
+        for topic in self.old.topics().filter(|it| self.old.tiers().folder_of(it.id).is_none()) {
+            plan.leave_out(
+                Kind::Topics,
+                format!("all records of topic {}, which was neither tiered nor backed up", topic.name),
+            );
         }
-        if let Some(acl) = self.old.acls().iter().find(|acl| acl.host.is_range())
-            && self.old.acls().matches_ranges() != image.acls().matches_ranges()
+        if let Some(topic) =
+            image.topics().find(|it| !it.is_internal() && self.old.topic_by_id(it.id).is_none())
         {
-            return Some(format!(
-                "an ACL names the range {}, which only one of the two clusters matches; restore with the release of the old cluster",
-                acl.host
-            ));
+            plan.refuse(
+                Kind::Topics,
+                format!(
+                    "this cluster is not empty: it has the topic {}; stop its clients and delete that",
+                    topic.name
+                ),
+            );
         }
-        (self.backup.0.has_authorizer && !has_authorizer)
-            .then(|| "the old cluster enforced ACLs, and this one would not; set authorizer.class.name on every node".to_owned())
+        if image.tiers().deleted().any(|(it, _)| self.old.tiers().folder_of(it.topic) == Some(it.id)) {
+            plan.refuse(Kind::Topics, "this cluster has deleted topics of that backup; use `milena topic restore`, or a new cluster");
+        }
+        plan
     }
 
     /// What the old cluster had and the backup has not.
@@ -150,14 +188,28 @@ impl Restore {
         self.old.topics().any(|it| image.topic_by_id(it.id).is_some())
     }
 
-    /// ACLs, quotas, users and settings. They come first, so that no topic is ever unprotected. What the new cluster has
+    /// Everything but the topics. It comes first, so that no topic is ever unprotected. What the new cluster has
     /// set itself stays, and so does what it has removed since an earlier restore.
     pub fn cluster_records(&self, image: &Image, secret: &str) -> Vec<Record> {
         if self.has_reached_topics(image) {
             return Vec::new();
         }
-        let mut records = backup::of_cluster(&self.old, true);
-        records.retain(|record| match record {
+        let mut records = Vec::from_iter(
+            Kind::ALL.iter().filter(|it| **it != Kind::Topics).flat_map(|it| it.records(&self.old)),
+        );
+        records.retain_mut(|record| match record {
+            Record::TierFolderSet(TierFolderSet(folder)) => {
+                // The time in which a deleted topic can be restored begins again.
+                folder
+                    .deleted
+                    .iter_mut()
+                    .filter(|it| it.since_ms != tiers::EXPIRED)
+                    .for_each(|it| it.since_ms = None);
+                image.tiers().folders().all(|it| it.id != folder.id)
+            }
+            Record::TierPointerSet(TierPointerSet(new)) => {
+                image.tiers().pointers_in(new.folder).all(|it| it.index != new.index)
+            }
             Record::AclAdded(it) => !image.acls().contains(&it.0),
             Record::ScramCredentialSet(it) => image.credential(&it.user, it.hash).is_none(),
             Record::QuotaSet(it) => image.quotas().get(&it.entity, it.kind).is_none(),
@@ -180,14 +232,13 @@ impl Restore {
         topics: &[&Topic],
         random: Random<'_>,
     ) -> Result<Decision<()>, String> {
-        let (mut records, own_defaults) = (Vec::new(), backup::defaults(config));
+        let (mut records, defaults) =
+            (Vec::new(), kept_defaults(&self.backup.defaults(), &milena_transfer::defaults(config)));
         for topic in topics.iter().filter(|it| image.topic_by_id(it.id).is_none()) {
             let stored = || topic.iter().filter_map(|(index, _)| self.partitions.get(&(topic.id, index)));
             let mut was = self.old.outline_of(topic);
             was.leader_epoch = stored().map(|it| it.leader_epoch).fold(was.leader_epoch, i32::max);
-            for default in self.backup.0.defaults.iter().filter(|it| !own_defaults.contains(it)) {
-                was.configs.entry(default.name.clone()).or_insert_with(|| default.value.clone());
-            }
+            was.configs = defaults.clone().into_iter().chain(was.configs).collect();
             let created = tiers::create_again(image, config, (topic.id, &was), random);
             records.extend(created.map_err(|refusal| format!("topic {}: {refusal}", topic.name))?);
             let folder = self.old.tiers().folder_of(topic.id).map(|id| TierFolder {
@@ -204,11 +255,21 @@ impl Restore {
     /// The offsets of groups, each with its topic and the offset that it gets: none lies beyond the restored records.
     pub fn offsets(&self) -> impl Iterator<Item = (&GroupOffset, &Topic, i64)> {
         self.backup.0.offsets.iter().filter_map(|it| {
-            let topic = self.old.topic_by_id(Uuid(it.topic[..].try_into().ok()?))?;
+            let topic = self.old.topic_by_id(backup::topic_id(&it.topic))?;
             let end = self.partitions.get(&(topic.id, it.partition)).map_or(0, |it| it.pointer.end.0);
             Some((it, topic, it.offset.min(end)))
         })
     }
+}
+
+/// The first of a partition's objects that the store lacks. They may lie below the store ids of several clusters.
+async fn first_missing(store: &dyn Store, needed: &[String]) -> Result<Option<String>, TierError> {
+    let mut found = BTreeSet::new();
+    let folders = BTreeSet::from_iter(needed.iter().filter_map(|key| key.rsplitn(3, '/').last()));
+    for folder in folders {
+        found.extend(store.list(folder.to_owned()).await?.iter().map(|name| format!("{folder}/{name}")));
+    }
+    Ok(needed.iter().find(|it| !found.contains(*it)).cloned())
 }
 
 /// What a manifest says of its partition, and the keys that it needs.

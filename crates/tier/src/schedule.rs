@@ -46,6 +46,8 @@ pub struct Schedule {
     compared_at: Offset,
     /// An object that the last search did not find.
     missing: Option<String>,
+    /// The broker is about to stop.
+    is_stopping: bool,
     failures: u32,
     retry_at_ms: i64,
 }
@@ -95,6 +97,7 @@ impl Schedule {
             deleted_to_ms: i64::MIN,
             compared_at: Offset::ZERO,
             missing: None,
+            is_stopping: false,
             failures: 0,
             retry_at_ms: i64::MIN,
         }
@@ -103,6 +106,11 @@ impl Schedule {
     /// Since when records wait for their upload.
     pub fn pending_since_ms(&self) -> Option<i64> {
         self.pending_since_ms
+    }
+
+    /// Makes all records due, because the broker is about to stop.
+    pub fn upload_all(&mut self) {
+        self.is_stopping = true;
     }
 
     /// The key of an object that the manifest needs and the store lacks.
@@ -187,12 +195,14 @@ impl Schedule {
         let reaches = |value: i64, limit: i64| limit >= 0 && value.max(0) >= limit;
         let age_ms = |time_ms| timing.now_ms.saturating_sub(time_ms);
         let (active, closed) = segments.split_last().expect("a log has an active segment");
+
         let is_eager =
             lag.ms == 0 || lag.bytes == 0 || replica.gives_way() || (config.tier_backup() && !is_mirrored);
         let kept_ms = if is_mirrored { lag.ms } else { config.local_retention().ms };
         let must_leave = replica.gives_way()
             || (config.remote_storage_enable() && reaches(age_ms(active.time_ms), kept_ms));
-        if (is_eager && reaches(waited_ms, config.tier_max_delay_ms()))
+        if (is_eager
+            && ((self.is_stopping && !is_mirrored) || reaches(waited_ms, config.tier_max_delay_ms())))
             || (must_leave && waited_ms >= timing.interval_ms)
         {
             return stable;

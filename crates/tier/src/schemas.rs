@@ -23,10 +23,32 @@ pub async fn write(
     if old.is_empty() { Ok(()) } else { store.delete(old).await }
 }
 
-/// The newest export of a cluster.
+/// The newest export of a cluster that can be read.
 pub async fn newest(store: &dyn Store, store_id: Uuid) -> Result<Option<Bytes>, TierError> {
-    let Some(key) = newest_first(store, store_id).await?.into_iter().next() else { return Ok(None) };
-    unseal(store.get(key.clone(), None).await?).map(Some).ok_or(TierError::Damaged(key))
+    match newest_sound(store, store_id).await? {
+        (None, Some(error)) => Err(error),
+        (found, _) => Ok(found),
+    }
+}
+
+/// The same, and why a newer one cannot be read.
+pub(crate) async fn newest_sound(
+    store: &dyn Store,
+    store_id: Uuid,
+) -> Result<(Option<Bytes>, Option<TierError>), TierError> {
+    let mut damaged = None;
+    for key in newest_first(store, store_id).await? {
+        match unseal(store.get(key.clone(), None).await?) {
+            Some(export) => return Ok((Some(export), damaged)),
+            None => damaged = damaged.or(Some(TierError::Damaged(key))),
+        }
+    }
+    Ok((None, damaged))
+}
+
+/// Whether the store has an export of this revision.
+pub async fn has(store: &dyn Store, store_id: Uuid, revision: u64) -> Result<bool, TierError> {
+    Ok(newest_first(store, store_id).await?.iter().any(|key| key.contains(&format!("/{revision:014}-"))))
 }
 
 async fn newest_first(store: &dyn Store, store_id: Uuid) -> Result<Vec<String>, TierError> {

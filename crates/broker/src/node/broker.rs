@@ -11,6 +11,7 @@ use milena_metadata::{BrokerEpoch, Endpoint};
 use milena_replica_manager::cleaner::RunningCleaner;
 use milena_requests::api::services::Services;
 use milena_server_common::task;
+use milena_tier_manager::TierManager;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::warn;
@@ -35,6 +36,7 @@ pub(crate) struct Broker {
     epoch: BrokerEpoch,
     clients: ClientConnections,
     cleaner: RunningCleaner,
+    tiers: Option<Arc<TierManager>>,
     pub(crate) watches: DiskWatches,
     /// Why the broker cannot run without its failed data directories, once that is the case.
     lost_dirs: watch::Sender<Option<String>>,
@@ -79,8 +81,9 @@ impl Broker {
         }
         clients.accept(member, bound, &monitor, control)?;
         let cleaner = replicas::start_cleaner(&services);
+        let tiers = monitor.tiers.clone();
         member.startup.end(monitor);
-        Ok(Self { services, endpoints, epoch, clients, cleaner, watches, lost_dirs })
+        Ok(Self { services, endpoints, epoch, clients, cleaner, tiers, watches, lost_dirs })
     }
 
     /// Waits until the broker cannot continue because of its disks; returns the reason.
@@ -115,6 +118,9 @@ impl Broker {
         // delay it.
         let data_dirs = Arc::clone(&self.services.data_dirs);
         tokio::task::spawn_blocking(move || data_dirs.suspect_if_failed());
+        if let Some(tiers) = self.tiers.take() {
+            tiers.complete_backup().await;
+        }
         if let Some(liveness) = &cluster.liveness {
             liveness.leave();
         }

@@ -139,12 +139,15 @@ fn start_shares(member: &mut Member, cluster: &Arc<Cluster>, partitions: &Arc<Pa
 
 /// Starts the uploads, downloads and backups of tiered storage.
 fn start_tiers(member: &mut Member, services: &Services, store: Arc<Downloads>) -> Arc<TierManager> {
-    let tiers = Arc::new(TierManager::new(
-        (store, Arc::clone(&services.cluster), Arc::clone(&services.registry)),
-        (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
-        (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
-        services.access.has_rules(),
-    ));
+    let tiers = Arc::new(
+        TierManager::new(
+            (store, Arc::clone(&services.cluster), Arc::clone(&services.registry)),
+            (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
+            (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
+            services.access.has_rules(),
+        )
+        .with_shares(Arc::clone(&services.shares)),
+    );
     member.tasks.spawn(task::critical_until("tier manager", &member.shutdown, Arc::clone(&tiers).run()));
     tiers
 }

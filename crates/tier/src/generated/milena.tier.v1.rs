@@ -126,6 +126,44 @@ pub struct Backup {
     /// The brokers' defaults for the topic settings that decide which records are kept.
     #[prost(message, repeated, tag = "6")]
     pub defaults: ::prost::alloc::vec::Vec<TopicDefault>,
+    /// Level 10.
+    #[prost(message, optional, tag = "7")]
+    pub details: ::core::option::Option<BackupDetails>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupDetails {
+    /// `allow.everyone.if.no.acl.found`
+    #[prost(bool, tag = "1")]
+    pub allows_everyone: bool,
+    /// The defaults of all topic settings.
+    #[prost(message, repeated, tag = "2")]
+    pub defaults: ::prost::alloc::vec::Vec<TopicDefault>,
+    /// The first unfinished offsets of share groups.
+    #[prost(message, repeated, tag = "3")]
+    pub share_starts: ::prost::alloc::vec::Vec<GroupOffset>,
+    /// Read after the offsets: all output of the groups lies below them.
+    #[prost(message, repeated, tag = "4")]
+    pub ends: ::prost::alloc::vec::Vec<PartitionEnd>,
+    /// The contexts of the schema registry.
+    #[prost(message, repeated, tag = "5")]
+    pub contexts: ::prost::alloc::vec::Vec<SchemaContext>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionEnd {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic: ::prost::bytes::Bytes,
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The largest number if no replica has answered.
+    #[prost(int64, tag = "3")]
+    pub end: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaContext {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(int32, tag = "2")]
+    pub last_id: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupOffset {
