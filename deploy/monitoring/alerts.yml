@@ -173,6 +173,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its store, or read from it."
           action: "`milena tier status` shows the error. Records stay on the disks meanwhile."
+      - alert: MilenaBackupIsOld
+        expr: >-
+          max by (job) (milena_tier_backup_age_seconds) > 900
+          or count by (job) (kafka_server_brokertopicmetrics_remotelogsizebytes)
+          unless count by (job) (milena_tier_backup_age_seconds)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest backup of {{ $labels.job }} is older than 15 minutes, or its age is unknown."
+          action: "`milena tier status` shows why. `milena backup verify` shows what a restore would give."
       - alert: MilenaTierDiskFills
         expr: milena_tier_disk_full_in_seconds < 4 * 3600
         for: 5m

@@ -3,7 +3,8 @@
 use clap::Args;
 use milena_admin::failure::Outcome;
 use milena_admin::{tiers, time};
-use milena_reports::tiers::{Restored, TierRequest};
+use milena_reports::tiers::{RestoreOptions, Restored, TierRequest};
+use milena_reports::transfer::Verdict;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, printable};
@@ -11,14 +12,43 @@ use milena_tool_common::output::{self, Format, Table, printable};
 /// Arguments of `milena cluster restore`.
 #[derive(Debug, Args)]
 pub struct RestoreClusterArgs {
-    /// The value of milena.tier.store; with `/STORE-ID` if several clusters have written there.
-    #[arg(long, value_name = "URL")]
-    from: String,
+    #[command(flatten)]
+    backup: BackupArgs,
+    /// Accept that topics which the old cluster protected by ACLs are open to every client here.
+    #[arg(long)]
+    open_to_everybody: bool,
     /// Only show what would be restored.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     common: CommonArgs,
+}
+
+/// The choice of a backup.
+#[derive(Debug, Args)]
+pub struct BackupArgs {
+    /// The value of milena.tier.store; with `/STORE-ID` if several clusters have written there.
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// Take the last backup up to this time, such as 2026-01-31T12:00:00Z, or 20m for so long ago.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    at: Option<String>,
+    /// Give groups their latest offsets. Jobs then skip work whose output was not uploaded.
+    #[arg(long)]
+    latest_offsets: bool,
+}
+
+impl BackupArgs {
+    /// The options of a restore from that backup.
+    pub fn options(self) -> Outcome<RestoreOptions> {
+        let at_ms = self.at.map(|it| time::parse_past(&it, &jiff::Zoned::now())).transpose()?;
+        Ok(RestoreOptions {
+            from: self.from,
+            at_ms,
+            latest_offsets: self.latest_offsets,
+            ..RestoreOptions::default()
+        })
+    }
 }
 
 /// Arguments of `milena topic restore`.
@@ -45,7 +75,22 @@ struct CommonArgs {
 
 impl RestoreClusterArgs {
     pub(crate) async fn run(self) -> Outcome {
-        self.common.run(TierRequest::RestoreCluster { from: self.from, dry_run: self.dry_run }).await
+        let options = RestoreOptions {
+            dry_run: self.dry_run,
+            open_to_everybody: self.open_to_everybody,
+            ..self.backup.options()?
+        };
+        let request = match options {
+            RestoreOptions {
+                from,
+                dry_run,
+                at_ms: None,
+                latest_offsets: false,
+                open_to_everybody: false,
+            } => TierRequest::RestoreCluster { from, dry_run },
+            options => TierRequest::RestoreWith(options),
+        };
+        self.common.run(request).await
     }
 }
 
@@ -62,10 +107,17 @@ impl CommonArgs {
     }
 }
 
-fn tables(restored: &Restored) -> Vec<Table> {
+/// What a restore gives.
+pub fn tables(restored: &Restored) -> Vec<Table> {
     let summary = restored.backup_ms.map(|backup_ms| {
-        let mut table = Table::new([("BACKUP", Left), ("ACLS", Right), ("GROUPS", Right)]);
-        table.row([time::rfc3339(backup_ms), restored.acls.to_string(), restored.groups.to_string()]);
+        let mut table =
+            Table::new([("BACKUP", Left), ("ACLS", Right), ("GROUPS", Right), ("OFFSETS-OF", Left)]);
+        table.row([
+            time::rfc3339(backup_ms),
+            restored.acls.to_string(),
+            restored.groups.to_string(),
+            restored.offsets_ms.map(time::rfc3339).unwrap_or_default(),
+        ]);
         table
     });
     let mut partitions = Table::new([
@@ -88,5 +140,16 @@ fn tables(restored: &Restored) -> Vec<Table> {
     let mut missing = Table::new([("MISSING", Left)]);
     missing.row(["any records from END on, which were not uploaded".to_owned()]);
     restored.missing.iter().for_each(|it| missing.row([printable(it)]));
-    summary.into_iter().chain([partitions, missing]).collect()
+    let mut copied = Table::new([("COPIED", Left)]);
+    restored
+        .plan
+        .iter()
+        .filter(|it| it.verdict == Verdict::Copied)
+        .for_each(|it| copied.row([printable(&it.what)]));
+    summary
+        .into_iter()
+        .chain([partitions])
+        .chain((!restored.plan.is_empty()).then_some(copied))
+        .chain([missing])
+        .collect()
 }

@@ -1,5 +1,6 @@
 //! The top-level parser of `milena NOUN VERB`. The commands themselves are in the crates `tools` and `drill`.
 
+mod backup;
 mod import;
 mod security;
 
@@ -39,6 +40,8 @@ pub enum Milena {
     Mirror(mirror::MirrorCommand),
     #[command(subcommand)]
     Tier(tier::TierCommand),
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
     #[command(subcommand)]
@@ -106,6 +109,7 @@ impl Milena {
             Milena::Mirror(it) => it.run().await,
             Milena::Schema(it) => it.run().await,
             Milena::Tier(it) => it.run().await,
+            Milena::Backup(it) => it.run().await,
             Milena::Security(it) => it.run().await,
             Milena::Explain(it) => it.run().await,
             Milena::Console(it) => it.run().await,
