@@ -1,0 +1,188 @@
+# suite: tiers, part storage, beside others
+"""What a restore gives on a bad day, and what `milena backup verify` says before it."""
+
+import json
+import shutil
+import time
+
+import pytest
+from harness import apache_moves, mirrors, tiers
+from harness.broker import KIND, Broker
+from harness.cluster import Cluster
+from harness.damage import flip, shorten
+from harness.mirrors import commit, committed, create, read, write
+from harness.monitoring import PATIENT, milena, milena_json
+from harness.object_stores import FaultyS3
+from harness.tiers import wait_for
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="backups are Milena's")
+
+BACKUP = {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "0"}
+HOUR = "3600000"
+
+
+class Site:
+    """Brokers with one store."""
+
+    def __init__(self, folder):
+        self.folder, self.store = folder, folder / "store"
+        self.settings = tiers.in_folder(self.store) | BACKUP
+        self.source = ("--from", self.settings["milena.tier.store"])
+
+    def broker(self, name, settings=None):
+        return Broker(self.folder / name, self.settings | (settings or {}))
+
+    def restore(self, broker, *flags):
+        """The dry run must give the result of the run."""
+        words = ("cluster", "restore", *self.source, *flags)
+        planned = milena_json(broker, *words, "--dry-run")
+        assert milena_json(broker, *words) == planned
+        return planned
+
+    def verify(self, *flags, code=0):
+        done = apache_moves.milena("backup", "verify", *self.source, "--format", "json", *flags)
+        assert done.returncode == code, done.stdout + done.stderr
+        return json.loads(done.stdout) if done.stdout else done.stderr
+
+
+@pytest.fixture
+def site(tmp_path):
+    return Site(tmp_path)
+
+
+def backed_up(broker):
+    changed = time.monotonic()
+    tiers.wait_backed_up(broker, lambda: time.monotonic() - changed)
+
+
+def test_verify_finds_each_fault_and_writes_nothing(site):
+    assert "no backup" in site.verify(code=1) and not site.store.exists()
+    with site.broker("old") as old:
+        create(old, "t")
+        write(old, "t", "a" * 500, "b")
+    before = apache_moves.files(site.store)
+    found = site.verify("--deep", "--max-age", "1h")
+    assert ([it["end"] for it in found["partitions"]], found["problems"]) == ([2], [])
+    assert "--max-age" in str(site.verify("--max-age", "1ms", code=1)["problems"])
+    assert apache_moves.files(site.store) == before
+    records = min(site.store.glob("*/*/0/d/*"))
+    for damage, flags in ((flip, ["--deep"]), (shorten, []), (type(records).unlink, [])):
+        damage(records)
+        assert records.name in str(site.verify(*flags, code=1)["problems"])
+
+
+@pytest.mark.full
+def test_verify_tells_a_store_that_is_away_from_a_bad_backup():
+    with FaultyS3() as store:
+        store.go_away()
+        flags = [f"--set={name}={value}" for name, value in store.settings.items()]
+        done = apache_moves.milena("backup", "verify", "--from", store.settings["milena.tier.store"], *flags)
+        assert done.returncode == 75, done.stderr
+
+
+@pytest.mark.parametrize("backups", [1, pytest.param(70, marks=pytest.mark.full)])
+def test_groups_go_on_where_their_output_is_in_the_store(site, backups):
+    with site.broker("old", {"milena.tier.backup.interval.ms": "100"}) as old:
+        create(old, "in")
+        create(old, "out", milena_tier_max_delay_ms=HOUR)
+        write(old, "in", *"abc")
+        commit(old, "job", "in", 1, "settled")
+        backed_up(old)
+        write(old, "out", "of b")
+        commit(old, "late", "in", 2)
+        for nth in range(backups):
+            commit(old, "job", "in", 2, f"note {nth}.")
+            wait_for(lambda: max(site.store.glob("*/backups/0*")).read_bytes(), lambda it, n=nth: b"note %d." % n in it)
+        old.kill()
+    assert len(site.verify()["backups_ms"]) <= 63
+    site.source = ("--from", f"{site.source[1]}/{site.verify()['store_id']}")
+    with site.broker("new") as new, site.broker("latest") as latest:
+        assert "latest progress of group job" in str(site.restore(new)["missing"])
+        assert [committed(new, it, "in") for it in ("job", "late")] == [(1, "settled"), (0, "")]
+        assert "output of jobs" in str(site.restore(latest, "--latest-offsets")["missing"])
+        assert committed(latest, "job", "in")[0] == 2
+
+
+@pytest.mark.full
+def test_second_restore_claims_no_records_that_it_cannot_add(site):
+    with site.broker("old") as old, site.broker("new") as new:
+        create(old, "t")
+        write(old, "t", "a")
+        backed_up(old)
+        milena(new, "cluster", "restore", *site.source)
+        write(new, "t", *"xyz")
+        backed_up(new)
+        write(old, "t", *"bc")
+        commit(old, "app", "t", 3)
+        old.stop()
+        again = site.restore(new)
+        assert again["partitions"][0]["end"] == 1 and "from offset 1 on" in str(again["missing"])
+        assert committed(new, "app", "t")[0] == 0
+
+
+@pytest.mark.full
+def test_restore_takes_settings_that_have_become_invalid_and_falls_back_from_damaged_objects(site):
+    with site.broker("old") as old:
+        create(old, "t", remote_storage_enable="true", local_retention_ms=2 * int(HOUR))
+        milena(old, "config", "alter", "broker", "default", "--set", f"log.retention.ms={HOUR}")
+        write(old, "t", "a")
+        for name in ("int", "long"):
+            milena(old, "schema", "register", name, "-", stdin=f'"{name}"')
+            backed_up(old)
+    for folder in ("backups", "schemas"):
+        shorten(max(site.store.glob(f"*/{folder}/*")))
+    problems = site.verify(code=1)["problems"]
+    with site.broker("new") as new:
+        assert len(problems) == 2 and set(problems) < set(site.restore(new)["missing"])
+        assert read(new, "t") == [(0, "a")] and "int" in milena(new, "schema", "list").stdout
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_earlier", [False, True])
+def test_topic_that_was_deleted_before_the_cluster_was_lost_comes_back(site, is_earlier):
+    with site.broker("old") as old:
+        create(old, "t")
+        write(old, "t", "a")
+        backed_up(old)
+        before = site.verify()["backup_ms"]
+        milena(old, "topic", "delete", "t")
+    with site.broker("new") as new:
+        site.restore(new, *(["--at", before] if is_earlier else []))
+        if not is_earlier:
+            milena(new, "topic", "restore", "t")
+        assert read(new, "t") == [(0, "a")]
+
+
+@pytest.mark.full
+def test_unchanged_backups_are_written_again_when_they_have_vanished(site):
+    with site.broker("old") as old:
+        create(old, "t")
+        milena(old, "schema", "register", "s", "-", stdin='"int"')
+        wait_for(lambda: list(site.store.glob("*/schemas/*")))
+        backed_up(old)
+        for folder in ("backups", "schemas"):
+            shutil.rmtree(next(site.store.glob(f"*/{folder}")))
+        backed_up(old)
+        assert "schemas (1)" in str(site.verify()["plan"])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "stop",
+    [apache_moves.stop_one_by_one, lambda it: [b.process.terminate() for b in it.brokers.values()]],
+    ids=["in turn", "at once"],
+)
+def test_clean_stop_of_three_brokers_completes_the_backup(site, stop):
+    slow = {"milena.tier.max.delay.ms": HOUR, "milena.tier.backup.interval.ms": HOUR}
+    with Cluster(site.folder / "old", PATIENT | site.settings | slow) as old:
+        old.create("t", assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
+        wait_for(lambda: list(site.store.glob("*/backups/0*")))
+        for partition in range(3):
+            write(old.brokers[1], "t", *"ab", partition=partition)
+        commit(old.brokers[old.coordinator("app")], "app", "t", 1)
+        stop(old)
+        wait_for(lambda: not any(it.alive() for it in old.brokers.values()))
+    with site.broker("new") as new:
+        found = site.restore(new)
+        assert [it["end"] for it in found["partitions"]] == [2] * 3 and "replicas: topics had" in str(found["missing"])
+        assert mirrors.committed(new, "app", "t")[0] == 1
