@@ -153,7 +153,8 @@ impl Page {
             )?;
             lines.extend(self.taken_over().map(|text| ("taken over", text)));
         }
-        lines.extend(it.copied().map(|text| ("copied", text.to_owned())));
+        let copied = Vec::from_iter(it.copied()).join(", ");
+        lines.extend((!copied.is_empty()).then_some(("copied", copied)));
         lines.extend(it.left_out.iter().map(|text| ("left out", text.clone())));
         lines.extend(it.notes.iter().map(|text| ("note", text.clone())));
         lines.extend(it.obstacles.iter().take(SHOWN_OBSTACLES).map(|text| ("stops it", text.clone())));

@@ -56,17 +56,18 @@ impl Translated {
         match metadata.metadata_version() {
             Some(version) if version >= OLDEST_METADATA_VERSION => {}
             _ if metadata.position.end_offset == 0 => {
-                self.findings.refuse(Kind::Topics, "Apache Kafka has never run here; give Milena an empty directory".to_owned());
+                let why = "Apache Kafka has never run here; give Milena an empty directory";
+                self.findings.refuse(Kind::Topics, why);
             }
-            _ => self.findings.refuse(Kind::Topics, 
-                "metadata.version is older than 3.3; raise it with `kafka-features.sh upgrade`, or use `milena mirror`"
-                    .to_owned(),
-            ),
+            _ => {
+                let remedy = "raise it with `kafka-features.sh upgrade`, or use `milena mirror`";
+                self.findings.refuse(Kind::Topics, format!("metadata.version is older than 3.3; {remedy}"));
+            }
         }
         if MIGRATING.contains(&metadata.zk_migration) {
             self.findings.refuse(
                 Kind::Topics,
-                "a migration from ZooKeeper is under way; finish it first, or use `milena mirror`".to_owned(),
+                "a migration from ZooKeeper is under way; finish it first, or use `milena mirror`",
             );
         }
         for (name, topic) in &metadata.topics {
