@@ -104,6 +104,28 @@ def test_uploaded_records_give_way_only_in_a_tiered_topic_and_on_a_short_disk(tm
         assert listed(node, "backup", EARLIEST_LOCAL)[0] == 0
 
 
+@pytest.mark.full
+def test_compaction_does_not_wait_for_its_backup_until_the_disk_is_full(tmp_path):
+    with FaultyS3() as store:
+        node = Broker(
+            tmp_path, EAGER | store.settings | {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "0"}
+        )
+        with small_disk(node.data, 32), node:
+            create(node, "t", cleanup_policy="compact", segment_bytes=1 << 20, delete_retention_ms=0)
+            producer = Producer({"bootstrap.servers": node.address})
+            producer.produce("t", "erased", "other")
+            wait_for(lambda: store.names("/m/"))
+            wait_offset(node, "t", LATEST_TIERED, 0)
+            store.go_away()
+            producer.produce("t", None, "other")
+            assert producer.flush(PATIENCE) == 0
+            for _ in range(70):
+                write(node, "t", LARGE, LARGE)
+                time.sleep(0.1)
+            # The backup has the value, so it must get the tombstone.
+            assert read(node, "t")[0] == (1, None)
+
+
 @pytest.mark.parametrize("bulk_refusal", [404, pytest.param(501, marks=pytest.mark.full)])
 def test_store_with_object_lock_and_without_bulk_deletion_needs_no_setting(tmp_path, bulk_refusal):
     with FaultyS3() as store:
@@ -130,6 +152,7 @@ def test_first_start_names_an_archive_class_and_a_reason_in_json(tmp_path):
 @pytest.mark.full
 def test_probe_leaves_one_object_in_a_store_that_deletes_nothing(tmp_path):
     with FaultyS3() as store, Broker(tmp_path, store.settings) as node:
+        wait_for(node.log.read_text, lambda it: "tiered storage can write" in it)
         node.stop()
         store.refusals = {"delete": 500}
         node.start()
@@ -153,6 +176,7 @@ def test_advice_about_the_certificate_of_a_store_works(tmp_path, monkeypatch):
         wait_for(node.log.read_text, lambda it: "tiered storage can write" in it)
 
 
+@pytest.mark.full
 def test_mirror_of_a_tiered_topic_tiers_and_fails_over(tmp_path):
     settings = in_folder(tmp_path / "store")
     with Broker(tmp_path / "source", settings) as source, Broker(tmp_path / "target", settings) as target:

@@ -102,7 +102,7 @@ impl Housekeeping {
             due.idle_files = now + IDLE_FILES;
         }
         let is_tiering = touched.iter().any(|it| it.is_tiered())
-            || all.iter().any(|it| it.is_tiered() && it.disk_space() >= SpaceLevel::Low);
+            || all.iter().any(|it| it.is_tiered() && it.is_short_of_space());
         (due, if is_short || is_tiering { pause.min(LOW_SPACE_PAUSE) } else { pause })
     }
 

@@ -41,7 +41,7 @@ impl Replica {
         // As of 1970 no tombstone has expired.
         let delete_retention_ms = options.delete_retention_ms.saturating_add(options.now_ms);
         let keeping = CleaningOptions { delete_retention_ms, now_ms: 0, ..options };
-        let options = if self.keeps_tombstones() { keeping } else { options };
+        let options = if self.keeps_tombstones(range.end) { keeping } else { options };
         self.log.begin_cleaning(range, &self.producers.entries(), options)
     }
 

@@ -150,14 +150,16 @@ impl Replica {
     }
 
     /// The offset below which a compacted topic may be cleaned. A newer value must be in the backup before an older goes.
+    /// Only a disk that runs low does not wait for a backup that lags: on a full one the cleaner could never run again.
     pub(crate) fn cleanable_end(&self) -> Offset {
-        let uploaded = self.tier().filter(|_| self.config.uploads()).map_or(self.log_end(), |it| it.end);
-        self.last_stable_offset().min(uploaded)
+        let cannot_wait = |end| self.is_short_of_space && self.log.outline_from(end).len() > 1;
+        let awaited = self.tier().filter(|it| self.config.uploads() && !cannot_wait(it.end));
+        self.last_stable_offset().min(awaited.map_or(self.log_end(), |it| it.end))
     }
 
-    /// Whether the cleaner must keep tombstones and markers, because the tier may have records that they concern.
-    pub(crate) fn keeps_tombstones(&self) -> bool {
-        self.remote_range().is_some() || (self.tier.is_some() && !self.config.uploads())
+    /// Whether a cleaning up to `end` must keep tombstones and markers, because the tier may have records that they concern.
+    pub(crate) fn keeps_tombstones(&self, end: Offset) -> bool {
+        self.remote_range().is_some() || self.tier().is_some_and(|it| it.end < end || !self.config.uploads())
     }
 
     /// Raises the log start offset to the first record that one of the tiers has.

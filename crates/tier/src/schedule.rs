@@ -218,6 +218,10 @@ impl Schedule {
 
     fn cleaned(&self, replica: &Replica) -> Option<Cleaned> {
         let (log, config, pointer) = (replica.log(), replica.config(), replica.tier()?);
+        // The values that have replaced older ones must be uploaded first.
+        if log.cleaned_to() > pointer.end {
+            return None;
+        }
         let is_readable = replica.local_start() < pointer.end && pointer.end <= replica.last_stable_offset();
         (config.uploads()
             && log.cleaned_to() > self.compared_at

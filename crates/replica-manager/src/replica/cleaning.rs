@@ -18,7 +18,10 @@ impl Replica {
         {
             return None;
         }
-        self.with(|state| state.survey(Now { unix_ms, ..now() }))
+        self.with(|state| {
+            state.set_short_of_space(self.is_short_of_space());
+            state.survey(Now { unix_ms, ..now() })
+        })
     }
 
     /// `delete.retention.ms` of the topic.

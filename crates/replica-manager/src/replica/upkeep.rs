@@ -71,9 +71,14 @@ impl Replica {
         }
     }
 
+    /// Whether the disk is so low that topics which use the store make room.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.disk_space() >= SpaceLevel::Low
+    }
+
     fn roll_for_tier(&self, now_ms: i64) {
         let rolled = self.with(|state| {
-            state.set_short_of_space(self.disk_space() >= SpaceLevel::Low);
+            state.set_short_of_space(self.is_short_of_space());
             state.roll_for_tier(now_ms)
         });
         match rolled {

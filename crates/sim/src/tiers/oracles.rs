@@ -73,6 +73,7 @@ impl World {
         let mut replica = self.nodes[at].replica();
         replica.retain(self.now.unix_ms, i64::MAX).map_err(|it| it.to_string())?;
         let before = local(&replica, replica.tier().map_or(Offset::ZERO, |it| it.start), replica.log_end());
+        replica.set_short_of_space(self.now.unix_ms % 7 == 0);
         replica.retain_locally(self.now.unix_ms).map_err(|it| it.to_string())?;
         let lost = before
             .range(..replica.local_start())
