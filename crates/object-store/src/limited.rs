@@ -24,6 +24,7 @@ pub struct LimitedStore {
     pub credentials: &'static str,
     /// One for each of [`OPERATIONS`].
     pub meters: [Meter; 4],
+    pub(crate) probes: std::sync::Mutex<crate::probe::Probes>,
 }
 
 /// Counts the attempts of one operation.

@@ -49,7 +49,13 @@ pub fn open(config: &BrokerConfig) -> Result<Option<LimitedStore>, String> {
         }
         _ => return Err(FORMS.to_owned()),
     };
-    Ok(Some(LimitedStore { inner, address, credentials, meters: Default::default() }))
+    Ok(Some(LimitedStore {
+        inner,
+        address,
+        credentials,
+        meters: Default::default(),
+        probes: Default::default(),
+    }))
 }
 
 fn s3(config: &BrokerConfig, bucket: &str) -> Opened {

@@ -10,7 +10,6 @@ use milena_metadata::Image;
 use milena_metadata::decide::tiers;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_server_common::settings::Settings;
-use milena_store::probe;
 use milena_tier::{Store, TierError, keys};
 use milena_wire::Uuid;
 use tokio::time::{Instant, sleep, timeout};
@@ -46,7 +45,7 @@ pub async fn open(
     };
     if image.tiers().store_id().is_none()
         && let Ok(Err(TierError::Refused(why))) =
-            timeout(START_PATIENCE, probe(&store, &keys::text(milena_random::uuid()))).await
+            timeout(START_PATIENCE, store.probe(keys::text(milena_random::uuid()))).await
     {
         return Err(format!("{why} (with {})", store.credentials));
     }
@@ -107,7 +106,7 @@ impl TierManager {
 
     async fn probe(&self, store_id: Uuid) -> Result<(), TierError> {
         let store = &self.downloads.store;
-        probe(store, &keys::text(store_id)).await?;
+        store.probe(keys::text(store_id)).await?;
         info!(
             store = store.address,
             credentials = store.credentials,
