@@ -271,9 +271,17 @@ impl<R: Request> Pending<R> {
     }
 
     async fn wait(&mut self) -> Result<Bytes, Error> {
-        match timeout_at(self.deadline, &mut self.answered).await {
-            Ok(answered) => answered.unwrap_or_else(|_| Err(self.shared.link.why())),
-            Err(_) => Err(self.shared.give_up(R::KEY, self.after)),
+        let mut received = 0;
+        loop {
+            if let Ok(answered) = timeout_at(self.deadline, &mut self.answered).await {
+                return answered.unwrap_or_else(|_| Err(self.shared.link.why()));
+            }
+            // These answers can be too large for a slow link, and would be just as large the next time.
+            let before = std::mem::replace(&mut received, self.shared.link.partial_bytes());
+            if received <= before || !matches!(R::KEY, ApiKey::Fetch | ApiKey::DescribeAcls) {
+                return Err(self.shared.give_up(R::KEY, self.after));
+            }
+            self.deadline = Instant::now() + self.after;
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -26,6 +27,8 @@ pub(crate) struct Link {
     tasks: [JoinHandle<()>; 2],
     /// Why the connection ended, for later callers.
     ended: Arc<Mutex<Option<Error>>>,
+    /// Bytes that have arrived of an answer that is not complete.
+    partial: Arc<AtomicUsize>,
 }
 
 /// Writes a frame once its correlation id is known.
@@ -59,6 +62,8 @@ impl Link {
         };
         let (write_end, read_end) = (end(ended.clone(), address.clone()), end(ended.clone(), address));
         let ended_by_reader = ended.clone();
+        let partial = Arc::new(AtomicUsize::new(0));
+        let received = Arc::clone(&partial);
         let writer = tokio::spawn(async move {
             let mut requests = requests;
             if let Err(reason) = write_requests(transport.writer, &mut requests, waiting).await {
@@ -70,7 +75,7 @@ impl Link {
         });
         let reader = tokio::spawn(async move {
             let mut expected = expected;
-            let reason = read_answers(transport.reader, &mut expected, limit, &security).await;
+            let reason = read_answers(transport.reader, &mut expected, limit, &security, &received).await;
             read_end(reason);
             // Fail all requests that still wait for a response.
             expected.close();
@@ -80,7 +85,12 @@ impl Link {
                 let _ = waiting.answer.send(Err(error));
             }
         });
-        Self { outgoing, tasks: [writer, reader], ended }
+        Self { outgoing, tasks: [writer, reader], ended, partial }
+    }
+
+    /// Bytes that have arrived of an answer that is not complete.
+    pub(crate) fn partial_bytes(&self) -> usize {
+        self.partial.load(Ordering::Relaxed)
     }
 
     /// Whether requests can still be sent.
@@ -193,10 +203,11 @@ async fn read_answers(
     expected: &mut mpsc::Receiver<Waiting>,
     limit: usize,
     security: &Security,
+    partial: &AtomicUsize,
 ) -> Ending {
     let mut socket = BufReader::with_capacity(READ_BUFFER, socket);
     for answered in 0.. {
-        let answer = match read_frame(&mut socket, limit, answered <= 1).await {
+        let answer = match read_frame(&mut socket, limit, answered <= 1, partial).await {
             Ok(Some(answer)) => answer,
             Ok(None) => return Ending::closed(answered, security),
             Err(ending) => return ending,
@@ -219,6 +230,7 @@ async fn read_frame(
     socket: &mut (impl AsyncRead + Unpin),
     limit: usize,
     is_new: bool,
+    partial: &AtomicUsize,
 ) -> Result<Option<Bytes>, Ending> {
     let size = match socket.read_i32().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
@@ -234,10 +246,12 @@ async fn read_frame(
     let size = size.ok_or_else(|| format!("an answer of more than {limit} bytes; is this a Kafka port?"))?;
     let mut answer = BytesMut::with_capacity(size);
     while answer.len() < size {
+        partial.store(answer.len(), Ordering::Relaxed);
         let left = size - answer.len();
         if (&mut *socket).take(left as u64).read_buf(&mut answer).await? == 0 {
             return Err("closed by the broker in the middle of an answer".into());
         }
     }
+    partial.store(0, Ordering::Relaxed);
     Ok(Some(answer.freeze()))
 }
