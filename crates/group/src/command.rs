@@ -29,6 +29,7 @@ impl Command {
             Kind::ChangeShareOffsets(_) | Kind::FormShareQuorum(_) => Some(Ability::ShareGroups),
             Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
             Kind::CopyOffsets(_) | Kind::ReleaseCopies(_) => Some(Ability::Mirrors),
+            Kind::CopyOffsetsToEmpty(_) => Some(Ability::Transfers),
             Kind::FormGeneration(_)
             | Kind::StoreAssignment(_)
             | Kind::ReplaceMember(_)

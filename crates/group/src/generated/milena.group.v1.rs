@@ -659,7 +659,7 @@ pub struct StoredPair {
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -700,6 +700,9 @@ pub mod command {
         ReleaseCopies(super::ReleaseCopies),
         #[prost(message, tag = "16")]
         TxnCommitOffsets(super::TxnCommitOffsets),
+        /// As copy_offsets, also for groups whose members have all left. Level 10.
+        #[prost(message, tag = "20")]
+        CopyOffsetsToEmpty(super::CommitBatch),
     }
 }
 /// The phases that survive a change of coordinator. PreparingRebalance is not one: after a failover it is

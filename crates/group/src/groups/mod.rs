@@ -96,7 +96,8 @@ impl Groups {
             Kind::ChangeShareOffsets(it) => {
                 Answer::ShareOffsets(self.change_share_offsets(index, it, changes))
             }
-            Kind::CopyOffsets(it) => self.copy_offsets(it, changes),
+            Kind::CopyOffsets(it) => self.copy_offsets(it, Self::takes_copies, changes),
+            Kind::CopyOffsetsToEmpty(it) => self.copy_offsets(it, Self::takes_copies_if_empty, changes),
             Kind::ReleaseCopies(it) => self.release_copies(it, changes),
             Kind::FormShareQuorum(it) => self.form_share_quorum(it, changes),
             Kind::TxnCommitOffsets(it) => Answer::OffsetsPending(self.commit_pending(index, it, changes)),

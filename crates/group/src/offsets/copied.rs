@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use milena_state::Changes;
 
 use crate::command::Command;
+use crate::groups::kinds::Membership;
 use crate::groups::{Answer, Groups};
 use crate::offsets::committed::Committed;
 use crate::offsets::messages::OffsetToCommit;
@@ -40,6 +41,15 @@ impl Command {
         Self(Kind::CopyOffsets(stored::CommitBatch { leader_time_ms: time_ms, items: items.collect() }))
     }
 
+    /// Extends [`Self::copy_offsets`] to the groups of [`Groups::takes_copies_if_empty`].
+    #[must_use]
+    pub fn to_empty_groups(self) -> Self {
+        match self.0 {
+            Kind::CopyOffsets(batch) => Self(Kind::CopyOffsetsToEmpty(batch)),
+            other => Self(other),
+        }
+    }
+
     /// Makes ordinary offsets of the copied ones of promoted topics. Their retention begins at `time_ms`.
     pub fn release_copies(time_ms: i64, topics: &[TopicId]) -> Self {
         let topic_ids = topics.iter().map(|id| id.to_stored()).collect();
@@ -51,9 +61,16 @@ impl Groups {
     /// Whether a group still takes the source's offsets of a topic: it has never had a member here, and has committed
     /// nothing for that topic. Otherwise it has moved, and the source would set it back.
     pub fn takes_copies(&self, group: &str, topic: TopicId) -> bool {
+        self.entries.get(group).is_none_or(|it| it.membership.revision() == 0)
+            && self.takes_copies_if_empty(group, topic)
+    }
+
+    /// As [`Self::takes_copies`], but members that have left do not count. A site that becomes a standby has such groups.
+    pub fn takes_copies_if_empty(&self, group: &str, topic: TopicId) -> bool {
         self.entries.get(group).is_none_or(|entry| {
             let mut offsets = entry.offsets.get(&topic).into_iter().flat_map(|it| it.partitions.values());
-            entry.membership.revision() == 0
+            let is_share = matches!(entry.membership, Membership::Share(_));
+            (entry.membership.revision() == 0 || (entry.membership.is_empty() && !is_share))
                 && offsets.all(|it| it.expire_time_ms == NEVER)
                 && entry.pending.keys().all(|(id, ..)| *id != topic)
         })
@@ -64,10 +81,15 @@ impl Groups {
         self.all_offsets().filter(|(.., it)| it.expire_time_ms == NEVER).map(|(_, id, ..)| id).collect()
     }
 
-    pub(crate) fn copy_offsets(&mut self, batch: &stored::CommitBatch, changes: &mut Changes) -> Answer {
+    pub(crate) fn copy_offsets(
+        &mut self,
+        batch: &stored::CommitBatch,
+        takes: fn(&Self, &str, TopicId) -> bool,
+        changes: &mut Changes,
+    ) -> Answer {
         for stored::CommitItem { group, offsets, .. } in &batch.items {
             let topics: BTreeSet<TopicId> = offsets.iter().map(|it| it.place().0).collect();
-            let taken: BTreeSet<_> = topics.into_iter().filter(|id| self.takes_copies(group, *id)).collect();
+            let taken: BTreeSet<_> = topics.into_iter().filter(|id| takes(self, group, *id)).collect();
             for it in offsets.iter().filter(|it| taken.contains(&it.place().0)) {
                 if !self.entries.contains_key(group) {
                     let record = stored::Group { phase_time_ms: batch.leader_time_ms, ..Default::default() };

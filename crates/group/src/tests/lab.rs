@@ -221,7 +221,9 @@ fn render_command(command: &Command) -> String {
         }
         Kind::EmptyGroup(it) => format!("empty {}", it.group),
         Kind::DeleteGroup(it) => format!("delete {}", it.group),
-        Kind::CopyOffsets(_) | Kind::ReleaseCopies(_) => unreachable!("only a mirror proposes it"),
+        Kind::CopyOffsets(_) | Kind::CopyOffsetsToEmpty(_) | Kind::ReleaseCopies(_) => {
+            unreachable!("only a mirror proposes it")
+        }
         Kind::CommitBatch(it) => {
             let items: Vec<_> = it
                 .items
