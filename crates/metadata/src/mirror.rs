@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use milena_records::LeaderEpoch;
 use milena_security::Acl;
 use milena_wire::Uuid;
@@ -33,7 +33,7 @@ pub struct Mirror {
     pub state: MirrorState,
     /// Whether the source's ACLs are copied.
     pub copies_acls: bool,
-    /// The entries that the mirror has added. It removes no others.
+    /// The entries that the mirror has added below level 10. [`Mirrors::copied_acls`] has all.
     pub copied_acls: BTreeSet<Acl>,
     /// Whether records that the source has lost are cut off here too, without an operator's decision.
     pub follows_truncation: bool,
@@ -130,8 +130,24 @@ pub struct MirroredPartition {
     pub may_truncate: bool,
     /// Once promoted: the first leader epoch in which this cluster wrote.
     pub first_own_epoch: Option<LeaderEpoch>,
-    /// Once promoted: the end offset of the source at that time, if it was known.
+    /// Once promoted: the offset from which the source's records are not here. A failover notes it a moment later.
     pub source_end: Option<i64>,
+}
+
+/// End offsets at which the committed transactions agree with the copied offsets of groups.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ConsistentPoint {
+    /// By topic id here and partition.
+    pub ends: BTreeMap<Uuid, Vec<i64>>,
+    /// Whether a failover to this point is under way. The topics are paused meanwhile.
+    pub is_chosen: bool,
+}
+
+impl ConsistentPoint {
+    /// The end of a partition. One that the source has created later was empty.
+    pub fn end(&self, topic: Uuid, index: i32) -> i64 {
+        self.ends.get(&topic).and_then(|ends| ends.get(index as usize)).copied().unwrap_or(0)
+    }
 }
 
 /// Everything about mirrors in an [`Image`].
@@ -141,6 +157,8 @@ pub struct Mirrors {
     pub(crate) topics: OrdMap<[u8; 16], Arc<MirroredTopic>>,
     pub(crate) partitions: OrdMap<([u8; 16], i32), Arc<MirroredPartition>>,
     pub(crate) shared_ids_below: Option<i64>,
+    pub(crate) acls: OrdMap<String, OrdSet<Acl>>,
+    pub(crate) points: OrdMap<String, Arc<ConsistentPoint>>,
 }
 
 impl Mirrors {
@@ -154,9 +172,25 @@ impl Mirrors {
         self.mirrors.get(name)
     }
 
+    /// The entries that a mirror removes when its source does.
+    pub fn copied_acls(&self, mirror: &str) -> impl Iterator<Item = &Acl> {
+        let older = self.get(mirror).into_iter().flat_map(|it| &it.copied_acls);
+        older.chain(self.acls.get(mirror).into_iter().flatten())
+    }
+
+    /// The point that belongs to the offsets which a mirror has stored last.
+    pub fn point(&self, mirror: &str) -> Option<&Arc<ConsistentPoint>> {
+        self.points.get(mirror)
+    }
+
     /// Whether a mirror has ever created a topic.
     pub fn has_topics(&self) -> bool {
         !self.topics.is_empty()
+    }
+
+    /// Whether both have the same topics in the same states.
+    pub fn has_topics_of(&self, other: &Self) -> bool {
+        self.topics == other.topics
     }
 
     /// The entry of a topic that a mirror has created, also if it is promoted or deleted.

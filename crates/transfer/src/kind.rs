@@ -64,7 +64,12 @@ impl Kind {
             QuotaSet(_) => Self::Quotas,
             DelegationTokenSet(_) | DelegationTokenRemoved(_) => Self::Tokens,
             RegistryStageSet(_) => Self::Schemas,
-            MirrorSet(_) | MirrorRemoved(_) | MirroredTopicSet(_) | MirroredPartitionSet(_) => Self::Mirrors,
+            MirrorSet(_)
+            | MirrorRemoved(_)
+            | MirroredTopicSet(_)
+            | MirroredPartitionSet(_)
+            | MirroredAclSet(_)
+            | MirrorPointSet(_) => Self::Mirrors,
             BrokerRegistered(_)
             | BrokerChanged(_)
             | BrokerUnregistered(_)

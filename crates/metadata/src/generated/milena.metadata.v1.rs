@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 40, 41, 42, 43, 44"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 40, 41, 42, 43, 44"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -74,6 +74,10 @@ pub mod record {
         MirroredPartitionSet(super::MirroredPartitionSet),
         #[prost(int64, tag = "34")]
         ProducerIdsMoved(i64),
+        #[prost(message, tag = "35")]
+        MirroredAclSet(super::MirroredAclSet),
+        #[prost(message, tag = "36")]
+        MirrorPointSet(super::MirrorPointSet),
         #[prost(bytes, tag = "40")]
         TierStoreSet(::prost::alloc::vec::Vec<u8>),
         #[prost(message, tag = "41")]
@@ -493,6 +497,42 @@ pub struct MirroredPartition {
     /// A replica may have begun its log anew at offsets up to this one.
     #[prost(int64, tag = "7")]
     pub skipped_to: i64,
+}
+/// Whether a mirror removes an entry when its source does. Level 10.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredAclSet {
+    #[prost(string, tag = "1")]
+    pub mirror: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub acl: ::core::option::Option<Acl>,
+    #[prost(bool, tag = "3")]
+    pub is_copied: bool,
+}
+/// Level 10.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorPointSet {
+    #[prost(string, tag = "1")]
+    pub mirror: ::prost::alloc::string::String,
+    /// Absent if the mirror has none.
+    #[prost(message, optional, tag = "2")]
+    pub point: ::core::option::Option<ConsistentPoint>,
+}
+/// End offsets at which the committed transactions agree with the copied offsets of groups.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConsistentPoint {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicEnds>,
+    /// A failover to this point is under way.
+    #[prost(bool, tag = "2")]
+    pub is_chosen: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicEnds {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic: ::prost::alloc::vec::Vec<u8>,
+    /// By partition.
+    #[prost(int64, repeated, tag = "2")]
+    pub ends: ::prost::alloc::vec::Vec<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetRange {

@@ -9,7 +9,7 @@ use milena_records::LeaderEpoch;
 use milena_state::Changes;
 use milena_wire::Uuid;
 
-use super::{Kind, Record, acl};
+use super::{Kind, MirrorPointSet, Record, acl, mirror_acl};
 use crate::Image;
 use crate::mirror::{
     ClientSettings, Mirror, MirrorFault, MirrorState, MirroredPartition, MirroredTopic, NameFilter,
@@ -101,6 +101,8 @@ impl Kind for MirrorRemoved {
     fn replay(&self, image: &mut Image, changes: &mut Changes) {
         image.mirrors.mirrors.remove(self.name.as_str());
         changes.remove(mirror_key(&self.name));
+        mirror_acl::forget(image, &self.name, changes);
+        MirrorPointSet { mirror: self.name.clone(), point: None }.replay(image, changes);
     }
 }
 

@@ -15,6 +15,8 @@ mod delegation_token;
 mod feature;
 mod import;
 mod mirror;
+mod mirror_acl;
+mod mirror_point;
 mod partition;
 mod quota;
 mod registry;
@@ -129,6 +131,8 @@ records! {
     delegation_token b"k/": DelegationTokenSet, DelegationTokenRemoved;
     feature b"f/": FeatureSet;
     import b"i/": ImportNoteSet;
+    mirror_acl b"ra/": MirroredAclSet;
+    mirror_point b"rp/": MirrorPointSet;
     mirror b"r/": MirrorSet, MirrorRemoved, MirroredTopicSet, MirroredPartitionSet, ProducerIdsMoved;
     quota b"q/": QuotaSet;
     registry b"g/": RegistryStageSet;

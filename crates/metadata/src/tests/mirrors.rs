@@ -126,6 +126,13 @@ fn copy_that_is_deleted_here_stays_deleted_and_never_gets_its_id_again() {
 }
 
 #[test]
+fn copy_of_a_copy_gets_a_new_id() {
+    let (mut lab, id) = (Lab::mirroring(), Uuid([9; 16]));
+    lab.follow(vec![SourceTopic { name: "words".into(), ..orders(id, &[1_001], "5") }], &[]);
+    assert_ne!(lab.image().topic("words").unwrap().id, id);
+}
+
+#[test]
 fn own_topic_of_the_same_name_is_left_alone() {
     let mut lab = Lab::mirroring();
     lab.assign("words", &[&[1]]);

@@ -48,6 +48,10 @@ fn one_of_each() -> Vec<Record> {
         set("doomed").into(),
         MirrorSet(Box::new(mirror("kept"))).into(),
         MirrorSet(Box::new(mirror("gone"))).into(),
+        MirroredAclSet { mirror: "kept".into(), acl: acl("b"), is_copied: true }.into(),
+        MirroredAclSet { mirror: "gone".into(), acl: acl("b"), is_copied: true }.into(),
+        MirrorPointSet { mirror: "kept".into(), point: Some(point()) }.into(),
+        MirrorPointSet { mirror: "gone".into(), point: Some(point()) }.into(),
         MirrorRemoved { name: "gone".into() }.into(),
         ProducerIdsMoved { from: 0 }.into(),
         MirroredTopicSet(mirrored(
@@ -99,6 +103,10 @@ fn mirror(name: &str) -> Mirror {
         replication_factor: -1,
         ..Mirror::default()
     }
+}
+
+fn point() -> ConsistentPoint {
+    ConsistentPoint { ends: [(Uuid([7; 16]), vec![3, 0])].into(), is_chosen: true }
 }
 
 fn mirrored(id: Uuid, state: MirrorState) -> MirroredTopic {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{MirrorRefusal, in_state, mirror_set, noted};
+use super::{MirrorRefusal, in_state, mirror_set, noted, point, promotion};
 use crate::decide::{Decision, Random};
 use crate::mirror::{ClientSettings, Mirror, MirrorFault, MirrorState, MirroredTopic, NameFilter};
 use crate::records::{MirrorRemoved, MirroredTopicSet, ProducerIdsAllocated, ProducerIdsMoved, TopicDeleted};
@@ -60,6 +60,36 @@ pub fn update(image: &Image, name: &str, update: &MirrorUpdate) -> Result<Decisi
     }
     mirror.bytes_per_second = update.bytes_per_second.unwrap_or(mirror.bytes_per_second);
     Ok(Decision { records: vec![mirror_set(mirror)], answer: () })
+}
+
+/// Adds patterns to those of a mirror; one that is included is no longer excluded. Copies that are no longer selected
+/// become ordinary topics, and are the answer. `copies_acls` begins to copy the ACLs.
+pub fn select(
+    image: &Image,
+    name: &str,
+    (topics, groups): (&NameFilter, &NameFilter),
+    copies_acls: bool,
+    now_ms: i64,
+) -> Changed {
+    let mut mirror = Mirror::clone(find(image, name)?);
+    for (filter, more) in [(&mut mirror.topics, topics), (&mut mirror.groups, groups)] {
+        filter.included.retain(|it| !more.included.contains(it));
+        filter.excluded.retain(|it| !more.included.contains(it) && !more.excluded.contains(it));
+        filter.included.extend_from_slice(&more.included);
+        filter.excluded.extend_from_slice(&more.excluded);
+    }
+    mirror.copies_acls |= copies_acls && mirror.state != MirrorState::Promoted;
+    let dropped = image.mirrors().topics_of(name).filter(|it| !mirror.copies_topic(&it.name));
+    let dropped: Vec<String> = dropped.map(|it| it.name.clone()).collect();
+    let mut decision = Decision::unchanged(Vec::new());
+    if !dropped.is_empty() {
+        let selection = Selection { mirror: name, topics: &dropped };
+        decision = promotion::fail_over(image, selection, now_ms)?;
+        let next = decision.preview(image);
+        decision.records.extend(selection.entries(&next)?.into_iter().map(|entry| released(entry)));
+    }
+    decision.records.push(mirror_set(mirror));
+    Ok(decision)
 }
 
 /// Deletes a mirror that has only promoted topics.
@@ -166,7 +196,8 @@ impl<'a> Selection<'a> {
         let mirror = find(image, self.mirror)?;
         let changes = self.topics.is_empty() && ![state, MirrorState::Promoted].contains(&mirror.state);
         let records = changes.then(|| mirror_set(Mirror { state, ..Mirror::clone(mirror) }));
-        Ok(Decision { records: records.into_iter().collect(), answer: Vec::new() })
+        let records = records.into_iter().chain(point::ended_by(image, self.mirror, state));
+        Ok(Decision { records: records.collect(), answer: Vec::new() })
     }
 }
 
@@ -199,6 +230,6 @@ fn indexes(image: &Image, entry: &MirroredTopic) -> std::ops::Range<i32> {
     0..image.topic_by_id(entry.id).map_or(0, |topic| topic.partitions.len() as i32)
 }
 
-fn released(entry: &MirroredTopic) -> Record {
+pub(super) fn released(entry: &MirroredTopic) -> Record {
     MirroredTopicSet(MirroredTopic { mirror: String::new(), ..entry.clone() }).into()
 }

@@ -1,7 +1,10 @@
 //! Decisions about mirrors: the commands of an operator, what the source has changed, and what leaders have found.
 
+pub mod acls;
 pub mod commands;
+pub mod failback;
 pub mod findings;
+pub mod point;
 pub mod promotion;
 pub mod settings;
 pub mod source;
@@ -45,6 +48,10 @@ pub enum MirrorRefusal {
     HasTopics { count: usize, topic: String },
     #[error("the addresses lead to cluster {found}, but the mirror follows cluster {expected}")]
     OtherSource { expected: String, found: String },
+    #[error("the mirror has no consistent point: {0}")]
+    NoConsistentPoint(String),
+    #[error("topic {topic} cannot be replaced by a copy: {why}")]
+    NotReplaced { topic: String, why: String },
 }
 
 impl MirrorRefusal {
@@ -54,9 +61,11 @@ impl MirrorRefusal {
             Self::InvalidName | Self::Exists(_) => ErrorCode::InvalidRequest,
             Self::Unknown(_) => ErrorCode::ResourceNotFound,
             Self::NoSuchTopic { .. } => ErrorCode::UnknownTopicOrPartition,
-            Self::WrongState { .. } | Self::Lost { .. } | Self::HasTopics { .. } => {
-                ErrorCode::PolicyViolation
-            }
+            Self::WrongState { .. }
+            | Self::Lost { .. }
+            | Self::HasTopics { .. }
+            | Self::NoConsistentPoint(_)
+            | Self::NotReplaced { .. } => ErrorCode::PolicyViolation,
             Self::OtherSource { .. } => ErrorCode::InconsistentClusterId,
         }
     }

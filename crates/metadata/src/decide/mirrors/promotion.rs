@@ -85,15 +85,27 @@ pub fn abandon(image: &Image, mirror: &str, reason: &str, now_ms: i64) -> Change
     Ok(decision)
 }
 
-/// Promotes topics at once with the records that they have, whatever their state.
+/// Promotes topics at once with the records that they have, whatever their state. The ACLs follow until the whole mirror
+/// is failed over.
 pub fn fail_over(image: &Image, selection: Selection<'_>, now_ms: i64) -> Changed {
     let mut decision = selection.begin(image, MirrorState::Promoted)?;
     for entry in selection.existing(image)?.into_iter().filter(|it| it.state != MirrorState::Promoted) {
         let Some(topic) = image.topic_by_id(entry.id) else { continue };
         decision.add(entry, promoted(image, (entry, topic), &SourceEnds::new(), "", now_ms));
     }
-    stop_acls(image, selection.mirror, &mut decision)?;
+    if selection.topics.is_empty() {
+        stop_acls(image, selection.mirror, &mut decision)?;
+    }
     Ok(decision)
+}
+
+/// Notes where the copies ended at a failover, which only their leaders know.
+pub fn note_ends(image: &Image, ends: &SourceEnds) -> Decision<()> {
+    let known = ends.iter().filter(|((topic, index), _)| image.partition(*topic, *index).is_some());
+    let records = known.filter_map(|(&(topic, index), end)| {
+        noted(image, topic, index, |it| _ = it.source_end.get_or_insert(*end))
+    });
+    Decision { records: records.collect(), answer: () }
 }
 
 /// Notes what has happened at the source to promoted topics, by their ids.
@@ -140,9 +152,13 @@ fn ended(mirror: &Mirror, state: MirrorState) -> Option<Record> {
 }
 
 fn stop_acls(image: &Image, mirror: &str, decision: &mut Decision<Vec<String>>) -> Result<(), MirrorRefusal> {
-    if find(image, mirror)?.copies_acls {
-        let mirror = Mirror::clone(find(&decision.preview(image), mirror)?);
-        decision.records.push(mirror_set(Mirror { copies_acls: false, ..mirror }));
+    let before = find(image, mirror)?;
+    match decision.records.first_mut() {
+        Some(Record::MirrorSet(changed)) => changed.0.copies_acls = false,
+        _ if before.copies_acls => {
+            decision.records.push(mirror_set(Mirror { copies_acls: false, ..Mirror::clone(before) }))
+        }
+        _ => {}
     }
     Ok(())
 }

@@ -18,6 +18,9 @@ const LOCAL: [&str; 7] = [
     "milena.",
 ];
 
+/// The setting that a compacted topic cannot have.
+pub(super) const TIERING: &str = "remote.storage.enable";
+
 /// A setting of a topic as the source describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceSetting {
@@ -41,14 +44,13 @@ pub struct Chosen {
 impl Chosen {
     /// The copy of a tiered topic begins as a tiered one, since it may not fit the disks. Later the operator decides.
     fn add_tiering(&mut self, source: &[SourceSetting], config: &BrokerConfig) {
-        const ENABLE: &str = "remote.storage.enable";
         let value_of = |name: &str| source.iter().find(|it| it.name == name)?.value.clone();
-        if value_of(ENABLE).is_none_or(|it| it != "true") {
+        if value_of(TIERING).is_none_or(|it| it != "true") {
             return;
         }
         let is_set = |name: &str| source.iter().any(|it| it.name == name && it.is_set);
         for (name, has_default) in [
-            (ENABLE, false),
+            (TIERING, false),
             ("local.retention.ms", config.log_local_retention_ms() != -2),
             ("local.retention.bytes", config.log_local_retention_bytes() != -2),
         ] {
@@ -57,7 +59,7 @@ impl Chosen {
             };
             self.overrides.insert(name.to_owned(), value);
         }
-        let is_tiering = |name: &str| name == ENABLE || name.starts_with("local.retention.");
+        let is_tiering = |name: &str| name == TIERING || name.starts_with("local.retention.");
         self.left_out.retain(|(name, _)| !is_tiering(name));
         if let Err(invalid) = TopicConfig::validate(&self.overrides, config) {
             self.overrides.retain(|name, _| !is_tiering(name));
@@ -66,7 +68,7 @@ impl Chosen {
                 false => "this cluster has no milena.tier.store".to_owned(),
             };
             self.left_out
-                .push((ENABLE.to_owned(), format!("the disks here must hold all its records: {why}")));
+                .push((TIERING.to_owned(), format!("the disks here must hold all its records: {why}")));
         }
     }
 
@@ -100,6 +102,12 @@ pub fn is_copied(name: &str) -> bool {
 /// Those of the overrides about which the source decides.
 pub(crate) fn copied(overrides: &Overrides) -> impl Iterator<Item = (&String, &String)> {
     overrides.iter().filter(|(name, _)| is_copied(name))
+}
+
+/// The source's settings, and those of `ours` about which it does not decide.
+pub(super) fn with_local(theirs: &Overrides, ours: &Overrides) -> Overrides {
+    let local = ours.iter().filter(|(name, _)| !is_copied(name));
+    copied(theirs).chain(local).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// Chooses the settings of a copy.

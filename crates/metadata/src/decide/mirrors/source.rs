@@ -1,18 +1,19 @@
-//! Follows what the source has changed: topics, partitions, leader epochs, settings and ACLs. It never copies the
+//! Follows what the source has changed: topics, partitions, leader epochs and settings. It never copies the
 //! deletion of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_config::{BrokerConfig, Overrides};
-use milena_security::Acl;
+use milena_config::{BrokerConfig, Overrides, TopicConfig};
+
 use milena_wire::Uuid;
 
-use super::{epoch_above, in_state, kept_above, mirror_set, settings};
+pub use super::acls::follow_acls;
+use super::{EPOCH_DISTANCE, epoch_above, in_state, kept_above, settings};
 use crate::decide::partitions::{self, MorePartitions};
 use crate::decide::topics::{self, MAX_PARTITIONS, NewTopic};
 use crate::decide::{Decision, Random};
 use crate::mirror::{Mirror, MirrorFault, MirrorState, MirroredTopic};
-use crate::records::{AclAdded, AclRemoved, ConfigSet, MirroredTopicSet};
+use crate::records::{ConfigSet, MirroredTopicSet, TierFolderSet};
 use crate::{Image, Record, Refusal, Resource, Topic};
 
 /// A topic of the source.
@@ -57,7 +58,9 @@ pub fn follow_topics(
         }
         let records = match entries.get(&theirs.name).map(|entry| (entry, image.topic_by_id(entry.id))) {
             None if mirror.state == MirrorState::Promoted => continue,
-            None => create(&next, config, mirror, theirs, now_ms, random),
+            None => {
+                create(&next, config, mirror, (theirs, may_keep_id(&next, mirror, theirs)), now_ms, random)
+            }
             Some((entry, Some(ours))) if entry.state != MirrorState::Promoted => {
                 update(&next, config, (entry, ours), theirs, now_ms, random)
             }
@@ -79,28 +82,11 @@ pub fn follow_topics(
     decision
 }
 
-/// Adds the source's ACLs, and removes those that were copied and that the source has deleted. An entry that was here
-/// before is never removed.
-pub fn follow_acls(image: &Image, mirror: &str, source: &BTreeSet<Acl>) -> Decision<()> {
-    let Some(mirror) = image.mirrors().get(mirror).filter(|it| it.copies_acls) else {
-        return Decision::unchanged(());
-    };
-    let added: Vec<&Acl> = source.iter().filter(|acl| !image.acls().contains(acl)).collect();
-    let removed = mirror.copied_acls.difference(source).filter(|acl| image.acls().contains(acl));
-    let mut records: Vec<Record> = removed.map(|acl| AclRemoved(acl.clone()).into()).collect();
-    records.extend(added.iter().map(|acl| Record::from(AclAdded((*acl).clone()))));
-    let copied_acls: BTreeSet<Acl> = mirror.copied_acls.intersection(source).chain(added).cloned().collect();
-    if copied_acls != mirror.copied_acls {
-        records.push(mirror_set(Mirror { copied_acls, ..Mirror::clone(mirror) }));
-    }
-    Decision { records, answer: () }
-}
-
-fn create(
+pub(super) fn create(
     image: &Image,
     config: &BrokerConfig,
     mirror: &Mirror,
-    theirs: &SourceTopic,
+    (theirs, keeps_id): (&SourceTopic, bool),
     now_ms: i64,
     random: Random<'_>,
 ) -> Result<Vec<Record>, String> {
@@ -122,14 +108,25 @@ fn create(
     let mut records = Vec::new();
     let created = topics::create_one(image, config, &new, &BTreeMap::new(), &mut records, random);
     let drawn = created.map_err(|refusal| refusal.to_string())?.id;
-    let was_used = image.topic_by_id(theirs.id).is_some() || image.mirrors().topic(theirs.id).is_some();
-    let id = if theirs.id == Uuid::ZERO || was_used { drawn } else { theirs.id };
+    let id = if keeps_id { theirs.id } else { drawn };
     records.iter_mut().for_each(|record| adopt(record, id, theirs));
     let (name, state) = (theirs.name.clone(), mirror.state);
     let (mirror, reason) = (mirror.name.clone(), String::new());
     let entry = MirroredTopic { id, name, mirror, source_id: theirs.id, state, since_ms: now_ms, reason };
     records.push(MirroredTopicSet(entry).into());
     Ok(records)
+}
+
+/// Whether the copy may have the id of the source's topic. It must not if this cluster may have had a topic with that
+/// id: a broker that has missed the deletion would take its old log for the copy, and join the ISR with it.
+fn may_keep_id(image: &Image, mirror: &Mirror, theirs: &SourceTopic) -> bool {
+    let was_used = image.topic_by_id(theirs.id).is_some()
+        || image.mirrors().topic(theirs.id).is_some()
+        || image.tiers().deleted().any(|(folder, _)| folder.topic == theirs.id);
+    // A mirror and a restore raise the leader epochs. An import and an export keep the cluster id.
+    let may_be_from_here = theirs.leader_epochs.iter().any(|epoch| *epoch >= EPOCH_DISTANCE)
+        || image.cluster_id() == Some(&*mirror.source_cluster_id);
+    theirs.id != Uuid::ZERO && !was_used && !may_be_from_here && image.brokers().all(|it| it.is_active())
 }
 
 fn update(
@@ -168,17 +165,46 @@ fn update(
         added.iter_mut().for_each(|record| adopt(record, ours.id, theirs));
         records.extend(added);
     }
-    if let Some(wanted) = &theirs.overrides {
-        let resource = Resource::Topic(entry.name.clone());
-        let now = image.overrides(&resource);
-        let removed = settings::copied(&now).filter(|(name, _)| !wanted.contains_key(*name));
-        let set = settings::copied(wanted).filter(|(name, value)| now.get(*name) != Some(value));
-        let changes =
-            removed.map(|(name, _)| (name, None)).chain(set.map(|(name, it)| (name, Some(it.clone()))));
-        records.extend(changes.map(|(name, value)| {
-            Record::from(ConfigSet { resource: resource.clone(), name: name.clone(), value })
-        }));
+    match theirs.overrides.as_ref().map(|wanted| follow_settings(image, config, ours, wanted)) {
+        Some(Ok(changes)) => records.extend(changes),
+        // Otherwise the next decision reports it.
+        Some(Err(why)) if records.is_empty() => return Err(why),
+        _ => {}
     }
+    Ok(records)
+}
+
+/// A copy gives up its tiering for the source's settings, unless records may be only in the store.
+fn follow_settings(
+    image: &Image,
+    config: &BrokerConfig,
+    ours: &Topic,
+    wanted: &Overrides,
+) -> Result<Vec<Record>, String> {
+    let resource = Resource::Topic(ours.name.to_string());
+    let now = image.overrides(&resource);
+    let (mut next, mut records) = (settings::with_local(wanted, &now), Vec::new());
+    if next != *now
+        && let Err(conflict) = TopicConfig::validate(&next, config)
+    {
+        next.remove(settings::TIERING);
+        let has_objects = ours.iter().any(|(index, _)| image.tiers().pointer(ours.id, index).is_some());
+        if has_objects || TopicConfig::validate(&next, config).is_err() {
+            return Err(format!(
+                "its new settings do not fit those made here; change these, or delete the copy and resync it: {conflict}"
+            ));
+        }
+        records.extend(image.deleted_folder(ours.id).map(|it| Record::from(TierFolderSet(it))));
+    }
+    let removed = now.keys().filter(|name| !next.contains_key(*name));
+    let set = next.keys().filter(|name| now.get(*name) != next.get(*name));
+    records.extend(removed.chain(set).map(|name| {
+        Record::from(ConfigSet {
+            resource: resource.clone(),
+            name: name.clone(),
+            value: next.get(name).cloned(),
+        })
+    }));
     Ok(records)
 }
 

@@ -1,0 +1,70 @@
+//! The way back: a cluster replaces its topics by copies of those of its former standby.
+
+use std::collections::BTreeMap;
+
+use milena_config::{BrokerConfig, TopicConfig};
+use milena_wire::Uuid;
+
+use super::source::{self, SourceTopic, SourceTopics};
+use super::{MirrorRefusal, commands, mirror_set, settings};
+use crate::decide::topics::MAX_PARTITIONS;
+use crate::decide::{Decision, Random};
+use crate::mirror::{Mirror, MirrorState};
+use crate::records::TopicDeleted;
+use crate::{Image, Resource};
+
+/// Creates the mirror. One of that name and source is replaced if it has ended, and goes on otherwise, so that an
+/// interrupted command can be repeated.
+pub fn begin(image: &Image, mirror: &Mirror, random: Random<'_>) -> Result<Decision<()>, MirrorRefusal> {
+    match image.mirrors().get(&mirror.name).filter(|it| it.source_cluster_id == mirror.source_cluster_id) {
+        None => commands::create(image, mirror, random),
+        Some(before) if before.state == MirrorState::Promoted => {
+            let mut decision = commands::delete(image, &mirror.name)?;
+            decision.records.push(mirror_set(mirror.clone()));
+            Ok(decision)
+        }
+        Some(_) => Ok(Decision::unchanged(())),
+    }
+}
+
+/// Deletes each topic of `replaced` and creates its copy in the same change, so that no client can take the name. The
+/// copy keeps the replication factor and the settings that are this cluster's. The caller repeats the decision until it
+/// has no records.
+pub fn replace(
+    image: &Image,
+    config: &BrokerConfig,
+    (mirror, source): (&Mirror, &SourceTopics),
+    replaced: &BTreeMap<String, Uuid>,
+    now_ms: i64,
+    random: Random<'_>,
+) -> Result<Decision<()>, MirrorRefusal> {
+    let (mut next, mut records) = (image.clone(), Vec::new());
+    for theirs in &source.topics {
+        let ours = image.topic(&theirs.name).filter(|it| replaced.get(&theirs.name) == Some(&it.id));
+        let Some(ours) = ours.filter(|_| records.len() < MAX_PARTITIONS) else { continue };
+        let local = image.overrides(&Resource::Topic(theirs.name.clone()));
+        let mut overrides = theirs.overrides.as_ref().map(|it| settings::with_local(it, &local));
+        if let Some(it) = overrides.as_mut().filter(|it| TopicConfig::resolve(it, config).compacts()) {
+            it.remove(settings::TIERING);
+        }
+        let replication_factor = match mirror.replication_factor {
+            -1 => ours.replication_factor() as i16,
+            given => given,
+        };
+        let mut changes = vec![TopicDeleted { id: ours.id }.into()];
+        changes.extend(image.mirrors().topic(ours.id).map(|entry| commands::released(entry)));
+        let created = source::create(
+            &next.with(image.index(), &changes),
+            config,
+            &Mirror { replication_factor, ..mirror.clone() },
+            (&SourceTopic { overrides, ..theirs.clone() }, false),
+            now_ms,
+            random,
+        );
+        changes
+            .extend(created.map_err(|why| MirrorRefusal::NotReplaced { topic: theirs.name.clone(), why })?);
+        next = next.with(image.index(), &changes);
+        records.extend(changes);
+    }
+    Ok(Decision { records, answer: () })
+}
