@@ -28,7 +28,10 @@ impl Replica {
             self.roll_for_compaction(limits.max_lag_ms, now);
         }
         let min_lag_ms = self.config.min_compaction_lag_ms();
-        (self.log.cleanable(self.cleanable_end(), min_lag_ms, now.unix_ms), limits)
+        (
+            self.log.cleanable(self.up_to_consistent_point(self.cleanable_end()), min_lag_ms, now.unix_ms),
+            limits,
+        )
     }
 
     /// The flush that must complete before a section up to `end` is cleaned; `None` if all of it is flushed.

@@ -98,6 +98,8 @@ pub(crate) struct CopyState {
     /// The leader epoch in which the log was cut. Positions of followers that were accepted before are still waiting
     /// for batches, which would not continue their logs.
     cut_in: Option<LeaderEpoch>,
+    /// The end at the mirror's consistent point.
+    point: Option<Offset>,
     /// The source has no leader epochs; the one of the log was made up here.
     has_no_epochs: bool,
     /// Whether a gap in a log that is not compacted was reported.
@@ -120,6 +122,51 @@ impl Replica {
                 false => self.state.last_epoch(self.log.epochs()),
             },
         })
+    }
+
+    /// Whether a producer that the log remembers has written a transaction.
+    pub fn has_transactions(&self) -> bool {
+        self.producers
+            .entries()
+            .iter()
+            .any(|it| it.coordinator_epoch >= 0 || it.current_transaction_first_offset >= Offset::ZERO)
+    }
+
+    /// The lowest offset at which a cut gives the log as it once was. Compaction removes records because of later ones,
+    /// and uploads cannot be taken back.
+    pub fn earliest_cut(&self) -> Offset {
+        let cleaned = self.config.compacts().then(|| self.log.cleaned_to());
+        cleaned.max(self.tier().map(|it| it.end)).unwrap_or_default().max(self.log_start())
+    }
+
+    /// Says to which end offset a failover may go back.
+    pub fn set_consistent_point(&mut self, end: Option<Offset>) {
+        self.copy_state().point = end;
+    }
+
+    /// Lowers the end of an upload or a cleaning to the consistent point, unless the disk needs the space.
+    pub fn up_to_consistent_point(&self, end: Offset) -> Offset {
+        let holds = |_: &Offset| {
+            self.state.origin() == Origin::Mirrored && !self.is_short_of_space && self.has_transactions()
+        };
+        self.copy.as_ref().and_then(|it| it.point).filter(holds).map_or(end, |point| point.min(end))
+    }
+
+    /// Whether the log was cut in this leader epoch, so that followers may still have more.
+    pub fn was_cut(&self) -> bool {
+        self.copy.as_ref().is_some_and(|it| it.cut_in == Some(self.leader_epoch()))
+    }
+
+    /// Whether all in-sync followers are known to end where this log ends.
+    pub fn is_level_with_followers(&self) -> bool {
+        let mut followers = self.state.maximal_isr().filter_map(|id| self.state.follower(id));
+        !self.was_cut() && followers.all(|it| it.log_end == Some(self.log_end()))
+    }
+
+    /// Where this cluster's own records begin in a promoted partition.
+    pub fn own_start(&self) -> Option<Offset> {
+        let Origin::Promoted { first_own_epoch, .. } = self.state.origin() else { return None };
+        self.log.epochs().entries().iter().find(|it| it.epoch >= first_own_epoch).map(|it| it.start_offset)
     }
 
     /// Processes the source's response to `asked`. A late response changes nothing.
@@ -150,8 +197,7 @@ impl Replica {
     ) -> Result<CopyStep, Error> {
         self.rebuild_producers(now)?;
         let (end, epoch) = (asked.fetch_offset, asked.last_fetched_epoch);
-        let was_cut =
-            self.copy_state().cut_in == Some(asked.leader_epoch) && !is_on(Bug::CopyInEpochOfTruncation);
+        let was_cut = self.was_cut() && !is_on(Bug::CopyInEpochOfTruncation);
         match *response {
             SourceResponse::Batches { .. } | SourceResponse::EmptyUpTo(_) if was_cut => {
                 Ok(CopyStep::NeedsNewEpoch)

@@ -186,7 +186,7 @@ impl Schedule {
         let stable = if is_on(Bug::UploadUnstableRecords) {
             replica.high_watermark()
         } else {
-            replica.last_stable_offset()
+            replica.up_to_consistent_point(replica.last_stable_offset())
         };
         let (config, segments) = (replica.config(), replica.log().outline_from(from));
         let is_mirrored = replica.state().origin() == Origin::Mirrored;

@@ -37,6 +37,11 @@ impl Replica {
         self.with(|state| state.source_position())?
     }
 
+    /// See [`milena_replica::Replica::set_consistent_point`].
+    pub fn set_consistent_point(&self, end: Option<Offset>) {
+        self.with(|state| state.set_consistent_point(end));
+    }
+
     /// Processes a response of the source, and wakes the followers.
     pub fn copy(
         self: &Arc<Self>,
