@@ -7,6 +7,8 @@ mod client;
 mod comparison;
 mod lag;
 mod leader;
+mod log_start;
+mod providers;
 mod quiet;
 mod rate;
 
@@ -14,5 +16,7 @@ pub use client::{check_client_settings, is_client_setting};
 pub use comparison::Comparison;
 pub use lag::Lag;
 pub use leader::{MirrorLeader, Verdict};
+pub use log_start::HeldStart;
+pub use providers::{is_provider_topic, provider_topics};
 pub use quiet::QuietWatch;
-pub use rate::RateLimit;
+pub use rate::{FetchSize, RateLimit};

@@ -3,6 +3,38 @@
 /// Most bytes of one response. It bounds the memory for each broker of the source.
 const MAX_FETCH_BYTES: u64 = 16 << 20;
 
+const MIN_FETCH_BYTES: u64 = 64 << 10;
+/// How long a response should take at most. The lag is not known meanwhile, and a lost connection wastes it.
+const FETCH_MS: u64 = 2_000;
+
+/// The size of a response that the link to one broker of the source carries in good time.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchSize(u64);
+
+impl Default for FetchSize {
+    fn default() -> Self {
+        Self(1 << 20)
+    }
+}
+
+impl FetchSize {
+    /// Bytes to ask for at `rate` bytes a second, where 0 is no limit.
+    pub fn bytes(self, rate: u64) -> i32 {
+        RateLimit::fetch_bytes(rate).min(self.0 as i32)
+    }
+
+    /// Notes a response. A small one that came in time says nothing against the link.
+    pub fn answered(&mut self, bytes: usize, took_ms: u64) {
+        let fitting = (bytes as u64 * FETCH_MS / took_ms.max(1)).clamp(MIN_FETCH_BYTES, MAX_FETCH_BYTES);
+        self.0 = if took_ms > FETCH_MS { fitting } else { self.0.max(fitting.min(bytes as u64 * 8)) };
+    }
+
+    /// Notes a fetch without a response.
+    pub fn failed(&mut self) {
+        self.0 = (self.0 / 4).max(MIN_FETCH_BYTES);
+    }
+}
+
 /// Shared by the fetches from all brokers of the source.
 #[derive(Debug, Clone, Default)]
 pub struct RateLimit {
