@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_client::Target;
+use milena_metadata::Image;
 use milena_metadata::decide::mirrors::source::follow_topics;
 use milena_metadata::mirror::{Mirror, NameFilter};
 use milena_reports::mirrors::MirrorCheck;
@@ -11,7 +12,7 @@ use milena_server_common::clock;
 use milena_wire::{ApiKey, Uuid};
 
 use crate::MirrorManager;
-use crate::copier::FETCH_BY_NAME;
+use crate::copier::OLDEST_FETCH;
 use crate::source::{Catalog, QUESTION_TIMEOUT, Source, SourceAcls, Survey, UNFIT_ACLS, sentence};
 
 /// What the source's authorized operations are when it does not tell them.
@@ -19,9 +20,14 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 impl MirrorManager {
     /// Returns the source's topics too. `may_be_open`: the operator accepts topics that no ACL protects here.
-    pub(crate) async fn check(&self, mirror: &Mirror, may_be_open: bool) -> (MirrorCheck, Survey) {
+    pub(crate) async fn check(
+        &self,
+        image: &Image,
+        mirror: &Mirror,
+        may_be_open: bool,
+    ) -> (MirrorCheck, Survey) {
         let mut check = MirrorCheck::default();
-        let survey = self.examine(mirror, may_be_open, &mut check).await.unwrap_or_else(|problem| {
+        let survey = self.examine(image, mirror, may_be_open, &mut check).await.unwrap_or_else(|problem| {
             check.problems.push(problem);
             Survey::default()
         });
@@ -30,6 +36,7 @@ impl MirrorManager {
 
     async fn examine(
         &self,
+        image: &Image,
         mirror: &Mirror,
         may_be_open: bool,
         check: &mut MirrorCheck,
@@ -43,15 +50,15 @@ impl MirrorManager {
                 .versions(Target::Broker(broker))
                 .await
                 .map_err(|error| format!("broker {broker}: {}", sentence(error)))?;
-            if versions.highest(ApiKey::Fetch, i16::MAX) < Some(FETCH_BY_NAME) {
+            if versions.highest(ApiKey::Fetch, i16::MAX) < Some(OLDEST_FETCH) {
                 return Err(format!(
-                    "broker {broker} of the source does not serve Fetch in version {FETCH_BY_NAME}, without which a truncation \
-                     there would go unnoticed; upgrade it to Apache Kafka 2.8 or later"
+                    "broker {broker} of the source does not serve Fetch in version {OLDEST_FETCH} or later; copy its \
+                     topics with MirrorMaker"
                 ));
             }
         }
         let survey = Catalog::default().survey(self, &source, mirror).await?;
-        self.examine_topics(&source, mirror, &survey, check).await?;
+        self.examine_topics(image, &source, mirror, &survey, check).await?;
         let groups = source.groups(&mirror.groups).await?;
         let reads_copy =
             |topics: Vec<&String>| topics.into_iter().any(|topic| check.topics.contains_key(topic));
@@ -76,14 +83,15 @@ impl MirrorManager {
 
     async fn examine_topics(
         &self,
+        image: &Image,
         source: &Source,
         mirror: &Mirror,
         survey: &Survey,
         check: &mut MirrorCheck,
     ) -> Result<(), String> {
-        let (image, config) = (self.image(), self.cluster.settings.broker().clone());
+        let config = self.cluster.settings.broker().clone();
         let decision = follow_topics(
-            &image,
+            image,
             &config,
             (mirror, &survey.topics),
             clock::unix_ms(),

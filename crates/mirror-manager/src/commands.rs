@@ -37,7 +37,7 @@ impl MirrorManager {
         let image = self.image();
         let (needs, cluster) = (Ability::Mirrors.level(), image.level());
         let allowed = commands::create(&image, &mirror, &mut milena_random::word).map(drop);
-        let (mut check, survey) = self.check(&mirror, may_be_open).await;
+        let (mut check, survey) = self.check(&image, &mirror, may_be_open).await;
         check.problems.extend(allowed.err().filter(|_| creates).map(|refusal| refusal.to_string()));
         check.problems.extend((cluster < needs).then(|| TooEarly { needs, cluster }.to_string()));
         if creates && check.problems.is_empty() {
@@ -85,6 +85,15 @@ impl MirrorManager {
             MirrorChange::Failover { topics } => {
                 self.command(records, |image| promotion::fail_over(image, of(topics), now_ms)).await
             }
+            MirrorChange::ConsistentFailover => self.begin_consistent_failover(mirror, records).await,
+            MirrorChange::Select { topics, exclude_topics, exclude_groups, acls } => {
+                let topics = NameFilter { included: topics.clone(), excluded: exclude_topics.clone() };
+                let groups = NameFilter { included: Vec::new(), excluded: exclude_groups.clone() };
+                self.command(records, |image| {
+                    commands::select(image, mirror, (&topics, &groups), *acls, now_ms)
+                })
+                .await
+            }
             MirrorChange::Resync { topics } => {
                 self.command(records, |image| commands::resync(image, of(topics), now_ms)).await
             }
@@ -94,14 +103,14 @@ impl MirrorManager {
         }
     }
 
-    /// Copies the ACLs for the last time, in the same change.
+    /// Copies the ACLs for the last time. The last of them are in the same change.
     async fn begin_promotion(
         &self,
         selection: Selection<'_>,
         terms: Terms,
         records: &mut Vec<Record>,
     ) -> Result<Vec<String>, Explained> {
-        let acls = match self.current_acls(selection.mirror).await {
+        let acls = match self.copy_current_acls(selection.mirror).await {
             Err(why) if !terms.accepts_loss => {
                 let text = format!(
                     "the source's ACLs cannot be copied: {why}; --accept-loss keeps those that are here"
@@ -129,17 +138,15 @@ impl MirrorManager {
         self.command(records, decide).await
     }
 
-    /// The source's ACLs; `None` if the mirror does not copy them.
-    async fn current_acls(&self, name: &str) -> Result<Option<BTreeSet<Acl>>, String> {
+    /// Copies the source's ACLs and returns them; `None` if the mirror does not copy them.
+    async fn copy_current_acls(&self, name: &str) -> Result<Option<BTreeSet<Acl>>, String> {
         let Some(mirror) = self.image().mirrors().get(name).filter(|it| it.copies_acls).cloned() else {
             return Ok(None);
         };
-        Source::of(&mirror, &mut None, QUESTION_TIMEOUT)
-            .await?
-            .acls(self.image().level())
-            .await?
-            .complete()
-            .map(Some)
+        let source = Source::of(&mirror, &mut None, QUESTION_TIMEOUT).await?;
+        let entries = source.acls(self.image().level()).await?.complete()?;
+        self.change_all(|image| follow_acls(image, name, &entries)).await?;
+        Ok(Some(entries))
     }
 
     /// Connects with new addresses or credentials, so that wrong ones never replace those that work.
@@ -156,7 +163,7 @@ impl MirrorManager {
     }
 
     /// Makes a change that every live broker has applied on return.
-    async fn command<T>(
+    pub(crate) async fn command<T>(
         &self,
         records: &mut Vec<Record>,
         mut decide: impl FnMut(&Image) -> Result<Decision<T>, MirrorRefusal>,
@@ -173,7 +180,8 @@ impl MirrorManager {
     }
 }
 
-fn mirror_of(new: NewMirror) -> Mirror {
+pub(crate) fn mirror_of(mut new: NewMirror) -> Mirror {
+    new.exclude_topics.extend(milena_mirror::provider_topics(&new.topics));
     let filter = |included: Vec<String>, excluded| NameFilter {
         included: if included.is_empty() { vec!["*".to_owned()] } else { included },
         excluded,

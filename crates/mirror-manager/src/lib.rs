@@ -7,6 +7,8 @@
 mod check;
 mod commands;
 mod copier;
+mod failback;
+mod failover;
 mod manager;
 mod progress;
 mod source;

@@ -22,6 +22,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::copier::{self, Track};
+use crate::failover;
 use crate::supervisor::{self, Observed};
 
 /// Longest wait for the Raft group `coordination`.
@@ -108,7 +109,13 @@ impl MirrorManager {
         let running = Arc::clone(self.running.lock().unwrap().entry(mirror.name.clone()).or_insert_with(new));
         let manager = Arc::clone(self);
         task::critical("mirror", async move {
-            tokio::join!(copier::run(&manager, &running), supervisor::run(&manager, &running));
+            tokio::join!(
+                copier::run(&manager, &running),
+                copier::follow_deletions(&manager, &running),
+                supervisor::run(&manager, &running),
+                failover::run(&manager, &running),
+                failover::protect_point(&manager, &running),
+            );
         })
     }
 
@@ -131,6 +138,16 @@ impl MirrorManager {
         let changed = changed.map_err(|error| error.to_string())?;
         self.cluster.view.applied(changed.index).await;
         Ok(changed.answer)
+    }
+
+    /// Repeats a bounded decision until it has no records.
+    pub(crate) async fn change_all(&self, decide: impl Fn(&Image) -> Decision<()>) -> Result<(), String> {
+        let step = |image: &Image| {
+            let records = decide(image).records;
+            Decision { answer: records.is_empty(), records }
+        };
+        while !self.change(step).await? {}
+        Ok(())
     }
 
     /// Commits a command about offsets, if this broker is the coordinator.

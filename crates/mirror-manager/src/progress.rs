@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 
 use crate::MirrorManager;
 use crate::copier::Track;
+use crate::failover::reachable_point;
 use crate::supervisor::{LATE_RECORDS, Observed};
 
 /// Longest wait for the report of another broker.
@@ -29,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct ClusterProgress {
     pub(crate) partitions: BTreeMap<(String, i32), PartitionProgress>,
-    supervision: Option<Supervision>,
+    pub(crate) supervision: Option<Supervision>,
 }
 
 impl MirrorManager {
@@ -42,8 +43,17 @@ impl MirrorManager {
         for (entry, _) in image.mirrored_topics(mirror) {
             for replica in self.partitions.of_topic(entry.id) {
                 let Some(offsets) = replica.leader_offsets() else { continue };
+                let of_log = replica.look(|it| PartitionProgress {
+                    has_transactions: offsets.is_mirrored && it.has_transactions(),
+                    earliest_cut: it.earliest_cut().0,
+                    own_start: it.own_start().map(|start| start.0),
+                    ..PartitionProgress::default()
+                });
+                let level_at = replica
+                    .look(|it| it.source_position().filter(|_| it.is_level_with_followers()))
+                    .flatten();
                 let (mut tracks, mut unknown) = (running.tracks.lock().unwrap(), Track::default());
-                let Track { lag, error, .. } =
+                let Track { lag, error, start, at_point, .. } =
                     tracks.get_mut(&(entry.id, replica.index)).unwrap_or(&mut unknown);
                 if offsets.is_mirrored {
                     lag.reach(offsets.high_watermark.0);
@@ -74,6 +84,9 @@ impl MirrorManager {
                         .iter()
                         .map(|it| [it.producer_id.0, it.first_offset.0, it.last_offset.0])
                         .collect(),
+                    keeps_deleted: offsets.is_mirrored && start.is_waiting(),
+                    is_at_point: level_at.is_some() && level_at == *at_point,
+                    ..of_log.unwrap_or_default()
                 });
             }
         }
@@ -123,7 +136,7 @@ impl MirrorManager {
         all
     }
 
-    async fn progress_of(&self, broker: BrokerId, mirror: &str) -> Option<MirrorProgress> {
+    pub(crate) async fn progress_of(&self, broker: BrokerId, mirror: &str) -> Option<MirrorProgress> {
         if broker == self.cluster.broker_id {
             return Some(self.progress(mirror));
         }
@@ -133,6 +146,7 @@ impl MirrorManager {
 }
 
 fn mirror_status(image: &Image, mirror: &Mirror, mut progress: ClusterProgress) -> MirrorStatus {
+    let no_consistent_point = reachable_point(image, &mirror.name, &progress).err();
     let entries = image.mirrors().topics_of(&mirror.name);
     let mut topics: Vec<_> = entries.map(|entry| topic_status(image, entry, &mut progress)).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -142,7 +156,9 @@ fn mirror_status(image: &Image, mirror: &Mirror, mut progress: ClusterProgress) 
         source_cluster_id: mirror.source_cluster_id.clone(),
         state: mirror.state.name().to_owned(),
         copies_acls: mirror.copies_acls,
-        copied_acls: mirror.copied_acls.len(),
+        copied_acls: image.mirrors().copied_acls(&mirror.name).count(),
+        is_failing_over: image.mirrors().point(&mirror.name).is_some_and(|it| it.is_chosen),
+        no_consistent_point,
         bytes_per_second: mirror.bytes_per_second,
         supervision: progress.supervision,
         topics,
@@ -151,7 +167,12 @@ fn mirror_status(image: &Image, mirror: &Mirror, mut progress: ClusterProgress) 
 
 fn topic_status(image: &Image, entry: &MirroredTopic, progress: &mut ClusterProgress) -> TopicStatus {
     let MirroredTopic { id, name, mirror, state, since_ms, reason, .. } = entry;
-    let status = TopicStatus { name: name.clone(), since_ms: *since_ms, ..TopicStatus::default() };
+    let status = TopicStatus {
+        name: name.clone(),
+        source_id: entry.source_id.to_string(),
+        since_ms: *since_ms,
+        ..TopicStatus::default()
+    };
     let Some(topic) = image.topic_by_id(*id) else {
         let remedy = format!("`milena mirror resync {mirror} --topics {name}` copies it again");
         let has_ended = image.mirrors().get(mirror).is_none_or(|it| it.state == MirrorState::Promoted);
@@ -164,6 +185,8 @@ fn topic_status(image: &Image, entry: &MirroredTopic, progress: &mut ClusterProg
     let partitions = topic.iter().map(|(index, _)| PartitionStatus {
         index,
         lost: image.mirrors().partition(*id, index).lost.iter().map(|it| [it.start, it.end - 1]).collect(),
+        copied_end: image.mirrors().partition(*id, index).source_end,
+        consistent_end: image.mirrors().point(mirror).map(|it| it.end(*id, index)),
         progress: progress.partitions.remove(&(name.clone(), index)),
     });
     let partitions: Vec<_> = partitions.collect();

@@ -18,6 +18,7 @@ pub(crate) async fn answer(
     let answer = match request {
         MirrorRequest::Check(new) => serde_json::to_vec(&mirrors.check_or_create(new, false, records).await?),
         MirrorRequest::Create(new) => serde_json::to_vec(&mirrors.check_or_create(new, true, records).await?),
+        MirrorRequest::Failback(it) => serde_json::to_vec(&mirrors.fail_back(it, records).await?),
         MirrorRequest::Status(name) => serde_json::to_vec(&mirrors.status(name.as_deref()).await?),
         MirrorRequest::Change(name, change) => {
             serde_json::to_vec(&mirrors.change_mirror(&name, change, records).await?)

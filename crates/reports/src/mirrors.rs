@@ -13,6 +13,8 @@ pub enum MirrorRequest {
     Check(NewMirror),
     /// A [`MirrorCheck`]. The mirror is created unless that has problems.
     Create(NewMirror),
+    /// As `Create`, but the copies replace topics of this cluster. Level 10.
+    Failback(Failback),
     /// A list of [`MirrorStatus`]: of the mirror with this name, or of all.
     Status(Option<String>),
     /// Changes a mirror, and is answered with the names of the topics that have changed.
@@ -35,10 +37,28 @@ pub enum MirrorChange {
     Promote { topics: Vec<String>, quiet_ms: u32, timeout_ms: u32, accept_loss: bool },
     /// Promotes at once, without the source.
     Failover { topics: Vec<String> },
+    /// Begins a failover of the whole mirror to its consistent point. It deletes later transactions here. Level 10.
+    ConsistentFailover,
+    /// Adds patterns to the selection; with `acls` the ACLs are copied. Excluded copies become ordinary topics.
+    Select { topics: Vec<String>, exclude_topics: Vec<String>, exclude_groups: Vec<String>, acls: bool },
     /// Makes failed topics equal to the source again. It deletes records here.
     Resync { topics: Vec<String> },
     /// Deletes the mirror and its credentials. Its promoted topics stay.
     Delete,
+}
+
+/// A mirror that replaces topics of this cluster.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failback {
+    /// The mirror.
+    pub mirror: NewMirror,
+    /// Names and ids of the topics that may be deleted. The client has compared them with the source's.
+    pub replaced: BTreeMap<String, [u8; 16]>,
+    /// Whether the ACLs here stay as they are.
+    pub keep_acls: bool,
+    /// Whether nothing is changed.
+    pub dry_run: bool,
 }
 
 /// How brokers reach a source.
@@ -102,6 +122,9 @@ pub struct MirrorCheck {
     pub acls: usize,
     /// What would not be copied, each with the reason.
     pub left_out: Vec<String>,
+    /// The ACLs here that a failback removes, because the source does not have them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revoked_acls: Vec<String>,
     /// What prevents the mirror, each with the remedy.
     pub problems: Vec<String>,
 }
@@ -124,6 +147,10 @@ pub struct MirrorStatus {
     pub copied_acls: usize,
     /// Most bytes that each broker copies in a second; 0 is no limit.
     pub bytes_per_second: u64,
+    /// Whether a failover to the consistent point is under way.
+    pub is_failing_over: bool,
+    /// Why such a failover is not possible now. `None` too if the copies have no transactions.
+    pub no_consistent_point: Option<String>,
     /// `None` if the coordinator has not answered.
     pub supervision: Option<Supervision>,
     /// By name.
@@ -150,6 +177,14 @@ pub struct Supervision {
     pub left_out: Vec<String>,
     /// What a promotion waits for.
     pub promotion_waits_for: Option<String>,
+    /// What the source deleted longer ago than this is not needed at the stored offsets.
+    pub deletions_age_seconds: Option<f64>,
+    /// Whether a promotion has stored its last offsets, and only waits until the copies have followed all deletions.
+    pub awaits_deletions: bool,
+    /// Why the last search has found no consistent point.
+    pub no_consistent_point: Option<String>,
+    /// Why the ACLs here are not the source's, although they should be copied.
+    pub acls_error: Option<String>,
 }
 
 /// A topic of a mirror.
@@ -160,6 +195,8 @@ pub struct TopicStatus {
     pub name: String,
     /// `mirroring`, `paused`, `failed`, `promoting`, `promoted`, or `deleted` if it was deleted here.
     pub state: String,
+    /// Its id at the source.
+    pub source_id: String,
     /// Since when, in milliseconds since 1970.
     pub since_ms: i64,
     /// Why it has failed, why its promotion was given up, or what happened at the source afterwards. May be empty.
@@ -180,6 +217,10 @@ pub struct PartitionStatus {
     pub index: i32,
     /// First and last offset of the records that the source deleted before they were copied.
     pub lost: Vec<[i64; 2]>,
+    /// Its end offset at the mirror's consistent point.
+    pub consistent_end: Option<i64>,
+    /// Once promoted: the offset up to which it was copied.
+    pub copied_end: Option<i64>,
     /// `None` if no leader has answered.
     pub progress: Option<PartitionProgress>,
 }
@@ -223,6 +264,16 @@ pub struct PartitionProgress {
     pub error: Option<String>,
     /// The source's transactions that this leader aborted at a failover: producer id, first and last offset.
     pub aborted: Vec<[i64; 3]>,
+    /// Whether the copy has recent transactions.
+    pub has_transactions: bool,
+    /// Whether it keeps records for the offsets of groups that the source has deleted.
+    pub keeps_deleted: bool,
+    /// The lowest end offset to which a failover can go back.
+    pub earliest_cut: i64,
+    /// Whether its in-sync replicas have no transaction that ended after the chosen consistent point.
+    pub is_at_point: bool,
+    /// Once promoted: the offset at which this cluster's own records begin.
+    pub own_start: Option<i64>,
 }
 
 impl PartitionProgress {

@@ -1,15 +1,16 @@
 //! Compares the ends of the copies with the source after each new connection, since the source may have restarted.
+//! A source whose Fetch does not tell where logs diverge is also compared whenever it may have had another leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_mirror::Comparison;
+use milena_mirror::{Comparison, RateLimit};
 use milena_records::{BatchHeader, LeaderEpoch, Offset};
 use milena_replica::{SourcePosition, SourceResponse};
 use milena_wire::fetch::PartitionData;
 use tokio::time::{Instant, sleep};
 
-use super::fetcher::{Asked, Fetcher};
+use super::fetcher::{Asked, FETCH_BY_NAME, Fetcher};
 use crate::manager::Place;
 
 /// The comparison of one partition.
@@ -54,6 +55,19 @@ impl Fetcher {
         connection: Instant,
         (version, rate): (i16, u64),
     ) -> Result<BTreeMap<Place, Result<SourceResponse, String>>, String> {
+        for (it, data) in answers.iter().filter(|_| version < FETCH_BY_NAME) {
+            let first =
+                data.records.clone().and_then(|records| BatchHeader::parse(&records.into_bytes()).ok());
+            let is_same_epoch = first.is_none_or(|batch| {
+                batch.partition_leader_epoch == it.position.last_fetched_epoch
+                    && batch.base_offset >= it.position.fetch_offset
+            });
+            self.running.track(it.route.place(), |track| {
+                let is_same_leader =
+                    track.source_epoch.replace(it.route.source_epoch) == Some(it.route.source_epoch);
+                track.compared_on.take_if(|_| data.error_code != 0 || !is_same_epoch || !is_same_leader);
+            });
+        }
         // In each leader epoch too: an upload that has overtaken a truncation brings the records back.
         let occasion = |it: &Asked| Some((connection, it.position.leader_epoch));
         let is_due =
@@ -86,7 +100,8 @@ impl Fetcher {
         if asked.is_empty() {
             return Ok(false);
         }
-        let (answers, throttle) = self.ask(&asked, (version, rate), Duration::ZERO).await?;
+        let (answers, throttle) =
+            self.ask(&asked, (version, RateLimit::fetch_bytes(rate)), Duration::ZERO).await?;
         if answers.is_empty() && throttle.is_zero() {
             return Err("the source has answered a fetch for none of its partitions".to_owned());
         }

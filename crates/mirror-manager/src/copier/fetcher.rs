@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_client::Target;
 use milena_disk::SpaceLevel;
 use milena_metadata::decide::mirrors::findings;
-use milena_mirror::RateLimit;
+use milena_mirror::FetchSize;
 use milena_replica::SourcePosition;
 use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
@@ -23,6 +23,8 @@ use crate::source::{Source, check};
 
 /// The first version of Fetch that tells where logs diverge, and the last that names topics.
 pub(crate) const FETCH_BY_NAME: i16 = 12;
+/// The first version that tells the log start offset.
+pub(crate) const OLDEST_FETCH: i16 = 5;
 /// Most bytes of one partition in a response, unless its first batch is larger.
 const PARTITION_BYTES: i32 = 4 << 20;
 /// How long the source may hold a fetch.
@@ -72,7 +74,7 @@ impl Fetcher {
     /// Runs until its routes are taken away.
     pub(super) async fn run(self) {
         // The source fills a response in the order of the request, so partitions take turns at the front.
-        let (mut first, mut wait) = (0, SHORTEST_WAIT);
+        let (mut first, mut wait, mut size) = (0, SHORTEST_WAIT, FetchSize::default());
         while self.routes.has_changed().is_ok() {
             let (asked, has_waiting) = self.ready(first);
             wait = if has_waiting { (wait * 2).min(LONGEST_WAIT) } else { SHORTEST_WAIT };
@@ -80,10 +82,11 @@ impl Fetcher {
                 sleep(wait).await;
                 continue;
             }
-            match self.fetch(&asked, if has_waiting { wait } else { LONGEST_WAIT }).await {
+            match self.fetch(&asked, if has_waiting { wait } else { LONGEST_WAIT }, &mut size).await {
                 Ok(0) => {}
                 Ok(served) => (first, wait) = (first.wrapping_add(served), SHORTEST_WAIT),
                 Err(error) => {
+                    size.failed();
                     asked.iter().for_each(|it| self.running.hold(it.route.place(), &error, RETRY_PAUSE));
                     self.rerouting.notify_one();
                 }
@@ -129,31 +132,40 @@ impl Fetcher {
     pub(super) async fn ask<'a>(
         &self,
         asked: &'a [Asked],
-        (version, rate): (i16, u64),
+        (version, max_bytes): (i16, i32),
         max_wait: Duration,
     ) -> Result<(Vec<(&'a Asked, PartitionData)>, Duration), String> {
-        let response =
-            self.source.ask(Target::Broker(self.broker), request(asked, rate, max_wait), version).await?;
+        let response = self
+            .source
+            .ask(Target::Broker(self.broker), request(asked, max_bytes, max_wait), version)
+            .await?;
         check(|| "to fetch".to_owned(), response.error_code)?;
         let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64);
-        Ok((answers(asked, response, version == FETCH_BY_NAME), throttle))
+        Ok((answers(asked, response, version <= FETCH_BY_NAME), throttle))
     }
 
     /// One fetch and all that follows from it. Returns the number of partitions that got batches.
-    async fn fetch(&self, asked: &[Asked], max_wait: Duration) -> Result<usize, String> {
+    async fn fetch(
+        &self,
+        asked: &[Asked],
+        max_wait: Duration,
+        size: &mut FetchSize,
+    ) -> Result<usize, String> {
         let target = Target::Broker(self.broker);
         let versions = self.source.client.versions(target).await.map_err(|error| error.to_string())?;
         let has_ids = asked.iter().all(|it| it.route.topic.source_id != Uuid::ZERO);
         let version = versions.highest(ApiKey::Fetch, if has_ids { i16::MAX } else { FETCH_BY_NAME });
         let version =
-            version.filter(|it| *it >= FETCH_BY_NAME).ok_or("the source is older than Apache Kafka 2.8")?;
+            version.filter(|it| *it >= OLDEST_FETCH).ok_or("the source's version of Fetch is too old")?;
         let rate = self.manager.image().mirrors().get(&self.running.name).map_or(0, |it| it.bytes_per_second);
         let (connection, asked_ms) = (self.connected_at().await?, clock::unix_ms());
-        let (answers, throttle) = self.ask(asked, (version, rate), max_wait).await?;
+        let began = Instant::now();
+        let (answers, throttle) = self.ask(asked, (version, size.bytes(rate)), max_wait).await?;
         let sizes =
             || answers.iter().map(|(_, data)| data.records.as_ref().map_or(0, |records| records.len()));
         let (bytes, served) = (sizes().sum::<usize>(), sizes().filter(|size| *size > 0).count());
-        if version == FETCH_BY_NAME
+        size.answered(bytes, began.elapsed().as_millis() as u64);
+        if version <= FETCH_BY_NAME
             && answers.iter().any(|(it, data)| data.high_watermark != it.position.fetch_offset.0)
         {
             self.check_ids(asked).await?;
@@ -184,7 +196,7 @@ impl Fetcher {
                 tokio::task::yield_now().await;
             }
         }
-        let ranged = self.take_out_of_range(&out_of_range, &mut found).await;
+        let ranged = self.take_out_of_range(&out_of_range, version, &mut found).await;
         if !found.is_empty() {
             self.manager.change(|image| findings::note(image, &found, clock::unix_ms())).await?;
         }
@@ -208,8 +220,7 @@ impl Fetcher {
     }
 }
 
-fn request(asked: &[Asked], rate: u64, max_wait: Duration) -> FetchRequest {
-    let max_bytes = RateLimit::fetch_bytes(rate);
+fn request(asked: &[Asked], max_bytes: i32, max_wait: Duration) -> FetchRequest {
     let partition = |it: &Asked| FetchPartition {
         partition: it.route.index,
         current_leader_epoch: it.route.source_epoch.0,

@@ -2,6 +2,7 @@
 //! of these.
 
 mod comparing;
+mod deletions;
 mod fetcher;
 mod outcome;
 
@@ -11,8 +12,9 @@ use std::time::Duration;
 
 use milena_metadata::Image;
 use milena_metadata::mirror::MirroredTopic;
-use milena_mirror::Lag;
+use milena_mirror::{HeldStart, Lag};
 use milena_records::{LeaderEpoch, Offset};
+use milena_replica::SourcePosition;
 use milena_server_common::{clock, task};
 use milena_wire::Uuid;
 use tokio::sync::{Notify, watch};
@@ -22,10 +24,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::MirrorManager;
 use crate::manager::{Place, Running};
 use crate::source::{Layout, Source};
-pub(crate) use fetcher::FETCH_BY_NAME;
+pub(crate) use deletions::follow_deletions;
 use fetcher::Fetcher;
+pub(crate) use fetcher::{FETCH_BY_NAME, OLDEST_FETCH};
 
-/// Time-out of a fetch. A full one takes this long at half a megabyte a second.
+/// A fetch is given up when no byte has arrived for this long.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the source is asked for its leaders without a cause: a broker that hangs reports no error.
 const ROUTES_KEPT: Duration = Duration::from_secs(3);
@@ -41,6 +44,9 @@ pub(crate) struct Track {
     pub(crate) lag: Lag,
     /// Why it is not copied now.
     pub(crate) error: Option<String>,
+    pub(crate) start: HeldStart,
+    /// The position at which the log was found to have no marker after the chosen consistent point.
+    pub(crate) at_point: Option<SourcePosition>,
     /// It is not fetched before this time.
     retry_at: Option<Instant>,
     /// The log end before the last append. The next fetch waits until the followers have that much.
@@ -51,6 +57,8 @@ pub(crate) struct Track {
     empty_since: Option<(i64, Instant)>,
     /// When the connection was opened on which the source had the copy's last batch.
     compared_on: Option<(Instant, LeaderEpoch)>,
+    /// The leader epoch of the last fetch from a source that does not tell where logs diverge.
+    source_epoch: Option<LeaderEpoch>,
 }
 
 /// A partition and its leader's epoch at the source.
@@ -170,7 +178,7 @@ fn check_id(layout: &Layout, topic: &MirroredTopic) -> Result<(), String> {
 }
 
 impl Running {
-    fn track<T>(&self, place: Place, act: impl FnOnce(&mut Track) -> T) -> T {
+    pub(crate) fn track<T>(&self, place: Place, act: impl FnOnce(&mut Track) -> T) -> T {
         act(self.tracks.lock().unwrap().entry(place).or_default())
     }
 

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use milena_disk::SpaceLevel;
 use milena_metadata::decide::mirrors::findings::{Finding, FindingKind};
 use milena_metadata::mirror::MirrorState;
 use milena_mirror::{MirrorLeader, Verdict};
 use milena_partition::EpochEnd;
-use milena_records::{LeaderEpoch, Offset};
-use milena_replica::{CopyPermits, CopyStep, SourceResponse};
+use milena_records::{BatchHeader, LeaderEpoch, Offset};
+use milena_replica::{CopyPermits, CopyStep, SourcePosition, SourceResponse};
+use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
 use milena_wire::ErrorCode;
 use milena_wire::fetch::PartitionData;
@@ -18,7 +20,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::RETRY_PAUSE;
-use super::fetcher::{Answered, Asked, Fetcher};
+use super::fetcher::{Answered, Asked, FETCH_BY_NAME, Fetcher};
+use crate::MirrorManager;
 use crate::source::Bound;
 
 /// For how long the source must send nothing below its end before the rest counts as a gap.
@@ -56,17 +59,34 @@ impl Fetcher {
         let is_promoting = matches!(asked.route.topic.state, MirrorState::Promoting { .. });
         Some(Ok(match is_gap && is_promoting && asked.replica.config().compacts() {
             true => SourceResponse::EmptyUpTo(Offset(end)),
-            false => SourceResponse::Batches {
-                bytes: data.records.unwrap_or_default().into_bytes(),
-                log_start: Offset(data.log_start_offset),
-            },
+            false => {
+                let bytes = data.records.unwrap_or_default().into_bytes();
+                SourceResponse::Batches {
+                    log_start: self.log_start(asked, data.log_start_offset, &bytes),
+                    bytes,
+                }
+            }
         }))
+    }
+
+    /// The log start offset that the copy may take, if the source's is `theirs`.
+    fn log_start(&self, asked: &Asked, theirs: i64, batches: &[u8]) -> Offset {
+        // In both cases the copy could not go on with the old records, and the offsets would wait for it for ever.
+        let overlaps =
+            BatchHeader::parse(batches).is_ok_and(|it| it.base_offset < asked.position.fetch_offset);
+        let lacks_space = matches!(asked.replica.disk_space(), SpaceLevel::Scarce | SpaceLevel::Full);
+        let ours = if overlaps || lacks_space { theirs } else { asked.replica.log_start().0 };
+        Offset(
+            self.running
+                .track(asked.route.place(), |it| it.start.observe((ours, theirs), clock::monotonic_ms())),
+        )
     }
 
     /// Asks the source for the bounds of partitions that were out of range.
     pub(super) async fn take_out_of_range(
         &self,
         asked: &[&Asked],
+        version: i16,
         found: &mut Vec<Finding>,
     ) -> Result<(), String> {
         if asked.is_empty() {
@@ -80,7 +100,11 @@ impl Fetcher {
         let ends = self.source.offsets(&layout, &places, Bound::HighWatermark).await?;
         for (asked, place) in asked.iter().zip(&places) {
             let (log_start, high_watermark) = (Offset(starts[place]), Offset(ends[place]));
-            self.take(asked, &SourceResponse::OutOfRange { log_start, high_watermark }, found).await;
+            let response = match version < FETCH_BY_NAME && high_watermark < asked.position.fetch_offset {
+                true => SourceResponse::Rewritten(high_watermark),
+                false => SourceResponse::OutOfRange { log_start, high_watermark },
+            };
+            self.take(asked, &response, found).await;
         }
         Ok(())
     }
@@ -93,7 +117,10 @@ impl Fetcher {
         let (notes, config) = (image.mirrors().partition(topic, index), asked.replica.config());
         let complete_ms = self.running.track(place, |track| track.lag.complete_ms());
         let mut leader = MirrorLeader { mirror, index, notes: &notes, config: &config, complete_ms };
-        let step = self.copy(asked, response, &leader.permits(clock::unix_ms())).await;
+        let step = self
+            .manager
+            .copy((&asked.replica, &asked.position), response, &leader.permits(clock::unix_ms()))
+            .await;
         let (Some(offsets), end) = (asked.replica.leader_offsets(), asked.position.fetch_offset) else {
             return;
         };
@@ -134,16 +161,24 @@ impl Fetcher {
             kind,
         }));
     }
+}
 
-    async fn copy(&self, asked: &Asked, response: &SourceResponse, permits: &CopyPermits) -> CopyStep {
-        let step = asked.replica.copy(&asked.position, response, permits);
+impl MirrorManager {
+    /// Lets a replica process a response, and writes the checkpoints first if it cuts its log.
+    pub(crate) async fn copy(
+        self: &Arc<Self>,
+        (replica, position): (&Arc<Replica>, &SourcePosition),
+        response: &SourceResponse,
+        permits: &CopyPermits,
+    ) -> CopyStep {
+        let step = replica.copy(position, response, permits);
         if step != CopyStep::LowerRecoveryPoint {
             return step;
         }
-        let manager = Arc::clone(&self.manager);
+        let manager = Arc::clone(self);
         match tokio::task::spawn_blocking(move || manager.data_dirs.try_checkpoint(&manager.partitions)).await
         {
-            Ok(Ok(())) => asked.replica.copy(&asked.position, response, permits),
+            Ok(Ok(())) => replica.copy(position, response, permits),
             _ => CopyStep::Later("the checkpoints cannot be written".to_owned()),
         }
     }

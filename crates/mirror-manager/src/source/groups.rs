@@ -66,7 +66,7 @@ impl Source {
         Ok(found)
     }
 
-    async fn offsets_at(
+    pub(super) async fn offsets_at(
         &self,
         broker: i32,
         group: &str,
@@ -108,7 +108,7 @@ impl Source {
 }
 
 impl SourceGroups {
-    fn add(&mut self, name: String, has_members: bool, answer: OffsetFetchResponse) {
+    pub(super) fn add(&mut self, name: String, has_members: bool, answer: OffsetFetchResponse) {
         if answer.error_code == ErrorCode::GroupAuthorizationFailed.code() {
             self.left_out.extend(check(|| format!("group {name}"), answer.error_code).err());
             self.refused.insert(name);

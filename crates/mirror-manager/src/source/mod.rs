@@ -1,6 +1,7 @@
 //! Questions to a source cluster. None of them changes anything there, and errors are sentences for an operator.
 
 mod groups;
+mod point;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use milena_wire::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespo
 use milena_wire::{ErrorCode, Request};
 
 pub(crate) use groups::{GroupOffsets, SourceGroups};
+pub(crate) use point::{NoPoint, SourcePoint};
 pub(crate) use topics::{Catalog, Survey};
 
 /// Longest time of one question with its retries.

@@ -6,7 +6,8 @@ use milena_client::Target;
 use milena_metadata::Image;
 use milena_metadata::decide::mirrors::settings::{self, Chosen, SourceSetting};
 use milena_metadata::decide::mirrors::source::{SourceTopic, SourceTopics};
-use milena_metadata::mirror::{Mirror, MirrorState};
+use milena_metadata::mirror::{Mirror, MirrorState, NameFilter};
+use milena_mirror::is_provider_topic;
 use milena_server_common::clock;
 use milena_wire::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use milena_wire::{ErrorCode, Uuid};
@@ -59,6 +60,15 @@ impl Catalog {
         let mut survey = Survey { layout: source.layout(None).await?, ..Survey::default() };
         survey.lacks_coordinator = (survey.layout.0.get(milena_metadata::names::OFFSETS))
             .is_some_and(|topic| topic.partitions.iter().any(|it| it.leader_id < 0));
+        let is_included = |name: &str| mirror.topics.included.iter().any(|it| NameFilter::fits(it, name));
+        let providers = survey
+            .layout
+            .0
+            .keys()
+            .filter(|name| is_provider_topic(name) && is_included(name) && !mirror.copies_topic(name));
+        survey
+            .left_out
+            .extend(providers.map(|name| format!("topic {name}: the source's provider writes it")));
         survey.layout.0.retain(|name, topic| !topic.is_internal && mirror.copies_topic(name));
         self.find_deleted(source, &manager.image(), mirror, &mut survey).await?;
         let described =

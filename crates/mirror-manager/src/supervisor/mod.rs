@@ -1,8 +1,10 @@
 //! The work for a whole mirror, on the broker that coordinates the groups: topics, settings, ACLs, offsets, and the
 //! promotion. All that it must remember is in the metadata, so the next coordinator goes on where this one stopped.
 
+mod acls;
 mod late_records;
 mod offsets;
+mod point;
 mod promotion;
 mod used_groups;
 
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::promotion::promoting;
-use milena_metadata::decide::mirrors::source::{LeftOut, SourceTopics, follow_acls, follow_topics};
+use milena_metadata::decide::mirrors::source::{LeftOut, SourceTopics, follow_topics};
 use milena_metadata::mirror::{Mirror, MirrorState};
 use milena_reports::mirrors::Supervision;
 use milena_server_common::clock;
@@ -25,6 +27,7 @@ use crate::source::{Catalog, QUESTION_TIMEOUT, Source, Survey};
 pub use late_records::LATE_RECORDS;
 use offsets::Round;
 pub(crate) use offsets::release_offsets;
+use point::PointSearch;
 use promotion::Promotion;
 use used_groups::UsedGroup;
 
@@ -44,6 +47,8 @@ pub(crate) struct Observed {
     failing_since: Option<Instant>,
     /// When the offsets that are stored here were read.
     offsets_read_at: Option<Instant>,
+    /// The same, also if the source refuses some groups.
+    deletions_read_at: Option<Instant>,
     /// When the offsets that wait for the copies were read.
     offsets_wait_since: Option<Instant>,
 }
@@ -62,6 +67,9 @@ struct Supervisor<'a> {
     /// The groups that took no offsets in the last round.
     used_groups: BTreeMap<String, UsedGroup>,
     promotion: Option<Promotion>,
+    search: PointSearch,
+    /// Sentences about topics that the source has created after the promotion.
+    late_topics: Vec<String>,
     next_slow: Instant,
     /// Why the ACLs were not copied.
     acls_left_out: Option<String>,
@@ -83,6 +91,8 @@ pub(crate) async fn run(manager: &MirrorManager, running: &Running) {
             round: None,
             used_groups: BTreeMap::new(),
             promotion: None,
+            search: PointSearch::default(),
+            late_topics: Vec::new(),
             next_slow: Instant::now(),
             acls_left_out: None,
         };
@@ -122,7 +132,9 @@ impl Supervisor<'_> {
             return self.promote(&mirror).await;
         }
         self.promotion = None;
-        self.observe(|it| it.supervision.promotion_waits_for = None);
+        self.observe(|it| {
+            (it.supervision.promotion_waits_for, it.supervision.awaits_deletions) = (None, false)
+        });
         let is_slow_due = Instant::now() >= self.next_slow;
         if is_slow_due {
             self.next_slow = Instant::now() + SLOW_INTERVAL;
@@ -130,13 +142,15 @@ impl Supervisor<'_> {
         }
         if mirror.state == MirrorState::Promoted {
             // A source may be switched off once all is promoted.
-            self.observe(|it| *it = Observed::default());
+            self.round = None;
+            let supervision = Supervision { left_out: self.late_topics.clone(), ..Supervision::default() };
+            self.observe(|it| *it = Observed { supervision, ..Observed::default() });
             return Ok(());
         }
         self.publish_offsets().await?;
         let source = self.connect(&mirror).await?;
         if is_slow_due && mirror.copies_acls && mirror.state.is_copying() {
-            self.copy_acls(&source).await?;
+            self.copy_acls(&source, &mirror).await?;
         }
         // The groups are read before the topics, so that no offset is taken for a topic that was created anew meanwhile.
         let read_at = Instant::now();
@@ -162,15 +176,6 @@ impl Supervisor<'_> {
         let left_out =
             refused.chain(self.survey.left_out.iter().chain(&self.acls_left_out).cloned()).collect();
         self.observe(|it| it.supervision.left_out = left_out);
-        Ok(())
-    }
-
-    async fn copy_acls(&mut self, source: &Source) -> Result<(), String> {
-        let entries = source.acls(self.manager.image().level()).await?.complete();
-        if let Ok(entries) = &entries {
-            self.manager.change(|image| follow_acls(image, &self.running.name, entries)).await?;
-        }
-        self.acls_left_out = entries.err().map(|why| format!("ACLs: {why}"));
         Ok(())
     }
 
@@ -200,6 +205,7 @@ impl Observed {
         Supervision {
             error_seconds: self.failing_since.map_or(0.0, age),
             offsets_age_seconds: self.offsets_read_at.map(age),
+            deletions_age_seconds: self.deletions_read_at.map(age),
             offsets_wait_seconds: self.offsets_wait_since.map_or(0.0, age),
             ..self.supervision.clone()
         }

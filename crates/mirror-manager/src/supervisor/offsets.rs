@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_group::{Command, Groups, OffsetToCommit, TopicId};
+use milena_levels::Ability;
 use milena_metadata::Image;
-use milena_metadata::mirror::MirrorState;
+use milena_metadata::mirror::{ConsistentPoint, MirrorFault, MirrorState};
 use milena_server_common::clock;
 use milena_wire::Uuid;
 use tokio::time::{Instant, sleep};
 
-use super::Supervisor;
+use super::{Supervisor, point};
 use crate::MirrorManager;
 use crate::source::{Bound, GroupOffsets, Source, SourceGroups};
 
@@ -35,6 +36,11 @@ pub(super) struct Round {
     read_at: Instant,
     /// Whether the offsets of all groups could be read.
     is_whole: bool,
+    /// Whether those could be read that the source does not refuse.
+    is_settled: bool,
+    /// The ends at which transactions agree with these offsets, unless a partition of `unsearched` has any.
+    point: Option<ConsistentPoint>,
+    unsearched: Vec<(String, i32)>,
 }
 
 impl Supervisor<'_> {
@@ -46,19 +52,40 @@ impl Supervisor<'_> {
         read_at: Instant,
     ) -> Result<(), String> {
         let image = self.manager.image();
-        let offsets = self.changed_offsets(&image, groups, MirrorState::is_copying);
+
         if self.round.is_some() {
             return Ok(());
         }
-        let topics = image.mirrored_topics(&self.running.name).filter(|(entry, _)| entry.state.is_copying());
+        let topics = image.mirrored_topics(&self.running.name).filter(|(entry, _)| {
+            entry.state.is_copying()
+                || (is_awaited(entry.state) && self.survey.layout.0.contains_key(&entry.name))
+        });
         let (ids, places): (Vec<_>, Vec<_>) = topics
-            .filter(|_| !offsets.is_empty())
             .flat_map(|(entry, topic)| topic.iter().map(|(index, _)| (entry.id, (entry.name.clone(), index))))
             .unzip();
-        let ends = source.offsets(&self.survey.layout, &places, Bound::HighWatermark).await?;
-        let ends = ids.into_iter().zip(places).map(|(id, place)| (id, place.clone(), ends[&place])).collect();
-        let is_whole = groups.unsettled.is_none() && groups.refused.is_empty();
-        self.round = Some(Round { offsets, ends, read_at, is_whole });
+        let found = self.find_point(source, &image, &places).await;
+        if found.is_none() && self.keeps_point(&image) {
+            return Ok(());
+        }
+        let offsets = self.changed_offsets(
+            &image,
+            found.as_ref().map_or(groups, |it| &it.groups),
+            MirrorState::is_copying,
+        );
+        let point = found.as_ref().map(|it| point::by_id(&image, it));
+        let (ends, unsearched) = match found {
+            Some(found) => (found.ends, found.unsearched),
+            None if offsets.is_empty() => Default::default(),
+            None => (source.offsets(&self.survey.layout, &places, Bound::HighWatermark).await?, Vec::new()),
+        };
+        let ends = ids
+            .into_iter()
+            .zip(places)
+            .filter_map(|(id, place)| ends.get(&place).map(|end| (id, place, *end)))
+            .collect();
+        let is_settled = groups.unsettled.is_none();
+        let is_whole = is_settled && groups.refused.is_empty();
+        self.round = Some(Round { offsets, ends, read_at, is_whole, is_settled, point, unsearched });
         Ok(())
     }
 
@@ -68,7 +95,7 @@ impl Supervisor<'_> {
         self.observe(|it| (it.supervision.offsets_wait_for, it.offsets_wait_since) = (None, None));
     }
 
-    /// Stores the offsets of the round if the copies have come far enough. Topics that have stopped copying are left out.
+    /// Stores the offsets of the round if the copies have come far enough. Those in stopped topics are left out.
     pub(super) async fn publish_offsets(&mut self) -> Result<(), String> {
         let Some(mut round) = self.round.take() else { return Ok(()) };
         let image = self.manager.image();
@@ -78,12 +105,16 @@ impl Supervisor<'_> {
         };
         if !round.ends.is_empty() {
             let progress = self.manager.gather(&image, &self.running.name).await.partitions;
+            round.point.take_if(|_| {
+                round.unsearched.iter().any(|place| progress.get(place).is_some_and(|it| it.has_transactions))
+            });
             round.ends.retain(|(_, place, end)| {
                 progress.get(place).is_none_or(|it| it.is_promoted || it.last_stable_offset < *end)
             });
         }
-        // The ends of a paused topic stay in the round, because it may be resumed before the round ends.
-        let waits_for = round.ends.iter().find(|(id, ..)| is_copying(*id));
+        let waits_for = round.ends.iter().find(|(id, ..)| {
+            image.topic_by_id(*id).and(image.mirrors().topic(*id)).is_some_and(|it| is_awaited(it.state))
+        });
         self.observe(|it| {
             it.supervision.offsets_wait_for =
                 waits_for.map(|(_, (topic, index), _)| format!("{topic}-{index}"));
@@ -93,8 +124,18 @@ impl Supervisor<'_> {
             self.round = Some(round);
             return Ok(());
         }
+        if round.point.take_if(|it| !it.ends.keys().all(|id| is_copying(*id))).is_some() {
+            // A topic has stopped meanwhile, so only the stored offsets have a point.
+            return Ok(());
+        }
         round.offsets.retain(|(_, it)| is_copying(Uuid(it.topic_id.0)));
         self.store_offsets(round.offsets).await?;
+        if round.point.as_ref() != self.manager.image().mirrors().point(&self.running.name).map(|it| &**it) {
+            self.set_point(round.point.as_ref()).await?;
+        }
+        if round.is_settled {
+            self.observe(|it| it.deletions_read_at = Some(round.read_at));
+        }
         if round.is_whole {
             self.observe(|it| it.offsets_read_at = Some(round.read_at));
         }
@@ -106,11 +147,24 @@ impl Supervisor<'_> {
         let here = self.manager.groups.read().unwrap();
         let offsets = here.all_offsets().filter(|(_, _, topic, ..)| topics.contains(*topic));
         let used: BTreeSet<_> = offsets.map(|(group, id, ..)| (group, id)).collect();
-        let copied = used.into_iter().filter(|(group, id)| here.takes_copies(group, *id));
+        let copied = used.into_iter().filter(|(group, id)| self.takes_copies(&here, group, *id));
         copied.map(|(group, _)| group.to_owned()).collect()
     }
 
+    /// Whether a group takes the source's offsets of a topic, by the rule that all brokers know.
+    pub(super) fn takes_copies(&self, here: &Groups, group: &str, topic: TopicId) -> bool {
+        match self.manager.image().level().allows(Ability::Transfers) {
+            true => here.takes_copies_if_empty(group, topic),
+            false => here.takes_copies(group, topic),
+        }
+    }
+
+    /// Drops the consistent point first, which belongs to the earlier offsets.
     pub(super) async fn store_offsets(&self, offsets: Offsets) -> Result<(), String> {
+        if !offsets.is_empty() {
+            self.set_point(None).await?;
+        }
+        let includes_empty = self.manager.image().level().allows(Ability::Transfers);
         let mut offsets = offsets.into_iter().peekable();
         while offsets.peek().is_some() {
             let (mut groups, mut bytes) = (BTreeMap::<String, Vec<OffsetToCommit>>::new(), 0);
@@ -118,7 +172,8 @@ impl Supervisor<'_> {
                 bytes += group.len() + offset.topic.len() + offset.metadata.len() + 48;
                 groups.entry(group).or_default().push(offset);
             }
-            self.manager.store(&Command::copy_offsets(clock::unix_ms(), groups)).await?;
+            let command = Command::copy_offsets(clock::unix_ms(), groups);
+            self.manager.store(&if includes_empty { command.to_empty_groups() } else { command }).await?;
         }
         Ok(())
     }
@@ -135,7 +190,7 @@ impl Supervisor<'_> {
         for (group, offsets) in &source.groups {
             let mut takes = BTreeMap::new();
             let differing = self.offsets_of(image, offsets, selects).filter(|it| {
-                *takes.entry(it.topic_id).or_insert_with(|| here.takes_copies(group, it.topic_id))
+                *takes.entry(it.topic_id).or_insert_with(|| self.takes_copies(&here, group, it.topic_id))
                     && !is_stored(&here, group, it)
             });
             changed.extend(differing.map(|it| (group.clone(), it)));
@@ -173,6 +228,14 @@ impl Supervisor<'_> {
     }
 }
 
+/// Whether offsets wait for a topic. A paused or failed one counts too: a group may have written its output there.
+fn is_awaited(state: MirrorState) -> bool {
+    !matches!(
+        state,
+        MirrorState::Promoted | MirrorState::Failed(MirrorFault::Deleted | MirrorFault::Replaced)
+    )
+}
+
 fn is_stored(here: &Groups, group: &str, it: &OffsetToCommit) -> bool {
     let stored = here.offset(group, it.topic_id, it.partition);
     stored.is_some_and(|stored| {
@@ -181,7 +244,7 @@ fn is_stored(here: &Groups, group: &str, it: &OffsetToCommit) -> bool {
 }
 
 /// Lets the copied offsets of promoted topics expire like others, also after their mirror is deleted. It looks when this
-/// broker becomes the coordinator, and when the mirrors have changed.
+/// broker becomes the coordinator, and when the mirrored topics have changed.
 pub(crate) async fn release_offsets(manager: Arc<MirrorManager>) {
     let mut changes = manager.cluster.view.indexes();
     loop {
@@ -198,8 +261,9 @@ pub(crate) async fn release_offsets(manager: Arc<MirrorManager>) {
         {
             continue;
         }
-        let has_changed =
-            async { while *manager.image().mirrors() == mirrors && changes.changed().await.is_ok() {} };
+        let has_changed = async {
+            while manager.image().mirrors().has_topics_of(&mirrors) && changes.changed().await.is_ok() {}
+        };
         tokio::select! {
             () = has_changed => {}
             () = manager.until_coordinator(false) => {}

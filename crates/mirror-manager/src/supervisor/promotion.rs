@@ -18,6 +18,8 @@ use crate::source::{Bound, Source, SourceGroups};
 
 type Ends = BTreeMap<(String, i32), i64>;
 
+const KEEPS_DELETED: &str = "the copies still have records that the source has deleted";
+
 /// A promotion that waits.
 #[derive(Default)]
 pub(super) struct Promotion {
@@ -61,7 +63,10 @@ impl Supervisor<'_> {
                 None
             }
         };
-        self.observe(|it| it.supervision.promotion_waits_for.clone_from(&promotion.obstacle));
+        self.observe(|it| {
+            it.supervision.promotion_waits_for.clone_from(&promotion.obstacle);
+            it.supervision.awaits_deletions = promotion.obstacle.as_deref() == Some(KEEPS_DELETED);
+        });
         self.promotion = promotion.obstacle.is_some().then_some(promotion);
         attempt.map(drop)
     }
@@ -109,11 +114,18 @@ impl Supervisor<'_> {
         {
             return Ok(Attempt::WaitsFor(format!("the copies of {names} are not complete")));
         }
-        self.conclude(&source, mirror, &ends).await
+        let keeps_deleted = ends.keys().any(|place| progress[place].keeps_deleted);
+        self.conclude(&source, mirror, &ends, keeps_deleted).await
     }
 
     /// Copies the last offsets, makes sure that nothing has changed meanwhile, and promotes.
-    async fn conclude(&mut self, source: &Source, mirror: &Mirror, ends: &Ends) -> Result<Attempt, String> {
+    async fn conclude(
+        &mut self,
+        source: &Source,
+        mirror: &Mirror,
+        ends: &Ends,
+        keeps_deleted: bool,
+    ) -> Result<Attempt, String> {
         let read_at = Instant::now();
         let topics: BTreeSet<String> = ends.keys().map(|(topic, _)| topic.clone()).collect();
         let groups = source.final_groups(&mirror.groups, &self.copied_groups(&topics)).await?;
@@ -144,6 +156,9 @@ impl Supervisor<'_> {
         self.drop_round();
         self.store_offsets(self.changed_offsets(&image, &groups, is_promoting)).await?;
         self.observe(|it| it.offsets_read_at = Some(read_at));
+        if keeps_deleted {
+            return Ok(Attempt::WaitsFor(KEEPS_DELETED.to_owned()));
+        }
         let active = groups
             .groups
             .iter()
@@ -214,8 +229,11 @@ impl Supervisor<'_> {
             self.refused.iter().filter(|(name, _)| is_promoting(mirror.state) || moving.contains(name));
         let unread =
             self.survey.topics.topics.iter().filter(|it| it.overrides.is_none() && moving.contains(&it.name));
+        let used =
+            self.find_used_groups(image, groups, is_promoting).into_iter().filter(|(_, it)| it.lacks_offset);
         let names = (topics.map(|(name, _)| format!("topic {name}")))
             .chain(unread.map(|it| format!("the current settings of {}", it.name)))
+            .chain(used.map(|(name, _)| format!("offsets of group {name} (stop and delete it here)")))
             .chain(groups.refused.iter().map(|name| format!("group {name}")));
         listed(names).map(|names| format!("the copy lacks {names}"))
     }

@@ -21,6 +21,8 @@ pub(super) struct UsedGroup {
     has_members: bool,
     /// Whether one of the offsets is another one here.
     differs: bool,
+    /// Whether it lacks one of the offsets here, so that `auto.offset.reset` would decide.
+    pub(super) lacks_offset: bool,
     /// When the offsets were last seen to change.
     committed_at: Option<Instant>,
 }
@@ -57,16 +59,23 @@ impl Supervisor<'_> {
         let used = source.groups.iter().filter_map(|(name, group)| {
             let mut takes = BTreeMap::new();
             let refused = self.offsets_of(image, group, selects).filter(|it| {
-                !*takes.entry(it.topic_id).or_insert_with(|| here.takes_copies(name, it.topic_id))
+                !*takes.entry(it.topic_id).or_insert_with(|| self.takes_copies(&here, name, it.topic_id))
             });
-            let (mut offsets, mut differs) = (Vec::new(), false);
+            let (mut offsets, mut differs, mut lacks_offset) = (Vec::new(), false, false);
             for it in refused {
-                differs |=
-                    here.offset(name, it.topic_id, it.partition).is_none_or(|own| own.offset != it.offset);
+                let own = here.offset(name, it.topic_id, it.partition);
+                lacks_offset |= own.is_none();
+                differs |= own.is_none_or(|own| own.offset != it.offset);
                 offsets.push((Uuid(it.topic_id.0), it.partition, it.offset));
             }
             offsets.sort_unstable();
-            let group = UsedGroup { offsets, has_members: group.has_members, differs, committed_at: None };
+            let group = UsedGroup {
+                offsets,
+                has_members: group.has_members,
+                differs,
+                lacks_offset,
+                committed_at: None,
+            };
             (!group.offsets.is_empty()).then(|| (name.clone(), group))
         });
         used.collect()

@@ -1,0 +1,129 @@
+//! Makes this cluster a mirror of its former standby. The client has compared the records of both.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_cluster::Explained;
+use milena_levels::Ability;
+use milena_metadata::decide::Decision;
+use milena_metadata::decide::mirrors::{MirrorRefusal, acls, failback};
+use milena_metadata::mirror::Mirror;
+use milena_metadata::records::TopicDeleted;
+use milena_metadata::{Image, Record, TooEarly};
+use milena_reports::mirrors::{Failback, MirrorCheck};
+use milena_security::{Acl, Permission};
+use milena_server_common::clock;
+use milena_wire::{ErrorCode, Uuid};
+
+use crate::MirrorManager;
+use crate::commands::mirror_of;
+use crate::source::{QUESTION_TIMEOUT, Source, SourceAcls};
+
+impl MirrorManager {
+    /// Changes nothing if the answer has problems. `records` gets the changes, for the audit log.
+    pub async fn fail_back(
+        &self,
+        request: Failback,
+        records: &mut Vec<Record>,
+    ) -> Result<MirrorCheck, Explained> {
+        let (image, may_be_open) = (self.image(), request.mirror.open_to_everybody);
+        let (needs, cluster) = (Ability::Transfers.level(), image.level());
+        if cluster < needs {
+            return Err(refused(TooEarly { needs, cluster }));
+        }
+        let mut mirror = mirror_of(request.mirror);
+        let source = Source::open(&mirror, QUESTION_TIMEOUT).await.map_err(refused)?;
+        let theirs = source.acls(cluster).await.map_err(refused)?;
+        mirror.copies_acls |= !request.keep_acls && !matches!(theirs, SourceAcls::NotEnforced);
+        mirror.source_cluster_id = source.cluster_id;
+        let replaced: BTreeMap<_, _> =
+            request.replaced.into_iter().map(|(name, id)| (name, Uuid(id))).collect();
+
+        let begin = |image: &Image| failback::begin(image, &mirror, &mut milena_random::word);
+        let begun = begin(&image).map_err(refused)?.preview(&image);
+        let deletions: Vec<Record> = replaced.values().map(|id| TopicDeleted { id: *id }.into()).collect();
+        let (mut check, survey) =
+            self.check(&begun.with(begun.index(), &deletions), &mirror, may_be_open).await;
+        let config = self.cluster.settings.broker().clone();
+        let replace = |image: &Image| {
+            failback::replace(
+                image,
+                &config,
+                (&mirror, &survey.topics),
+                &replaced,
+                clock::unix_ms(),
+                &mut milena_random::word,
+            )
+        };
+        check.problems.extend(rehearse(begun, replace).err().map(|refusal| refusal.to_string()));
+        let theirs = theirs.complete().ok().filter(|_| mirror.copies_acls);
+        let adopted =
+            theirs.as_ref().map(|it| adopted_acls(&image, &mirror, it, &mut check)).unwrap_or_default();
+        if request.dry_run || !check.problems.is_empty() {
+            return Ok(check);
+        }
+
+        self.command(records, begin).await?;
+        // Revoked rights go before the newer records arrive.
+        if let Some(theirs) = theirs {
+            self.command_all(records, |image| Ok(acls::adopt(image, &mirror.name, &adopted))).await?;
+            self.command_all(records, |image| Ok(acls::follow_acls(image, &mirror.name, &theirs))).await?;
+        }
+        self.command_all(records, replace).await?;
+        // The coordinator creates the other topics after a failure here.
+        let _ = self.follow_topics(&mirror.name, &survey.topics).await;
+        Ok(check)
+    }
+
+    /// Repeats a bounded decision until it has no records.
+    async fn command_all(
+        &self,
+        records: &mut Vec<Record>,
+        decide: impl Fn(&Image) -> Result<Decision<()>, MirrorRefusal>,
+    ) -> Result<(), Explained> {
+        loop {
+            let mut more = Vec::new();
+            let outcome = self.command(&mut more, &decide).await;
+            let is_last = outcome.is_err() || more.is_empty();
+            records.extend(more);
+            if is_last {
+                return outcome;
+            }
+        }
+    }
+}
+
+/// Runs all steps of a bounded decision on a copy of the metadata.
+fn rehearse(
+    mut image: Image,
+    decide: impl Fn(&Image) -> Result<Decision<()>, MirrorRefusal>,
+) -> Result<(), MirrorRefusal> {
+    loop {
+        let decision = decide(&image)?;
+        if decision.records.is_empty() {
+            return Ok(());
+        }
+        image = decision.preview(&image);
+    }
+}
+
+/// The entries here that follow the source from now on. A denial that the source lacks stays: it may never have been copied.
+fn adopted_acls(image: &Image, mirror: &Mirror, theirs: &BTreeSet<Acl>, check: &mut MirrorCheck) -> Vec<Acl> {
+    let topics = check.topics.keys().cloned().collect();
+    let concerned: BTreeSet<&Acl> = acls::concerned(image, mirror, &topics).collect();
+    let mut adopted = Vec::new();
+    for acl in image.acls().iter() {
+        if theirs.contains(acl) {
+            adopted.push(acl.clone());
+        } else if acl.permission == Permission::Allow && concerned.contains(acl) {
+            check.revoked_acls.push(acl.to_string());
+            adopted.push(acl.clone());
+        } else {
+            check.left_out.push(format!("ACL {acl}: only this cluster has it, and it stays"));
+        }
+    }
+    adopted
+}
+
+fn refused(why: impl ToString) -> Explained {
+    Explained::new(ErrorCode::PolicyViolation, why.to_string())
+}

@@ -1,0 +1,94 @@
+//! Keeps the consistent point in the metadata in step with the stored offsets. A mirror without transactions has none.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_levels::Ability;
+use milena_metadata::Image;
+use milena_metadata::decide::mirrors::point;
+use milena_metadata::mirror::{ConsistentPoint, MirrorState};
+use tokio::time::Instant;
+
+use super::Supervisor;
+use crate::source::{NoPoint, Source, SourcePoint};
+
+/// For how long newer offsets are passed over, because the stored ones have a point and they have none.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// The pause after a source has refused the search.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+
+/// The times of the search.
+#[derive(Default)]
+pub(super) struct PointSearch {
+    failing_since: Option<Instant>,
+    refused_at: Option<Instant>,
+}
+
+impl Supervisor<'_> {
+    /// Searches for a point of `places`, which are all partitions that are copied.
+    pub(super) async fn find_point(
+        &mut self,
+        source: &Source,
+        image: &Image,
+        places: &[(String, i32)],
+    ) -> Option<SourcePoint> {
+        let mirror =
+            image.mirrors().get(&self.running.name).filter(|_| image.level().allows(Ability::Transfers))?;
+        self.search.failing_since.get_or_insert_with(Instant::now);
+        if self.search.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE) {
+            return None;
+        }
+        let progress = self.manager.gather(image, &mirror.name).await.partitions;
+        let transactional: BTreeSet<_> =
+            progress.into_iter().filter(|(_, it)| it.has_transactions).map(|(place, _)| place).collect();
+        let stopped = image
+            .mirrored_topics(&mirror.name)
+            .find(|(it, _)| !it.state.is_copying() && it.state != MirrorState::Promoted);
+        let found = match stopped {
+            _ if transactional.is_empty() => return None,
+            Some((it, _)) => Err(NoPoint::Now(format!("topic {} is {}", it.name, it.state.name()))),
+            None if self.survey.lacks_coordinator => {
+                Err(NoPoint::Now("some groups had no coordinator at the source".to_owned()))
+            }
+            None => source.point((mirror, &self.survey.layout), places, &transactional).await,
+        };
+        let why = match &found {
+            Ok(_) => {
+                self.search = PointSearch::default();
+                None
+            }
+            Err(NoPoint::Now(why)) => Some(why.clone()),
+            Err(NoPoint::Ever(why)) => {
+                self.search.refused_at = Some(Instant::now());
+                Some((*why).to_owned())
+            }
+        };
+        self.observe(|it| it.supervision.no_consistent_point = why);
+        found.ok()
+    }
+
+    /// Whether the stored offsets and their point are worth more than newer offsets without one.
+    pub(super) fn keeps_point(&self, image: &Image) -> bool {
+        let name = &self.running.name;
+        let is_stopped = !image.mirrored_topics(name).any(|(it, _)| it.state.is_copying());
+        image.mirrors().point(name).is_some()
+            && (is_stopped || self.search.failing_since.is_some_and(|at| at.elapsed() < PATIENCE))
+    }
+
+    /// Fails once a failover has chosen the point.
+    pub(super) async fn set_point(&self, new: Option<&ConsistentPoint>) -> Result<(), String> {
+        let is_set = self.manager.change(|image| point::set(image, &self.running.name, new)).await?;
+        if is_set { Ok(()) } else { Err("a failover has begun".to_owned()) }
+    }
+}
+
+/// The point for the metadata.
+pub(super) fn by_id(image: &Image, found: &SourcePoint) -> ConsistentPoint {
+    let mut point = ConsistentPoint::default();
+    for ((name, _), end) in &found.ends {
+        if let Some(topic) = image.topic(name) {
+            point.ends.entry(topic.id).or_default().push(*end);
+        }
+    }
+    point
+}
