@@ -3,7 +3,7 @@
 use milena_client::{Client, Error, Target};
 use milena_reports::ReportQuery;
 use milena_reports::mirrors::{
-    MirrorChange, MirrorCheck, MirrorRequest, MirrorStatus, NewMirror, PartitionStatus, TopicStatus,
+    Failback, MirrorChange, MirrorCheck, MirrorRequest, MirrorStatus, NewMirror, PartitionStatus, TopicStatus,
 };
 use milena_wire::ErrorCode;
 use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
@@ -131,6 +131,24 @@ pub fn notes(mirror: &MirrorStatus) -> Vec<MirrorNote> {
     if let Some(obstacle) = known.promotion_waits_for {
         add("promotion", format!("it waits: {obstacle}"));
     }
+    if mirror.is_failing_over {
+        add("failover", "the leaders go back to the consistent point; `resume` cancels that".to_owned());
+    }
+    if let Some(why) = known.no_consistent_point.filter(|_| mirror.no_consistent_point.is_some()) {
+        add("failover", format!("it would repeat transactions, since there is no consistent point: {why}"));
+    }
+    if mirror.copied_acls > 0
+        && !mirror.copies_acls
+        && mirror.topics.iter().any(|it| it.state == state::MIRRORING)
+    {
+        add(
+            "ACLs",
+            format!(
+                "a promotion has ended their copying; `milena mirror update {} --acls` goes on",
+                mirror.name
+            ),
+        );
+    }
     if let Some(partition) = known.offsets_wait_for {
         add("offsets", format!("newer offsets of groups wait for the copy of {partition}"));
     }
@@ -162,6 +180,11 @@ pub async fn check(client: &Client, mirror: NewMirror) -> Outcome<MirrorCheck> {
 /// Creates a mirror, unless the answer has problems.
 pub async fn create(client: &Client, mirror: NewMirror) -> Outcome<MirrorCheck> {
     order(client, &format!("create mirror {}", mirror.name), MirrorRequest::Create(mirror)).await
+}
+
+/// Replaces topics by copies, unless the answer has problems.
+pub async fn fail_back(client: &Client, failback: Failback) -> Outcome<MirrorCheck> {
+    order(client, &format!("create mirror {}", failback.mirror.name), MirrorRequest::Failback(failback)).await
 }
 
 /// Changes a mirror, and returns the names of the topics that have changed.

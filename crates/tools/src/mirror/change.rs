@@ -10,7 +10,7 @@ use milena_reports::mirrors::MirrorChange;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{complain, printable, say};
 
-use super::{Selection, source};
+use super::{Selection, parse_name, source};
 
 /// Arguments of `milena mirror resume`.
 #[derive(Debug, Args)]
@@ -38,7 +38,8 @@ pub struct UpdateArgs {
     /// The mirror.
     name: String,
     /// Other addresses of the same source. Give --source-config again if it needs one.
-    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["source_config", "rate"])]
+    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(required_unless_present_any = ["source_config", "rate", "topics", "exclude_topics", "exclude_groups", "acls"])]
     source: Option<String>,
     /// Properties file of a Kafka client for the source; it replaces the earlier one.
     #[arg(long, value_name = "FILE")]
@@ -46,6 +47,18 @@ pub struct UpdateArgs {
     /// Most bytes that each broker copies in a second, such as 20MB; 0 is no limit.
     #[arg(long, value_name = "BYTES", value_parser = source::parse_rate)]
     rate: Option<u64>,
+    /// Copy these topics too, separated by commas; * stands for any text.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_name)]
+    topics: Vec<String>,
+    /// No longer copy these topics. Their copies become ordinary topics.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_name)]
+    exclude_topics: Vec<String>,
+    /// No longer copy the offsets of these groups.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_name)]
+    exclude_groups: Vec<String>,
+    /// Copy the source's ACLs, also after a promotion has ended that.
+    #[arg(long)]
+    acls: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -64,8 +77,8 @@ pub(super) async fn pause(selection: Selection) -> Outcome {
     let changed = mirrors::change(&connection.open().await?, &name, MirrorChange::Pause { topics }).await?;
     if !changed.is_empty() {
         complain!(
-            "warning: the offsets of groups no longer wait for these topics; after a failover, a group that writes to \
-             them may have skipped work"
+            "warning: the offsets of all groups wait while these topics are behind; they no longer wait for a topic \
+             after `milena mirror update {name} --exclude-topics TOPIC`"
         );
     }
     report(&changed, "paused")
@@ -118,6 +131,14 @@ impl UpdateArgs {
         };
         let source = bootstrap.map(|it| source::read(it, self.source_config.as_deref())).transpose()?;
         mirrors::change(&client, name, MirrorChange::Update { source, bytes_per_second: self.rate }).await?;
+        let Self { topics, exclude_topics, exclude_groups, acls, .. } = self;
+        if acls || [&topics, &exclude_topics, &exclude_groups].iter().any(|it| !it.is_empty()) {
+            let change = MirrorChange::Select { topics, exclude_topics, exclude_groups, acls };
+            let kept = mirrors::change(&client, name, change).await?;
+            if !kept.is_empty() {
+                report(&kept, "kept with the records copied so far")?;
+            }
+        }
         say(format_args!("mirror {name} updated"))
     }
 }

@@ -50,9 +50,9 @@ pub struct NewMirrorArgs {
     replication_factor: Option<i16>,
     /// How the result is printed.
     #[arg(long, value_enum, default_value_t)]
-    format: Format,
+    pub(super) format: Format,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    pub(super) connection: ConnectionArgs,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -85,7 +85,7 @@ impl NewMirrorArgs {
         }
     }
 
-    fn mirror(&self, name: String) -> Outcome<NewMirror> {
+    pub(super) fn mirror(&self, name: String) -> Outcome<NewMirror> {
         Ok(NewMirror {
             name,
             source: source::read(self.source.clone(), self.source_config.as_deref())?,
@@ -102,7 +102,7 @@ impl NewMirrorArgs {
     }
 }
 
-fn tables(check: &MirrorCheck) -> Vec<Table> {
+pub(super) fn tables(check: &MirrorCheck) -> Vec<Table> {
     let mut table = Table::new([("RESULT", Left), ("WHAT", Left)]);
     let mut row = |result: &str, what: &str| table.row([result, what].map(output::printable));
     // Without a broker the source has not answered, and nothing is known about it.
@@ -126,6 +126,7 @@ fn tables(check: &MirrorCheck) -> Vec<Table> {
     if check.acls > 0 {
         row("copied", &counted(check.acls, "ACL"));
     }
+    check.revoked_acls.iter().for_each(|acl| row("removed", &format!("ACL {acl}")));
     check.left_out.iter().for_each(|what| row("left-out", what));
     check.problems.iter().for_each(|what| row("problem", what));
     vec![table]

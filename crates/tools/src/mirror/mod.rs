@@ -2,6 +2,9 @@
 
 mod change;
 mod create;
+mod divergence;
+mod failback;
+mod failover;
 mod promote;
 mod source;
 mod status;
@@ -15,7 +18,9 @@ use milena_tool_common::connection::ConnectionArgs;
 
 use change::{DeleteArgs, ResumeArgs, ResyncArgs, UpdateArgs};
 use create::NewMirrorArgs;
-use promote::{FailoverArgs, PromoteArgs};
+use failback::FailbackArgs;
+use failover::FailoverArgs;
+use promote::PromoteArgs;
 use status::StatusArgs;
 
 /// Follow another cluster with the same offsets: check, create, status, pause, promote, failover.
@@ -48,9 +53,11 @@ pub enum MirrorCommand {
     Promote(PromoteArgs),
     /// Accept producers here at once, without the source. What is not copied yet stays missing.
     Failover(FailoverArgs),
+    /// At the old site: replace its topics by a mirror of the site that has taken over.
+    Failback(FailbackArgs),
     /// Make failed topics equal to the source again. This deletes records here.
     Resync(ResyncArgs),
-    /// Change the addresses and credentials of the source, or the rate limit.
+    /// Change the addresses and credentials of the source, the rate limit, or what is copied.
     Update(UpdateArgs),
     /// Delete a mirror and its credentials. Its promoted topics stay.
     Delete(DeleteArgs),
@@ -79,6 +86,7 @@ impl MirrorCommand {
             Self::Resume(it) => it.run().await,
             Self::Promote(it) => it.run().await,
             Self::Failover(it) => it.run().await,
+            Self::Failback(it) => it.run().await,
             Self::Resync(it) => it.run().await,
             Self::Update(it) => it.run().await,
             Self::Delete(it) => it.run().await,

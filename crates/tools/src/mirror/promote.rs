@@ -1,4 +1,4 @@
-//! `milena mirror promote` and `failover`
+//! `milena mirror promote`
 //!
 //! The brokers promote, also after the command was interrupted. The command only waits and reports.
 
@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::mirrors::{self, MirrorLag, state};
+use milena_admin::mirrors::{self, state};
 use milena_admin::{counted, some_of, time};
 use milena_client::Client;
 use milena_reports::mirrors::{MirrorChange, MirrorStatus, TopicStatus};
-use milena_tool_common::output::Align::{Left, Right};
-use milena_tool_common::output::{self, Format, Table, complain, printable, say};
-use serde::Serialize;
+
+use milena_tool_common::output::{complain, printable, say};
+
 use tokio::time::{Instant, sleep};
 
 use super::Selection;
-use super::status::lag_cells;
 
 /// The interval at which the brokers are asked.
 const POLL: Duration = Duration::from_millis(100);
@@ -35,45 +34,6 @@ pub struct PromoteArgs {
     accept_loss: bool,
     #[command(flatten)]
     selection: Selection,
-}
-
-/// Arguments of `milena mirror failover`.
-#[derive(Debug, Args)]
-pub struct FailoverArgs {
-    /// Only show what would be missing.
-    #[arg(long)]
-    dry_run: bool,
-    /// How the result is printed.
-    #[arg(long, value_enum, default_value_t)]
-    format: Format,
-    #[command(flatten)]
-    selection: Selection,
-}
-
-#[derive(Debug, Serialize)]
-struct Failover<'a> {
-    topics: Vec<FailedOver<'a>>,
-    /// `None` if it is not known.
-    offsets_age_seconds: Option<f64>,
-    aborted: Vec<Aborted>,
-}
-
-/// A topic as it was last seen before the failover.
-#[derive(Debug, Serialize)]
-struct FailedOver<'a> {
-    name: &'a str,
-    state: &'a str,
-    lag: MirrorLag,
-    lost: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct Aborted {
-    topic: String,
-    partition: i32,
-    producer_id: i64,
-    first_offset: i64,
-    last_offset: i64,
 }
 
 impl PromoteArgs {
@@ -107,39 +67,7 @@ impl PromoteArgs {
     }
 }
 
-impl FailoverArgs {
-    pub(super) async fn run(self) -> Outcome {
-        let (selection, client) = (&self.selection, self.selection.connection.open().await?);
-        let before = mirrors::describe(&client, &selection.name).await?;
-        warn_of_left_out(&before);
-        let topics = selection.of(&before).filter(|it| mirrors::is_mirrored(it)).map(|it| FailedOver {
-            name: &it.name,
-            state: &it.state,
-            lag: MirrorLag::of(&it.partitions),
-            lost: mirrors::lost_ranges(it),
-        });
-        let offsets_age_seconds = mirrors::offsets_age(&before, selection.of(&before));
-        let mut failover = Failover { topics: topics.collect(), offsets_age_seconds, aborted: Vec::new() };
-        let mut waited = Ok(());
-        if !self.dry_run {
-            let change = MirrorChange::Failover { topics: selection.topics.clone() };
-            mirrors::change(&client, &selection.name, change).await?;
-            // The lag is printed even if a partition has no leader: it cannot be asked for again.
-            let after = until_promoted(&client, selection, &before, Duration::ZERO, false).await;
-            waited = after.map(|after| failover.aborted = selection.of(&after).flat_map(aborted).collect());
-        }
-        output::print(self.format, &failover, tables)?;
-        waited?;
-        let topics = counted(failover.topics.len(), "topic");
-        match (self.format, self.dry_run) {
-            (Format::Json, _) => Ok(()),
-            (Format::Table, true) => say(format_args!("\n{topics} would be promoted; nothing was changed")),
-            (Format::Table, false) => say(format_args!("\n{topics} promoted; producers may write here")),
-        }
-    }
-}
-
-fn warn_of_left_out(mirror: &MirrorStatus) {
+pub(super) fn warn_of_left_out(mirror: &MirrorStatus) {
     let left_out = mirror.supervision.iter().flat_map(|it| &it.left_out);
     left_out.for_each(|what| complain!("warning: not copied: {}", printable(what)));
     if mirror.copied_acls > 0 && !mirror.copies_acls {
@@ -150,7 +78,7 @@ fn warn_of_left_out(mirror: &MirrorStatus) {
 }
 
 /// Returns the status in which every leader accepts producers.
-async fn until_promoted(
+pub(super) async fn until_promoted(
     client: &Client,
     selection: &Selection,
     before: &MirrorStatus,
@@ -179,6 +107,9 @@ async fn until_promoted(
 
 /// What a promotion waits for; an error if it has been given up.
 fn obstacle(selection: &Selection, before: &MirrorStatus, now: &MirrorStatus) -> Outcome<Option<String>> {
+    if now.is_failing_over {
+        return Ok(Some("the replicas go back to the consistent point".to_owned()));
+    }
     // A broker that has just started may not know of the promotion yet.
     let is_old = |it: &TopicStatus| {
         before.topics.iter().any(|old| (&old.name, old.since_ms) == (&it.name, it.since_ms))
@@ -214,43 +145,4 @@ fn given_up(mirror: &str, topic: &TopicStatus) -> Failure {
              not wait for the source"
         )),
     }
-}
-
-fn aborted(topic: &TopicStatus) -> impl Iterator<Item = Aborted> {
-    topic.partitions.iter().filter_map(|it| it.progress.as_ref()).flat_map(|it| {
-        it.aborted.iter().map(|&[producer_id, first_offset, last_offset]| Aborted {
-            topic: it.topic.clone(),
-            partition: it.index,
-            producer_id,
-            first_offset,
-            last_offset,
-        })
-    })
-}
-
-fn tables(failover: &Failover<'_>) -> Vec<Table> {
-    let mut topics = Table::new([("TOPIC", Left), ("WAS", Left), ("LAST-LAG", Right), ("SECONDS", Right)]);
-    let mut notes = Table::new([("ABOUT", Left), ("NOTE", Left)]);
-    let offsets = match failover.offsets_age_seconds {
-        Some(age) => {
-            format!("the offsets of groups are {age:.1} s old; consumers repeat what they did since")
-        }
-        None => {
-            "the offsets of groups are of unknown age, or missing; without any, auto.offset.reset decides"
-                .to_owned()
-        }
-    };
-    notes.row(["offsets".to_owned(), offsets]);
-    for it in &failover.topics {
-        topics.row([it.name.to_owned(), it.state.to_owned()].into_iter().chain(lag_cells(it.lag)));
-        it.lost.iter().for_each(|range| notes.row(["lost".to_owned(), format!("offsets {range}")]));
-    }
-    for Aborted { topic, partition, producer_id, first_offset, last_offset } in &failover.aborted {
-        let range = format!("offsets {first_offset} to {last_offset} of {topic}-{partition}");
-        notes.row([
-            "aborted".to_owned(),
-            format!("the open transaction of producer {producer_id} in {range}"),
-        ]);
-    }
-    vec![topics, notes]
 }

@@ -77,7 +77,13 @@ fn summary(mirror: &MirrorStatus) -> Table {
         mirror.name.clone(),
         mirror.state.clone(),
         printable(&mirror.bootstrap),
-        if mirror.copies_acls { "copied" } else { "" }.to_owned(),
+        match &mirror.supervision {
+            _ if !mirror.copies_acls => "",
+            None => UNKNOWN,
+            Some(known) if known.acls_error.is_some() => "incomplete",
+            Some(_) => "copied",
+        }
+        .to_owned(),
         i64::try_from(mirror.bytes_per_second).ok().filter(|it| *it > 0).map(size).unwrap_or_default(),
         match age {
             _ if mirror.state == state::PROMOTED => String::new(),
