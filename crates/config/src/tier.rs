@@ -107,6 +107,12 @@ impl TopicConfig {
         }
     }
 
+    /// Whether the disks should have every record, so that the store has only a backup.
+    pub fn keeps_all_on_disk(&self) -> bool {
+        !self.remote_storage_enable()
+            || (self.tier_backup() && self.local_retention() == self.total_retention())
+    }
+
     /// A closed segment is uploaded when it reaches one of these limits (KIP-1241).
     pub fn copy_lag(&self) -> AgeAndSize {
         let (lag, local) = (|own, local| if own == -1 { local } else { own }, self.local_retention());

@@ -26,6 +26,7 @@ mod resource;
 mod state;
 mod stored;
 pub mod tier;
+pub mod tier_ownership;
 
 #[cfg(test)]
 mod tests;

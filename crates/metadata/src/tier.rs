@@ -9,11 +9,13 @@ use milena_records::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use milena_wire::Uuid;
 
 use crate::Image;
+use crate::tier_ownership::Ownership;
 
 /// All folders and pointers.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Tiers {
     pub(crate) store_id: Option<Uuid>,
+    pub(crate) ownership: Arc<Ownership>,
     pub(crate) folders: OrdMap<Uuid, Arc<TierFolder>>,
     /// The folders that are not deleted, by topic id.
     pub(crate) of_topics: OrdMap<Uuid, Uuid>,
@@ -130,6 +132,11 @@ impl Tiers {
     /// topic ids.
     pub fn store_id(&self) -> Option<Uuid> {
         self.store_id
+    }
+
+    /// The cluster's right to its objects.
+    pub fn ownership(&self) -> &Ownership {
+        &self.ownership
     }
 
     /// All folders, the deleted ones too.

@@ -81,6 +81,7 @@ impl Kind {
             | ImportNoteSet(_)
             | ProducerIdsAllocated(_)
             | ProducerIdsMoved(_)
+            | TierOwnershipSet(_)
             | TierStoreSet(_) => return None,
         })
     }

@@ -24,6 +24,7 @@ pub mod reassign;
 pub mod recovery;
 pub mod registry;
 mod safe_default;
+pub mod tier_ownership;
 pub mod tiers;
 pub mod topics;
 pub mod upgrade;

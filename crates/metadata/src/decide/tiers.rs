@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
-use milena_config::{BrokerConfig, Overrides, TopicConfig};
+use milena_config::{BrokerConfig, Invalid, Overrides, TopicConfig};
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
 use super::topics::{self, NewTopic};
-use super::{Decision, Random};
+use super::{Decision, Random, tier_ownership};
 use crate::records::{ConfigSet, TierFolderSet, TierPointerSet, TierStoreSet};
 use crate::tier::{DeletedTier, TierFolder, TierPointer};
 use crate::{Image, Record, Refusal, Resource};
@@ -170,8 +170,14 @@ pub(super) fn switch_off(
     name: &str,
     (now, next): (&Overrides, &Overrides),
 ) -> Result<Option<Record>, Refusal> {
-    let deletes = TopicConfig::resolve(now, config).deletes_tier_for(&TopicConfig::resolve(next, config));
+    let now = TopicConfig::resolve(now, config);
+    let deletes = now.deletes_tier_for(&TopicConfig::resolve(next, config));
     let topic = image.topic(name).filter(|_| deletes == Ok(true));
     deletes.map_err(Refusal::InvalidConfig)?;
+    if now.keeps_all_on_disk() && topic.is_some_and(|it| tier_ownership::is_recalled(image, it)) {
+        return Err(Refusal::InvalidConfig(Invalid::Conflict(format!(
+            "some records of {name} are only in its backup; try again when they are back on the disks (`milena tier status`)"
+        ))));
+    }
     Ok(topic.and_then(|it| image.deleted_folder(it.id)).map(|it| TierFolderSet(it).into()))
 }

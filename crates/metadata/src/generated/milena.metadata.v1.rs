@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 40, 41, 42, 43, 44"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 40, 41, 42, 43, 44, 50"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -88,6 +88,8 @@ pub mod record {
         TierPointerSet(super::TierPointer),
         #[prost(message, tag = "44")]
         RegistryStageSet(super::RegistryStage),
+        #[prost(message, tag = "50")]
+        TierOwnershipSet(super::TierOwnership),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -609,6 +611,56 @@ pub struct TierPointer {
     pub first_time_ms: i64,
     #[prost(int64, tag = "15")]
     pub uploaded_ms: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierOwnership {
+    #[prost(oneof = "tier_ownership::Part", tags = "1, 2, 3")]
+    pub part: ::core::option::Option<tier_ownership::Part>,
+}
+/// Nested message and enum types in `TierOwnership`.
+pub mod tier_ownership {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Part {
+        #[prost(message, tag = "1")]
+        Claim(super::TierClaim),
+        #[prost(message, tag = "2")]
+        Broker(super::TierBroker),
+        #[prost(message, tag = "3")]
+        Earlier(super::EarlierStoreId),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierClaim {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    #[prost(fixed64, tag = "2")]
+    pub random: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TierBroker {
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// Of its first data directory.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub inode: u64,
+    #[prost(string, tag = "4")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub store_mount: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", optional, tag = "6")]
+    pub lost_store_id: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    #[prost(bytes = "vec", repeated, tag = "7")]
+    pub recalled_topics: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EarlierStoreId {
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    /// Absent once the id is forgotten.
+    #[prost(bool, optional, tag = "2")]
+    pub is_adopted: ::core::option::Option<bool>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TierEpoch {

@@ -21,6 +21,7 @@ mod partition;
 mod quota;
 mod registry;
 mod tier;
+mod tier_ownership;
 mod topic;
 mod user;
 
@@ -137,6 +138,7 @@ records! {
     quota b"q/": QuotaSet;
     registry b"g/": RegistryStageSet;
     tier b"s/": TierStoreSet, TierFolderSet, TierFolderRemoved, TierPointerSet;
+    tier_ownership b"w/": TierOwnershipSet;
     topic b"t/": TopicCreated, TopicDeleted, PartitionSet;
     user b"u/": ScramCredentialSet;
 }

@@ -13,7 +13,7 @@ use crate::Image;
 use crate::stored::{DecodeError, encoded, proto, uuid};
 use crate::tier::{DeletedTier, ObjectSummary, TierFolder, TierPointer, TierTransaction};
 
-/// The cluster has drawn its store id. Happens once.
+/// The cluster has drawn its store id. It draws another if it is a copy, or if the store was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierStoreSet(pub Uuid);
 

@@ -69,6 +69,10 @@ fn one_of_each() -> Vec<Record> {
         })
         .into(),
         TierStoreSet(Uuid([3; 16])).into(),
+        TierOwnershipSet::Claim(crate::tier_ownership::Claim { sequence: 1, random: 2 }).into(),
+        TierOwnershipSet::Broker(BrokerId(1), Box::default()).into(),
+        TierOwnershipSet::Earlier(Uuid([4; 16]), Some(true)).into(),
+        TierOwnershipSet::Earlier(Uuid([4; 16]), None).into(),
         TierFolderSet(TierFolder { id: folder, topic: to_delete, deleted: None }).into(),
         TierPointerSet(TierPointer::empty(Uuid([3; 16]), folder, 0).into()).into(),
         TopicDeleted { id: to_delete }.into(),
