@@ -20,6 +20,7 @@ mod messages;
 mod open;
 mod promotion;
 mod read;
+mod recall;
 mod refusal;
 mod replica;
 mod retention;

@@ -23,8 +23,14 @@ struct CleanedFile {
 }
 
 impl CleanedFile {
-    fn create(storage: &Storage, dir: &Path, base: Offset, suffix: &'static str) -> Result<Self, Error> {
-        let path = names::file(dir, base, &format!("{suffix}{CLEANED}"));
+    fn create(
+        storage: &Storage,
+        dir: &Path,
+        base: Offset,
+        suffix: &'static str,
+        ending: &str,
+    ) -> Result<Self, Error> {
+        let path = names::file(dir, base, &format!("{suffix}{ending}"));
         let file = storage.fs.open(&path, Open::Truncate).map_err(Error::io("create", &path))?;
         Ok(Self { suffix, path, file })
     }
@@ -39,6 +45,8 @@ pub(crate) struct CleanedSegment {
     pub segment: Segment,
     storage: Arc<Storage>,
     dir: PathBuf,
+    /// The end of its temporary names.
+    ending: &'static str,
     log: CleanedFile,
     index: CleanedFile,
     times: CleanedFile,
@@ -60,11 +68,23 @@ impl CleanedSegment {
         base: Offset,
         buffer_bytes: usize,
     ) -> Result<Self, Error> {
-        let create = |suffix| CleanedFile::create(storage, dir, base, suffix);
+        Self::create_as(CLEANED, storage, dir, base, buffer_bytes)
+    }
+
+    /// The same with another `ending` of the names, for a writer that may run beside a cleaning.
+    pub fn create_as(
+        ending: &'static str,
+        storage: &Arc<Storage>,
+        dir: &Path,
+        base: Offset,
+        buffer_bytes: usize,
+    ) -> Result<Self, Error> {
+        let create = |suffix| CleanedFile::create(storage, dir, base, suffix, ending);
         Ok(Self {
             segment: Segment::new(Place { storage, dir }, base, 0),
             storage: Arc::clone(storage),
             dir: dir.into(),
+            ending,
             log: create(LOG)?,
             index: create(INDEX)?,
             times: create(TIME_INDEX)?,
@@ -130,7 +150,13 @@ impl CleanedSegment {
         self.segment.seal_in_memory();
         self.write_entries()?;
         if self.segment.aborted.is_pending() {
-            let index = CleanedFile::create(&self.storage, &self.dir, self.segment.base_offset, TXN_INDEX)?;
+            let index = CleanedFile::create(
+                &self.storage,
+                &self.dir,
+                self.segment.base_offset,
+                TXN_INDEX,
+                self.ending,
+            )?;
             let written = self.segment.aborted.write_pending(&*index.file);
             let path = index.path.clone();
             self.aborted = Some(index);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use milena_log::{Error, RecordTime};
+use milena_log::{Error, Prefix, RecordTime};
 use milena_metadata::tier::TierPointer;
 use milena_records::{BatchHeader, Offset};
 use milena_replica::{
@@ -52,6 +52,11 @@ pub trait RemoteReader: Send + Sync {
 
     /// Whether this broker has lately found the cluster's objects in its store.
     fn is_verified(&self) -> bool;
+
+    /// Whether the store is known to give back what it has got, so that uploaded segments may leave the disk.
+    fn may_remove_local(&self) -> bool {
+        self.is_verified()
+    }
 }
 
 impl Replica {
@@ -156,6 +161,22 @@ impl Replica {
         self.has_removed.store(true, Ordering::Relaxed);
         self.waiters.wake();
         offered
+    }
+
+    /// Puts records from the store in front of the log. `checkpoint` writes the checkpoints. Returns false if the log has
+    /// changed since the prefix was begun.
+    pub fn prepend(
+        &self,
+        mut prefix: Prefix,
+        checkpoint: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<bool, Error> {
+        prefix.close()?;
+        if let Some(flush) = self.with(|state| state.prepare_prepend()).flatten() {
+            flush?.run()?;
+        }
+        checkpoint()?;
+        self.touched.store(true, Ordering::Relaxed);
+        self.change(|state| state.prepend(&mut prefix)).unwrap_or(Ok(false))
     }
 
     /// Applies a newer pointer.

@@ -55,7 +55,7 @@ impl Replica {
             self.roll_for_tier(now_ms);
         }
         // With another store than its leader's, this broker could not read them any more.
-        if !self.remote.as_ref().is_some_and(|it| it.is_verified()) {
+        if !self.remote.as_ref().is_some_and(|it| it.may_remove_local()) {
             return;
         }
         let retained = self
