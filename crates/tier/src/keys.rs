@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! STORE-ID/owner                                               shows a broker that it has the cluster's store
+//! STORE-ID/claims/SEQUENCE-RANDOM                              tells the cluster from copies of it
 //! STORE-ID/backups/TIME-RANDOM                                 topics, settings, ACLs, offsets
 //! STORE-ID/schemas/REVISION-RANDOM                             the schema registry
 //! STORE-ID/FOLDER-ID/PARTITION/d/OFFSET-RANDOM                 batches
@@ -39,8 +40,14 @@ pub fn owner(store_id: Uuid) -> String {
 pub fn owner_of(key: &str) -> Option<String> {
     let mut parts = key.split('/');
     let (store_id, folder) = (id(parts.next()?)?, parts.next()?);
-    (id(folder).is_some() || [backups(store_id), schemas(store_id)].iter().any(|it| key.starts_with(it)))
-        .then(|| owner(store_id))
+    (id(folder).is_some()
+        || [backups(store_id), schemas(store_id), claims(store_id)].iter().any(|it| key.starts_with(it)))
+    .then(|| owner(store_id))
+}
+
+/// The folder of a cluster's claims.
+pub fn claims(store_id: Uuid) -> String {
+    format!("{}/claims", text(store_id))
 }
 
 /// The folder of a cluster's backups.
@@ -73,7 +80,7 @@ pub(crate) fn object(store_id: Uuid, pointer: &TierPointer, name: &str) -> Strin
     format!("{}/{name}", partition(store_id, pointer))
 }
 
-/// The sequence in the name of a manifest.
+/// The sequence in the name of a manifest, or the first offset in that of another object.
 pub(crate) fn sequence(manifest: &str) -> Option<u64> {
     manifest.split(['/', '-']).nth(1)?.parse().ok()
 }

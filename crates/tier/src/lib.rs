@@ -7,6 +7,7 @@
 //! Functions that need the store are `async` over the traits of [`store`]. They use no runtime and no clock.
 
 pub mod backup;
+pub mod claims;
 pub mod keys;
 mod manifest;
 mod object;
@@ -17,6 +18,7 @@ mod round;
 mod schedule;
 pub mod schemas;
 pub mod store;
+pub mod successors;
 pub mod survey;
 #[cfg(test)]
 mod tests;

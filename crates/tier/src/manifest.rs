@@ -28,6 +28,19 @@ pub struct Manifest {
 impl Manifest {
     /// The manifest that `pointer` names.
     pub async fn load(parts: &dyn Parts, pointer: &TierPointer) -> Result<Arc<Self>, TierError> {
+        let found = Self::load_or_newer(parts, pointer).await?;
+        if found.pointer.manifest == pointer.manifest {
+            Ok(found)
+        } else {
+            Err(Part::manifest(pointer).missing())
+        }
+    }
+
+    /// The same for a reader of records; see [`Part::download_or_newer`].
+    pub(crate) async fn load_or_newer(
+        parts: &dyn Parts,
+        pointer: &TierPointer,
+    ) -> Result<Arc<Self>, TierError> {
         match parts.load(Part::manifest(pointer)).await?.decoded {
             Decoded::Manifest(manifest) => Ok(manifest),
             _ => Err(Part::manifest(pointer).damaged()),
@@ -116,7 +129,7 @@ impl Manifest {
         Ok(removed)
     }
 
-    async fn page(&self, parts: &dyn Parts, page: &Entry) -> Result<Arc<stored::Page>, TierError> {
+    pub(crate) async fn page(&self, parts: &dyn Parts, page: &Entry) -> Result<Arc<stored::Page>, TierError> {
         match parts.load(Part::page(&self.pointer, page)).await?.decoded {
             Decoded::Page(page) => Ok(page),
             _ => Err(Part::page(&self.pointer, page).damaged()),
@@ -130,7 +143,7 @@ pub async fn tier_end(parts: &dyn Parts, pointer: Arc<TierPointer>) -> Result<Ti
 }
 
 impl stored::Page {
-    fn kept(&self, own: &Entry) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn kept(&self, own: &Entry) -> impl Iterator<Item = &Entry> {
         let start = own.start;
         self.entries.iter().filter(move |it| it.end > start)
     }

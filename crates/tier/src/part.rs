@@ -11,7 +11,7 @@ use prost::Message;
 
 use crate::manifest::are_valid;
 use crate::stored::{Entry, Footer, Format, Page};
-use crate::{Answer, Manifest, Store, TierError, keys};
+use crate::{Answer, Manifest, Store, TierError, keys, successors};
 
 /// Gives parts, from the store or from a cache.
 pub trait Parts: Send + Sync {
@@ -100,6 +100,20 @@ impl Part {
         }
     }
 
+    /// Like [`Part::download`], but the newest manifest stands in for one that it has replaced. So a copy of a cluster
+    /// can read its records while the original goes on.
+    pub async fn download_or_newer(&self, store: &dyn Store) -> Result<Content, TierError> {
+        let result = self.download(store).await;
+        if let (Err(TierError::Missing(_)), Kind::Manifest) = (&result, self.kind)
+            && let Some((at, _)) = self.key.rmatch_indices('/').nth(1)
+            && let (folder, own) = (&self.key[..at], &self.key[at + 1..])
+            && let Some(newer) = successors::newest_after(&successors::manifests(store, folder).await?, own)
+        {
+            return Self { key: format!("{folder}/{newer}"), kind: Kind::Manifest }.download(store).await;
+        }
+        result
+    }
+
     /// Checks and decodes its bytes.
     pub fn verify(&self, bytes: Bytes) -> Result<Content, TierError> {
         let size = self.batch_bytes().unwrap_or(bytes.len() * DECODED_SIZE);
@@ -117,6 +131,10 @@ impl Part {
             }
         };
         decoded.map(|decoded| Content { decoded, bytes: size }).ok_or_else(|| self.damaged())
+    }
+
+    pub(crate) fn missing(&self) -> TierError {
+        TierError::Missing(self.key.clone())
     }
 
     pub(crate) fn damaged(&self) -> TierError {

@@ -56,6 +56,10 @@ pub async fn fetch(
     let (pointer, from) = (&*range.pointer, range.offsets.start);
     let found =
         locate(parts, pointer, from, i64::MIN).await?.ok_or_else(|| Part::manifest(pointer).damaged())?;
+    if found.0.start > from.0.max(pointer.start.0) {
+        // A newer manifest has dropped these records.
+        return Err(Part::manifest(pointer).missing());
+    }
     let chunk = found.part(pointer);
     let bytes = load_chunk(parts, &chunk).await?;
     let (mut taken, mut end) = (0..0, from);
@@ -117,7 +121,7 @@ pub async fn find(
     let time = match wanted {
         RecordTime::Since(time) => time,
         RecordTime::Largest => {
-            let manifest = Manifest::load(parts, pointer).await?;
+            let manifest = Manifest::load_or_newer(parts, pointer).await?;
             manifest.listed().filter(|it| it.end > at.0).map(|it| it.max_timestamp).fold(0, i64::max)
         }
     };
@@ -158,7 +162,7 @@ async fn locate(
     let is_wanted = |it: &Entry| {
         it.end > offset.0 && it.max_timestamp >= time && (it.chunks.is_empty() || position(it).is_some())
     };
-    let entry = Manifest::load(parts, pointer).await?.first(parts, &is_wanted).await?;
+    let entry = Manifest::load_or_newer(parts, pointer).await?.first(parts, &is_wanted).await?;
     Ok(entry.and_then(|entry| position(&entry).map(|at| Located(entry, at))))
 }
 

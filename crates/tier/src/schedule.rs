@@ -13,8 +13,10 @@ use milena_wire::Uuid;
 
 use crate::{RoundResult, TierError};
 
-/// How often a leader that has had no failure compares the folder with the manifest.
-const SWEEP_INTERVAL_MS: i64 = 24 * 3_600_000;
+/// After so many times `milena.tier.delete.delay.ms` a leader compares the folder with the manifest again.
+const SWEEP_DELAYS: i64 = 6;
+/// The shortest and the longest time for that.
+const SWEEP_INTERVAL_MS: (i64, i64) = (5_000, 24 * 3_600_000);
 /// The pause after a first failure. It doubles up to eight times as much.
 const RETRY_MS: i64 = 1_000;
 
@@ -44,6 +46,10 @@ pub struct Schedule {
     deleted_to_ms: i64,
     /// How far the log was cleaned when its size was last compared with the tier's.
     compared_at: Offset,
+    /// When that was.
+    compared_ms: i64,
+    /// See [`Schedule::suspect_loss`].
+    suspects_loss: bool,
     /// An object that the last search did not find.
     missing: Option<String>,
     /// The broker is about to stop.
@@ -56,6 +62,7 @@ pub struct Schedule {
 #[derive(Debug, Clone)]
 pub struct Work {
     pub(crate) timing: Timing,
+    pub(crate) config: Arc<TopicConfig>,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) before: Option<Arc<TierPointer>>,
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
@@ -65,6 +72,9 @@ pub struct Work {
     pub(crate) expiry: Expiry,
     pub(crate) cleaned: Option<Cleaned>,
     pub(crate) sweeps: bool,
+    /// Set this if no [claim](crate::claims) tells the cluster from a copy. Objects beside a newer manifest may then be the
+    /// original's, and are not taken for orphans.
+    pub may_be_copy: bool,
     pub(crate) deleted_to_ms: i64,
 }
 
@@ -73,7 +83,8 @@ pub struct Work {
 pub(crate) struct Cleaned {
     pub to: Offset,
     pub local_bytes: u64,
-    pub delete_retention_ms: i64,
+    /// Whether `max.compaction.lag.ms` asks for new objects, however little was removed.
+    pub must_erase: bool,
 }
 
 /// Retention over both tiers. Each offset counts once: in the tier up to its end, and on the disk from there on.
@@ -96,6 +107,8 @@ impl Schedule {
             dropped_ms: None,
             deleted_to_ms: i64::MIN,
             compared_at: Offset::ZERO,
+            compared_ms: i64::MIN,
+            suspects_loss: false,
             missing: None,
             is_stopping: false,
             failures: 0,
@@ -118,6 +131,16 @@ impl Schedule {
         self.missing.as_deref()
     }
 
+    /// Makes the next rounds search for lost objects, until those are uploaded again.
+    pub fn suspect_loss(&mut self) {
+        self.suspects_loss = true;
+    }
+
+    /// Whether that search has not ended. The disk may have the only copy of uploaded records meanwhile.
+    pub fn suspects_loss(&self) -> bool {
+        self.suspects_loss
+    }
+
     /// The work that is due, if `replica` leads. Call [`Schedule::finish`] before the next call.
     pub fn next(&mut self, replica: &Replica, store_id: Uuid, timing: Timing) -> Option<Work> {
         let (before, now_ms) = (replica.tier(), timing.now_ms);
@@ -128,9 +151,14 @@ impl Schedule {
         if !replica.is_leader() || replica.state().is_held() || must_pause {
             return None;
         }
-        let (upload, expiry, cleaned) =
-            (from..self.due_end(replica, from, timing), Expiry::of(replica, now_ms), self.cleaned(replica));
-        let sweeps = now_ms >= self.sweep_at_ms;
+        let (upload, expiry, cleaned) = (
+            from..self.due_end(replica, from, timing),
+            Expiry::of(replica, now_ms),
+            self.cleaned(replica, timing),
+        );
+        self.suspects_loss |= self.failures == 0 && before.is_some_and(|it| it.owner != store_id);
+        self.suspects_loss &= before.is_some();
+        let sweeps = self.suspects_loss || now_ms >= self.sweep_at_ms;
         let needs_upkeep = before.is_some_and(|it| {
             // The cluster that this one was restored from may delete its manifest.
             it.owner != store_id
@@ -142,31 +170,51 @@ impl Schedule {
         // After a failure a round runs even without work, so that the failure is seen to end.
         (!upload.is_empty() || cleaned.is_some() || needs_upkeep || self.failures > 0).then(|| Work {
             timing,
+            config: Arc::clone(replica.config()),
             leader_epoch: replica.leader_epoch(),
             before: before.cloned(),
             epochs: replica.log().epochs().entries().iter().map(|it| (it.epoch, it.start_offset)).collect(),
             upload,
-            bytes: cleaned.map_or_else(|| pending_bytes(replica), |it| it.local_bytes),
+            bytes: if sweeps || cleaned.is_some() {
+                replica.log().size_bytes()
+            } else {
+                pending_bytes(replica)
+            },
             expiry,
             cleaned,
             sweeps,
+            may_be_copy: false,
             deleted_to_ms: self.deleted_to_ms,
         })
     }
 
     /// Notes how a round has ended.
     pub fn finish(&mut self, work: &Work, result: &Result<RoundResult, TierError>, now_ms: i64) {
+        match result.as_ref().map_or_else(Some, |it| it.failure.as_ref()) {
+            Some(TierError::Missing(_)) if !work.sweeps => self.suspects_loss = true,
+            // Only an operator can help, and the other partitions must not wait for that.
+            Some(TierError::Missing(_) | TierError::Damaged(_) | TierError::Refused(_)) if work.sweeps => {
+                (self.suspects_loss, self.sweep_at_ms) = (false, now_ms);
+            }
+            None if work.sweeps => self.suspects_loss = result.as_ref().is_ok_and(|it| !it.has_searched),
+            _ => {}
+        }
         if let Ok(result) = result {
             (self.dropped_ms, self.deleted_to_ms) = (result.dropped_ms, result.deleted_to_ms);
-            self.compared_at = work.cleaned.map_or(self.compared_at, |it| it.to);
+            if let Some(cleaned) = work.cleaned {
+                (self.compared_at, self.compared_ms) = (cleaned.to, now_ms);
+            }
             if !work.upload.is_empty() && result.end >= work.upload.end {
                 self.pending_since_ms = Some(work.timing.now_ms);
             }
             if work.sweeps {
                 self.missing =
                     result.missing.clone().or(self.missing.take().filter(|_| result.failure.is_some()));
-                let pause_ms =
-                    self.missing.as_ref().map_or(SWEEP_INTERVAL_MS, |_| work.timing.delete_delay_ms);
+                let (delay_ms, (least, most)) = (work.timing.delete_delay_ms, SWEEP_INTERVAL_MS);
+                let pause_ms = self
+                    .missing
+                    .as_ref()
+                    .map_or(delay_ms.saturating_mul(SWEEP_DELAYS).clamp(least, most), |_| delay_ms);
                 self.sweep_at_ms = now_ms.saturating_add(pause_ms);
             }
             if result.failure.is_none() {
@@ -216,21 +264,25 @@ impl Schedule {
         due.last().map_or(from, |it| it.end)
     }
 
-    fn cleaned(&self, replica: &Replica) -> Option<Cleaned> {
+    fn cleaned(&self, replica: &Replica, timing: Timing) -> Option<Cleaned> {
         let (log, config, pointer) = (replica.log(), replica.config(), replica.tier()?);
         // The values that have replaced older ones must be uploaded first.
         if log.cleaned_to() > pointer.end {
             return None;
         }
         let is_readable = replica.local_start() < pointer.end && pointer.end <= replica.last_stable_offset();
-        (config.uploads()
-            && log.cleaned_to() > self.compared_at
-            && is_readable
-            && pointer.bytes > 2 * log.size_bytes())
-        .then(|| Cleaned {
+        if !config.uploads() || !is_readable || [Offset::ZERO, self.compared_at].contains(&log.cleaned_to()) {
+            return None;
+        }
+        // Replaced objects stay for the delay, so replacing them more often would erase little sooner.
+        let (lag_ms, local_bytes) = (config.max_compaction_lag_ms(), log.size_bytes());
+        let must_erase = lag_ms != i64::MAX
+            && timing.now_ms.saturating_sub(self.compared_ms) >= lag_ms.max(timing.delete_delay_ms)
+            && pointer.bytes + pending_bytes(replica) != local_bytes;
+        (must_erase || pointer.bytes > 2 * local_bytes).then(|| Cleaned {
             to: log.cleaned_to(),
-            local_bytes: log.size_bytes(),
-            delete_retention_ms: config.delete_retention_ms(),
+            local_bytes,
+            must_erase,
         })
     }
 }

@@ -30,28 +30,21 @@ impl Draft<'_> {
     }
 
     /// Drops what the folder has and the manifest does not name. If the draft is committed, no other writer of these
-    /// objects can commit any more: it began with this manifest or an earlier one. Also notes what the folder lacks.
-    pub(super) async fn drop_orphans(&mut self) -> Result<(), TierError> {
+    /// objects can commit any more: it began with this manifest or an earlier one.
+    pub(super) async fn drop_orphans(
+        &mut self,
+        names: &[String],
+        needed: &BTreeSet<String>,
+    ) -> Result<(), TierError> {
         let round = self.round;
-        let mut unseen = BTreeSet::from_iter(self.manifest.keys(round.parts).await?);
         let dropped = BTreeSet::from_iter(self.manifest.stored.dropped.iter().map(|it| it.name.clone()));
-        let folder = keys::partition(round.place.owner, &round.place);
-        for name in BTreeSet::from_iter(round.store.list(folder.clone()).await?) {
-            if !unseen.remove(&round.key(&name)) && keys::is_name(&name) && !dropped.contains(&name) {
+        for name in BTreeSet::from_iter(names.iter().cloned()) {
+            if !needed.contains(&round.key(&name)) && keys::is_name(&name) && !dropped.contains(&name) {
                 if is_on(Bug::DeleteObjectsBeforeCommit) {
                     round.store.delete(vec![round.key(&name)]).await?;
                 }
                 self.drop_object(round.place.owner, name);
                 self.result.orphans += 1;
-            }
-        }
-        // A listing may lack a new object, so a read decides.
-        if let Some(key) =
-            unseen.into_iter().find(|it| it.starts_with(&folder) && self.manifest.pointer.objects > 0)
-        {
-            match round.store.get(key, Some(0..1)).await {
-                Err(TierError::Missing(key)) => self.result.missing = Some(key),
-                found => drop(found?),
             }
         }
         Ok(())
@@ -68,7 +61,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// The objects of a cluster that this one was restored from are only forgotten.
+    /// The objects of an earlier store id are only forgotten. The coordinator deletes them once that id is adopted.
     pub(super) fn drop_object(&mut self, owner: Uuid, name: String) {
         if owner == self.round.place.owner {
             let now_ms = self.round.work.timing.now_ms + self.round.leader.elapsed_ms();

@@ -3,8 +3,10 @@
 //! A round may end at any point. What it has uploaded is then in no manifest, and a later round finds and deletes it.
 
 mod cleanup;
+mod repair;
 mod upload;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -85,6 +87,10 @@ pub struct RoundResult {
     pub orphans: u64,
     /// Why it has left a part of its work.
     pub failure: Option<TierError>,
+    /// Other store ids below which the partition has objects.
+    pub earlier: Vec<Uuid>,
+    /// Whether it has compared the folder with the manifest, and uploaded all that was lost and is on the disk.
+    pub(crate) has_searched: bool,
     /// The key of an object that the manifest needs and the store lacks.
     pub(crate) missing: Option<String>,
     pub(crate) end: Offset,
@@ -97,6 +103,8 @@ struct Draft<'a> {
     round: &'a Round<'a>,
     manifest: Manifest,
     result: RoundResult,
+    /// The keys that it needs and a listing lacks.
+    unlisted: BTreeSet<String>,
 }
 
 impl Round<'_> {
@@ -104,24 +112,28 @@ impl Round<'_> {
     pub async fn run(&self) -> Result<RoundResult, TierError> {
         let manifest = match &self.work.before {
             Some(before) if before.end <= self.work.expiry.start => self.load_expired(before).await?,
-            Some(before) => Manifest::clone(&*Manifest::load(self.parts, before).await?),
+            Some(before) => match Manifest::load(self.parts, before).await {
+                Err(TierError::Missing(_)) if self.work.sweeps => self.replace_lost(before).await?,
+                loaded => Manifest::clone(&*loaded?),
+            },
             None => Manifest { pointer: self.place.clone(), stored: Default::default() },
         };
-        let mut draft = Draft { round: self, manifest, result: RoundResult::default() };
+        let mut draft =
+            Draft { round: self, manifest, result: RoundResult::default(), unlisted: BTreeSet::new() };
         // Uploads go on in a store that refuses to delete or to list.
         draft.result.failure = draft.delete_dropped().await.err();
         let committed = draft.manifest.clone();
-        if self.work.sweeps
-            && let Err(error) = draft.drop_orphans().await
-        {
-            draft.result.failure = Some(error);
+        if self.work.sweeps {
+            draft.search().await?;
         }
         draft.drop_expired().await?;
+        draft.upload_lost().await?;
         draft.replace_cleaned().await?;
         if let Err(error) = draft.upload_new().await {
             draft.result.failure = Some(error);
         }
-        if draft.manifest != committed || committed.pointer.owner != self.place.owner {
+        let is_unlisted = draft.unlisted.contains(&self.key(&committed.pointer.manifest));
+        if draft.manifest != committed || is_unlisted || committed.pointer.owner != self.place.owner {
             draft.commit().await?;
         }
         let dropped_ms = draft.manifest.stored.dropped.iter().map(|it| it.since_ms).min();

@@ -15,7 +15,7 @@ use crate::stored::Entry;
 use crate::{TierError, keys};
 
 /// A long upload commits what it has after this time, so that local segments can go.
-const COMMIT_AFTER_MS: i64 = 10_000;
+pub(super) const COMMIT_AFTER_MS: i64 = 10_000;
 
 /// An object that the store has.
 struct Uploaded {
@@ -45,32 +45,66 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Replaces the objects of a compacted topic by what the cleaner has left, once that is less than half.
+    /// Replaces the objects of a compacted topic by what the cleaner has left, once that is less than half, or if removed
+    /// values must leave the store in time.
     pub(super) async fn replace_cleaned(&mut self) -> Result<(), TierError> {
-        let (round, local_start) = (self.round, self.round.work.expiry.local_start);
-        let Some(cleaned) = round.work.cleaned else { return Ok(()) };
-        let (start, end, removals) =
-            (self.manifest.pointer.start, self.manifest.pointer.end, round.leader.removals());
-        let mut entries = self.manifest.all_entries(round.parts).await?;
-        let replaced = entries.split_off(entries.partition_point(|it| it.start.max(start.0) < local_start.0));
-        if replaced.iter().map(|it| it.bytes).sum::<u64>() <= 2 * cleaned.local_bytes {
-            return Ok(());
+        let Some(cleaned) = self.round.work.cleaned else { return Ok(()) };
+        let entries = self.manifest.all_entries(self.round.parts).await?;
+        let bytes: u64 = entries.iter().filter(|it| self.is_local(it)).map(|it| it.bytes).sum();
+        if cleaned.must_erase || bytes > 2 * cleaned.local_bytes {
+            self.replace_local(entries).await?;
         }
-        let mut at = Offset(replaced[0].start).max(start);
+        Ok(())
+    }
+
+    /// Uploads all of the manifest's `entries` again that the disk has.
+    pub(super) async fn replace_local(&mut self, mut entries: Vec<Entry>) -> Result<(), TierError> {
+        let (round, removals) = (self.round, self.round.leader.removals());
+        let replaced = entries.split_off(entries.partition_point(|it| !self.is_local(it)));
+        let Some(first) = replaced.first() else { return Ok(()) };
+        let (mut at, end) = (Offset(first.start).max(self.manifest.pointer.start), self.manifest.pointer.end);
+        let mut producers = Producers::default();
         while at < end {
-            let entry = self.upload(at..end, &mut Producers::default()).await?.entry;
+            let entry = self.upload_again(at..end, &mut producers).await?;
             at = Offset(entry.end);
             entries.push(entry);
         }
         // Like a slow consumer, it may have read a value and missed its tombstone.
-        if round.leader.removals() != removals && round.leader.elapsed_ms() >= cleaned.delete_retention_ms {
+        if round.leader.removals() != removals
+            && round.leader.elapsed_ms() >= round.work.config.delete_retention_ms()
+        {
             return Err(TierError::Outdated);
         }
-        for entry in std::mem::take(&mut self.manifest.stored.pages).into_iter().chain(replaced) {
-            self.drop_object(entry.store_id(), entry.name);
+        replaced.into_iter().for_each(|it| self.drop_object(it.store_id(), it.name));
+        self.set_entries(entries);
+        Ok(())
+    }
+
+    /// Whether the disk has all records of an entry that are not deleted.
+    pub(super) fn is_local(&self, entry: &Entry) -> bool {
+        Offset(entry.start).max(self.manifest.pointer.start) >= self.round.work.expiry.local_start
+    }
+
+    /// Replaces all entries. The commit writes new pages.
+    pub(super) fn set_entries(&mut self, entries: Vec<Entry>) {
+        for page in std::mem::take(&mut self.manifest.stored.pages) {
+            self.drop_object(page.store_id(), page.name);
         }
         self.manifest.stored.entries = entries;
-        Ok(())
+    }
+
+    /// Writes one object with the first batches of `offsets`, which lie below the tier's end.
+    pub(super) async fn upload_again(
+        &mut self,
+        offsets: Range<Offset>,
+        producers: &mut Producers,
+    ) -> Result<Entry, TierError> {
+        let entry = self.upload(offsets, producers).await?.entry;
+        // They were lost with their manifest.
+        if self.manifest.stored.producers.is_empty() && entry.end == self.manifest.pointer.end.0 {
+            self.manifest.stored.producers = encode_producers(&producers.entries()).into();
+        }
+        Ok(entry)
     }
 
     /// Writes one object with the first batches of `offsets`, and records them in `producers`.
