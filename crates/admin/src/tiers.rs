@@ -1,12 +1,13 @@
 //! Tiered storage: the reports of all brokers as one, and restores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{Client, Target};
 use milena_reports::ReportQuery;
 use milena_reports::tiers::{DeletedTopic, Restored, TierReport, TierRequest};
 use milena_wire::describe_cluster::DescribeClusterRequest;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, Outcome};
 use crate::reports;
@@ -18,6 +19,10 @@ pub struct TierStatus {
     pub store: Option<String>,
     /// The cluster's folder in it.
     pub store_id: Option<String>,
+    /// The store ids from before a restore or a take-over that still have objects, and whether each is adopted.
+    pub earlier_store_ids: BTreeMap<String, bool>,
+    /// The topics whose backup is being copied to the disks.
+    pub recalled_topics: BTreeSet<String>,
     /// Age of the backup of settings and offsets; `None` if it is not known.
     pub backup_age_seconds: Option<f64>,
     /// By name.
@@ -67,6 +72,8 @@ impl TierStatus {
     fn add(&mut self, id: i32, report: TierReport) {
         if report.store.is_some() {
             (self.store, self.store_id, self.deleted) = (report.store, report.store_id, report.deleted);
+            self.earlier_store_ids = report.earlier_store_ids;
+            self.recalled_topics.extend(report.recalled_topics);
         }
         self.backup_age_seconds = self.backup_age_seconds.or(report.backup_age_seconds);
         let lasts = report.disk_full_in_seconds.map(|seconds| match seconds / 60.0 {
@@ -97,6 +104,11 @@ impl TierStatus {
 
 /// Sends a request for a restore to the coordinator, once.
 pub async fn restore(client: &Client, request: TierRequest) -> Outcome<Restored> {
+    send(client, request).await
+}
+
+/// The same for any request.
+pub async fn send<T: DeserializeOwned>(client: &Client, request: TierRequest) -> Outcome<T> {
     let query = serde_json::to_vec(&ReportQuery::Tier(request)).expect("a query has no maps");
     let request = DescribeClusterRequest { report_query: query.into(), ..Default::default() };
     let answer = client.send_once(Target::Group("milena-restore"), request, i16::MAX).await;

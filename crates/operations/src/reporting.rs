@@ -94,6 +94,8 @@ impl Query {
             Self::Report(Tier(
                 TierRequest::RestoreTopic { .. }
                 | TierRequest::RestoreCluster { .. }
+                | TierRequest::TakeOver { .. }
+                | TierRequest::Adopt { .. }
                 | TierRequest::RestoreWith(_),
             )) => Permission::AlterCluster,
             Self::Report(

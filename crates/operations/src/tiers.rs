@@ -27,6 +27,12 @@ pub(crate) async fn answer(
             serde_json::to_vec(&manager()?.restore(&options, &mut audited.records).await?)
         }
         TierRequest::Status => serde_json::to_vec(&report(monitor)),
+        TierRequest::TakeOver { is_confirmed } => {
+            serde_json::to_vec(&manager()?.take_over(is_confirmed).await.map_err(refused)?)
+        }
+        TierRequest::Adopt { is_confirmed } => {
+            serde_json::to_vec(&manager()?.adopt(is_confirmed).await.map_err(refused)?)
+        }
         TierRequest::RestoreTopic { name, new_name } => {
             serde_json::to_vec(&manager()?.restore_topic(&name, &new_name).await.map_err(refused)?)
         }

@@ -1,6 +1,6 @@
 //! Tiered storage and backups: what a broker has observed, and the results of restores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,16 @@ use serde::{Deserialize, Serialize};
 pub enum TierRequest {
     /// Answered with a [`TierReport`].
     Status,
+    /// Lets a cluster that may not write go on below a new store id. Answered with a sentence.
+    TakeOver {
+        /// Whether it may leave records behind.
+        is_confirmed: bool,
+    },
+    /// Makes the cluster the owner of its earlier store ids. Answered with a sentence.
+    Adopt {
+        /// Otherwise the refusal says what would be deleted.
+        is_confirmed: bool,
+    },
     /// Brings a deleted topic back. Answered with [`Restored`].
     RestoreTopic {
         /// Its former name.
@@ -52,6 +62,10 @@ pub struct TierReport {
     pub store: Option<String>,
     /// The cluster's folder in that, once a topic uses it.
     pub store_id: Option<String>,
+    /// The store ids from before a restore or a take-over that still have objects, and whether each is adopted.
+    pub earlier_store_ids: BTreeMap<String, bool>,
+    /// The topics whose backup is being copied to the disks.
+    pub recalled_topics: BTreeSet<String>,
     /// What does not work, each a phrase.
     pub problems: Vec<String>,
     /// While uploads fail: when a disk is full at its rate since then. `None` if none is filling.

@@ -37,6 +37,7 @@ pub struct Downloads {
     pub(crate) store: LimitedStore,
     pub(crate) settings: Arc<Settings>,
     pub(crate) is_verified: AtomicBool,
+    pub(crate) may_remove_local: AtomicBool,
     observed: Mutex<Observed>,
     cache: Mutex<Cache<Weak<Replica>>>,
     on_disk: DiskCache<Part>,
@@ -46,7 +47,7 @@ pub struct Downloads {
     /// Something may have been queued, or memory freed.
     changed: Notify,
     searches: Semaphore,
-    pace: Pace,
+    pub(crate) pace: Pace,
 }
 
 /// Gives the parts that are in memory, and queues the others.
@@ -61,6 +62,7 @@ impl Downloads {
             store,
             settings,
             is_verified: AtomicBool::new(false),
+            may_remove_local: AtomicBool::new(false),
             observed: Mutex::default(),
             cache: Mutex::new(Cache::new((eighth * 3 / 2).max(2 * Sizes::default().chunk_bytes), eighth)),
             on_disk: DiskCache::new(dir.root().into(), on_disk as u64),
@@ -138,7 +140,7 @@ impl Downloads {
         }
         let per_second = self.settings.broker().remote_log_manager_fetch_max_bytes_per_second();
         self.pace.spend(part.batch_bytes().unwrap_or(0), per_second).await;
-        part.download(&self.store).await
+        part.download_or_newer(&self.store).await
     }
 
     fn tidy(self: &Arc<Self>) {
@@ -173,7 +175,7 @@ impl Parts for Downloads {
         Box::pin(async move {
             match known {
                 Some(content) => Ok(content),
-                None => part.download(&self.store).await.inspect(|it| self.keep(part, it.clone())),
+                None => part.download_or_newer(&self.store).await.inspect(|it| self.keep(part, it.clone())),
             }
         })
     }
@@ -237,5 +239,9 @@ impl RemoteReader for Downloads {
 
     fn is_verified(&self) -> bool {
         self.is_verified.load(Ordering::Relaxed)
+    }
+
+    fn may_remove_local(&self) -> bool {
+        self.is_verified() && self.may_remove_local.load(Ordering::Relaxed)
     }
 }

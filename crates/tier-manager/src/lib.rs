@@ -1,6 +1,7 @@
 //! Runs tiered storage on a broker: downloads for consumers, uploads of leaders, backups and restores on the coordinator.
 //! Crate `tier` decides. A broker without `milena.tier.store` has no task for any of it.
 
+mod adoption;
 mod backup_check;
 mod backups;
 mod cache;
@@ -9,9 +10,12 @@ mod disk_cache;
 mod downloads;
 mod manager;
 mod observed;
+mod ownership;
+mod recall;
 mod restore;
 mod schemas;
 mod status;
+mod take_over;
 mod tier_ends;
 mod uploads;
 mod verification;

@@ -105,6 +105,8 @@ impl TierManager {
             task::critical("tier uploads", this().upload()),
             task::critical("tier commits", this().commit()),
             task::critical("tier ends", this().offer_tier_ends()),
+            task::critical("tier recall", this().recall()),
+            task::critical("earlier store ids", this().tidy_earlier()),
             task::critical("backups", this().back_up()),
             task::critical("tier deletion", this().remove_deleted()),
         ];

@@ -8,6 +8,8 @@ use milena_wire::Uuid;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::ownership::Obstacle;
+
 /// What can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Activity {
@@ -17,6 +19,8 @@ pub(crate) enum Activity {
     Objects,
     Backups,
     Deletions,
+    Recall,
+    Adoption,
 }
 
 #[derive(Default)]
@@ -30,6 +34,12 @@ pub(crate) struct Observed {
     /// The free bytes of each data directory when uploads began to fail.
     pub free_bytes: Option<(Instant, Vec<Option<i64>>)>,
     pub backed_up_at: Option<Instant>,
+    /// Whether the store has passed the probe.
+    pub is_probed: bool,
+    /// Whether the leaders must search for lost objects, because `owner` was lost.
+    pub suspects_loss: bool,
+    /// Why this broker last found that it may not write, unless the store gave no answer.
+    pub obstacle: Option<Obstacle>,
     pub cache_hits: u64,
     pub orphans: u64,
 }
@@ -43,6 +53,8 @@ impl Activity {
             Self::Objects => "the store has lost records",
             Self::Backups => "the backup of settings and offsets fails",
             Self::Deletions => "deleted topics are not removed",
+            Self::Recall => "records of a backup do not return to the disk",
+            Self::Adoption => "the objects of an earlier store id are not removed",
         }
     }
 }

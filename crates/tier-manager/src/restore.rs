@@ -125,6 +125,7 @@ impl TierManager {
         audited: &mut Vec<Record>,
     ) -> Result<(), String> {
         self.store_id().await?;
+        self.inherit(&[restore.source]).await?;
         let secret = format!("{}{}", milena_random::uuid_text(), milena_random::uuid_text());
         let mut next_records = |image: &_| {
             let records =

@@ -42,6 +42,19 @@ impl TierManager {
         TierReport {
             store: Some(store.address.clone()),
             store_id: image.tiers().store_id().map(keys::text),
+            earlier_store_ids: image
+                .tiers()
+                .ownership()
+                .earlier
+                .iter()
+                .map(|(id, it)| (keys::text(*id), *it))
+                .collect(),
+            recalled_topics: self
+                .noted()
+                .recalled_topics
+                .iter()
+                .filter_map(|id| Some(image.topic_by_id(*id)?.name.to_string()))
+                .collect(),
             problems: problems.collect(),
             disk_full_in_seconds,
             topics,

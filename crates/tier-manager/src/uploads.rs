@@ -1,9 +1,10 @@
 //! Runs the rounds of the partitions that this broker leads, within the memory for uploads.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -39,6 +40,8 @@ struct Uploads {
     manager: Arc<TierManager>,
     limits: Arc<Limits>,
     led: BTreeMap<Tenure, Led>,
+    /// Other store ids that rounds have found, until the metadata has them.
+    earlier: BTreeSet<Uuid>,
     rounds: JoinSet<(Tenure, Work, Result<RoundResult, TierError>)>,
 }
 
@@ -78,14 +81,24 @@ impl TierManager {
             )),
             pace: Pace::default(),
         });
-        let mut uploads =
-            Uploads { manager: Arc::clone(&self), limits, led: BTreeMap::new(), rounds: JoinSet::new() };
+        let mut uploads = Uploads {
+            manager: Arc::clone(&self),
+            limits,
+            led: BTreeMap::new(),
+            earlier: BTreeSet::new(),
+            rounds: JoinSet::new(),
+        };
         loop {
             let _ = timeout(INTERVAL, self.has_work.notified()).await;
             // It takes the lock of each partition, which may wait for a disk.
             let looked = task::blocking(move || (uploads.look(), uploads)).await;
             let Some((lacking, returned)) = looked else { return };
             uploads = returned;
+            if !uploads.earlier.is_empty()
+                && self.inherit(&Vec::from_iter(uploads.earlier.clone())).await.is_ok()
+            {
+                uploads.earlier.clear();
+            }
             let error = self
                 .open_folders(&lacking)
                 .await
@@ -114,6 +127,8 @@ impl TierManager {
 impl Uploads {
     /// Ends and begins rounds. Returns the topics that need a folder.
     fn look(&mut self) -> Vec<Uuid> {
+        // Before the image, which may otherwise have a store id that the cluster has just left.
+        let may_write = self.manager.downloads.is_verified();
         let (image, config) = (self.manager.image(), self.manager.cluster.settings());
         let timing = Timing {
             now_ms: clock::unix_ms_for_ages(),
@@ -125,8 +140,11 @@ impl Uploads {
             ended.into_iter().for_each(|(tenure, work, result)| self.finish(tenure, &work, &result, timing));
         }
         let lacking = self.find_led(&image, timing);
+        if std::mem::take(&mut self.manager.downloads.observed().suspects_loss) {
+            self.led.values_mut().for_each(|it| it.schedule.suspect_loss());
+        }
         if let Some(store_id) = image.tiers().store_id() {
-            self.begin_rounds(store_id, timing);
+            self.begin_rounds(store_id, may_write, timing);
         }
         let mut pending = BTreeMap::new();
         for (topic, since_ms) in
@@ -135,6 +153,14 @@ impl Uploads {
             pending.entry(topic).and_modify(|it| *it = since_ms.min(*it)).or_insert(since_ms);
         }
         let mut observed = self.manager.downloads.observed();
+        let is_searching = self
+            .led
+            .values()
+            .any(|it| it.schedule.suspects_loss() && it.replica.config().remote_storage_enable());
+        self.manager
+            .downloads
+            .may_remove_local
+            .store(may_write && observed.is_probed && !is_searching, Ordering::Relaxed);
         // A topic gets no folder while the store has never answered.
         let since_ms = |topic| observed.pending_since_ms.get(topic).copied().unwrap_or(timing.now_ms);
         pending.extend(lacking.iter().map(|topic| (*topic, since_ms(topic))));
@@ -142,7 +168,12 @@ impl Uploads {
         let missing = self.led.values().find_map(|it| Some((&it.replica, it.schedule.missing()?)));
         observed.note(
             Activity::Objects,
-            missing.map(|(it, key)| format!("{}-{} needs {key}", it.topic, it.index)),
+            missing.map(|(it, key)| {
+                format!(
+                    "{}-{} needs {key}; put it back, or delete its records with DeleteRecords",
+                    it.topic, it.index
+                )
+            }),
         );
         observed.topics.retain(|id, _| image.topic_by_id(*id).is_some());
         lacking
@@ -172,7 +203,7 @@ impl Uploads {
     }
 
     /// Partitions on the fullest disk come first, then those that have waited longest.
-    fn begin_rounds(&mut self, store_id: Uuid, timing: Timing) {
+    fn begin_rounds(&mut self, store_id: Uuid, may_write: bool, timing: Timing) {
         let idle = self.led.iter_mut().filter(|(_, led)| !led.is_running);
         let mut due = Vec::from_iter(idle.filter_map(|(tenure, led)| {
             if self.manager.stopping.get().is_some() {
@@ -182,9 +213,9 @@ impl Uploads {
             Some((*tenure, led, work))
         }));
         due.sort_by_cached_key(|(_, led, _)| (Reverse(led.replica.disk_space()), led.began_ms));
-        let free =
-            if self.manager.downloads.is_verified() { ROUNDS.saturating_sub(self.rounds.len()) } else { 0 };
-        for (tenure, led, work) in due.into_iter().take(free) {
+        let free = if may_write { ROUNDS.saturating_sub(self.rounds.len()) } else { 0 };
+        for (tenure, led, mut work) in due.into_iter().take(free) {
+            work.may_be_copy = self.manager.image().tiers().ownership().claim.is_none();
             (led.is_running, led.began_ms) = (true, timing.now_ms);
             let (manager, limits, replica) =
                 (Arc::clone(&self.manager), Arc::clone(&self.limits), Arc::clone(&led.replica));
@@ -223,6 +254,7 @@ impl Uploads {
             topic.copies.bytes += result.uploaded_bytes;
             topic.deletions += result.deleted;
             observed.orphans += result.orphans;
+            self.earlier.extend(&result.earlier);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Checks that the store works, and that it is the one with the cluster's objects. Until then this broker uploads nothing
-//! and removes no local segment.
+//! Checks that this cluster is the writer of its store id, and that the store works. Until the first holds this broker
+//! uploads and deletes nothing, and until both hold it removes no local segment.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::Duration;
 
 use milena_metadata::Image;
@@ -16,13 +16,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::observed::Activity;
+use crate::ownership::Writer;
 use crate::{Downloads, TierManager};
 
 /// Longest that the probe delays a start.
 const START_PATIENCE: Duration = Duration::from_secs(3);
-/// The time between two checks.
-const INTERVAL: Duration = Duration::from_secs(10);
-/// The same after a failure.
+/// The longest time between two checks.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest, which also holds after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Opens the store of a starting broker, if it has one.
@@ -60,16 +61,21 @@ impl TierManager {
     /// Checks the store again and again.
     pub(crate) async fn verify(self: Arc<Self>) {
         let (downloads, mut is_probed, mut changes) = (&self.downloads, false, self.cluster.view.indexes());
+        let mut writer = Writer::new(&self);
         loop {
             let store_id = self.image().tiers().store_id();
-            let mut result = self.find_owner(store_id).await;
-            downloads.is_verified.store(store_id.is_some() && result.is_ok(), Ordering::Relaxed);
+            let mut result = writer.check().await;
             self.has_work.notify_one();
-            if !is_probed && result.is_ok() {
+            if !is_probed && result.is_ok() && downloads.observed().obstacle.is_none() {
                 result = self.probe(store_id.unwrap_or_else(milena_random::uuid)).await;
                 is_probed = result.is_ok();
+                downloads.observed().is_probed = is_probed;
             }
-            let pause = if result.is_ok() { INTERVAL } else { RETRY };
+            let pause = if result.is_ok() && downloads.observed().obstacle.is_none() {
+                self.check_interval()
+            } else {
+                RETRY
+            };
             downloads.observed().note(Activity::Store, result.err());
             self.note_free_bytes();
             tokio::select! {
@@ -79,13 +85,18 @@ impl TierManager {
         }
     }
 
+    /// The time between two checks. It is no longer than that between two backups.
+    pub(crate) fn check_interval(&self) -> Duration {
+        Duration::from_millis(self.cluster.settings().tier_backup_interval_ms() as u64).clamp(RETRY, INTERVAL)
+    }
+
     /// The cluster's store id. The first call draws it.
     pub(crate) async fn store_id(&self) -> Result<Uuid, String> {
         if let Some(known) = self.image().tiers().store_id() {
             return Ok(known);
         }
         let (store, drawn) = (&self.downloads.store, milena_random::uuid());
-        store.put(keys::owner(drawn), vec![keys::text(drawn).into()]).await.map_err(|it| it.to_string())?;
+        self.write_owner(drawn).await.map_err(|it| it.to_string())?;
         let chosen = self.change(&mut |image| Ok(tiers::set_store_id(image, drawn))).await?;
         if chosen != drawn {
             let _ = store.delete(vec![keys::owner(drawn)]).await;
@@ -93,15 +104,8 @@ impl TierManager {
         Ok(chosen)
     }
 
-    async fn find_owner(&self, store_id: Option<Uuid>) -> Result<(), TierError> {
-        let Some(store_id) = store_id else { return Ok(()) };
-        match self.downloads.store.get(keys::owner(store_id), None).await {
-            Err(TierError::Missing(key)) => Err(TierError::Refused(format!(
-                "{}/{key} is missing: the store was emptied, or is not the one of the other brokers",
-                self.downloads.store.address
-            ))),
-            found => found.map(drop),
-        }
+    pub(crate) async fn write_owner(&self, store_id: Uuid) -> Result<(), TierError> {
+        self.downloads.store.put(keys::owner(store_id), vec![keys::text(store_id).into()]).await
     }
 
     async fn probe(&self, store_id: Uuid) -> Result<(), TierError> {

@@ -2,19 +2,46 @@
 
 use clap::{Args, Subcommand};
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::tiers::TierStatus;
+use milena_admin::tiers::{self, TierStatus};
 use milena_admin::{cluster, time};
+use milena_reports::tiers::TierRequest;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, printable, say};
 
 use crate::cluster::balance::size;
 
-/// Tiered storage and backups: status.
+/// Tiered storage and backups: status, take-over, adopt.
 #[derive(Debug, Subcommand)]
 pub enum TierCommand {
     /// Show what is in the store, what waits for its upload, and what fails.
     Status(StatusArgs),
+    /// Let a copy or a snapshot of a cluster, or a cluster whose store was lost, upload again.
+    ///
+    /// The cluster goes on with its own records below a new store id, and changes nothing below the old one. To get the
+    /// newest records of the store instead, run `milena cluster restore` on empty brokers.
+    TakeOver(OwnershipArgs),
+    /// After a restore or a take-over, own the objects of the old cluster, and delete them as they expire.
+    ///
+    /// This is refused while the old cluster answers through the store, which takes 15 seconds to find out.
+    Adopt(OwnershipArgs),
+}
+
+/// Arguments of `milena tier take-over` and `milena tier adopt`.
+#[derive(Debug, Args)]
+pub struct OwnershipArgs {
+    /// Accept the loss that the command names without this flag.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl OwnershipArgs {
+    async fn send(&self, request: TierRequest) -> Outcome {
+        let done: String = tiers::send(&self.connection.open().await?, request).await?;
+        say(format_args!("{}", printable(&done)))
+    }
 }
 
 /// Arguments of `milena tier status`.
@@ -33,7 +60,11 @@ pub struct StatusArgs {
 impl TierCommand {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
-        let Self::Status(args) = self;
+        let args = match self {
+            Self::Status(args) => args,
+            Self::TakeOver(args) => return args.send(TierRequest::TakeOver { is_confirmed: args.yes }).await,
+            Self::Adopt(args) => return args.send(TierRequest::Adopt { is_confirmed: args.yes }).await,
+        };
         let client = args.connection.open().await?;
         let live = Vec::from_iter(
             cluster::members(&client).await?.brokers.iter().filter(|it| !it.fenced).map(|it| it.id),
@@ -46,7 +77,12 @@ impl TierCommand {
             return say(format_args!("there is no store; the broker setting milena.tier.store names one"));
         }
         output::print(args.format, &status, |it| {
-            [summary(it), topics(it, args.price)].into_iter().chain(deleted(it)).chain(problems(it)).collect()
+            [summary(it), topics(it, args.price)]
+                .into_iter()
+                .chain(deleted(it))
+                .chain(notes(it))
+                .chain(problems(it))
+                .collect()
         })
     }
 }
@@ -90,6 +126,20 @@ fn deleted(status: &TierStatus) -> Option<Table> {
         .iter()
         .for_each(|it| table.row([it.name.clone(), size(it.bytes as i64), time::rfc3339(it.kept_until_ms)]));
     (!status.deleted.is_empty()).then_some(table)
+}
+
+fn notes(status: &TierStatus) -> Option<Table> {
+    let earlier = status.earlier_store_ids.iter().map(|(id, is_adopted)| match is_adopted {
+        true => format!("the earlier store id {id} is adopted: its objects are deleted as they expire"),
+        false => format!(
+            "the earlier store id {id} keeps all its objects, also expired ones, until `milena tier adopt`"
+        ),
+    });
+    let recalled =
+        status.recalled_topics.iter().map(|it| format!("the backup of {it} is being copied to the disks"));
+    let (all, mut table) = (Vec::from_iter(earlier.chain(recalled)), Table::new([("NOTE", Left)]));
+    all.iter().for_each(|it| table.row([printable(it)]));
+    (!all.is_empty()).then_some(table)
 }
 
 fn problems(status: &TierStatus) -> Option<Table> {

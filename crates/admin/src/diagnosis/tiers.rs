@@ -7,7 +7,7 @@ impl Diagnosis {
     /// Adds what the brokers have observed of their store.
     pub fn check_tiers(&mut self, status: &TierStatus) {
         if !status.problems.is_empty() {
-            let fix = "make the store reachable, and give every broker the same settings for it; records stay on the disks meanwhile";
+            let fix = "do what the problem says, or else make the store reachable, and give every broker the same settings for it; records stay on the disks meanwhile";
             self.add(Area::Cluster, "tier-store", status.problems.join("; "), fix);
         }
         let unanswered = status.unanswered.iter().filter(|_| status.store.is_some());

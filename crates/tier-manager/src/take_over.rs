@@ -1,0 +1,108 @@
+//! Carries out `milena tier take-over`: a cluster that may not write goes on below a new store id. Nothing below the old
+//! one changes, so this harms no other cluster.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use milena_levels::Ability;
+use milena_metadata::TooEarly;
+use milena_metadata::decide::tier_ownership;
+use milena_metadata::tier::TierPointer;
+use milena_replica_manager::replica::RemoteReader;
+use milena_tier::successors::Successor;
+use milena_tier::{Store, keys};
+use milena_wire::Uuid;
+use tracing::warn;
+
+use crate::TierManager;
+
+/// Most partitions that are looked up at once.
+const LOOKUPS: usize = 64;
+/// Most partitions that a message names.
+const NAMED: usize = 20;
+
+impl TierManager {
+    /// Returns what it has done. The caller has checked the permission.
+    pub async fn take_over(&self, is_confirmed: bool) -> Result<String, String> {
+        let (store, left) = (&self.downloads.store, self.store_id_for_ownership()?);
+        let (newer, is_overtaken) = self.newer_records(left).await?;
+        let has_owner = store.get(keys::owner(left), None).await.is_ok();
+        if self.downloads.is_verified() && has_owner && !is_overtaken {
+            return Ok(format!("this cluster already writes below the store id {}", keys::text(left)));
+        }
+        let (from, mut named) =
+            (format!("{}/{}", store.address, keys::text(left)), newer[..newer.len().min(NAMED)].join(", "));
+        named.extend((newer.len() > NAMED).then(|| format!(", and {} more partitions", newer.len() - NAMED)));
+        if !is_confirmed && !newer.is_empty() {
+            return Err(format!(
+                "the store has records that this cluster has not uploaded: {named}; to get them, start empty brokers and run `milena cluster restore --from {from}`; to go on without them, add --yes"
+            ));
+        }
+        if !is_confirmed && !has_owner {
+            return Err(format!(
+                "{from} is not found; check milena.tier.store and its mount; to give up the records that are on no disk, add --yes"
+            ));
+        }
+        let mut done =
+            format!("this cluster now writes below the store id {}", keys::text(self.leave(left).await?));
+        done.extend(newer.first().map(|_| format!("; these records stay in {from}: {named}")));
+        Ok(done)
+    }
+
+    /// Replaces the store id `left`, and returns the new one. The leaders then upload again what the store lacks.
+    pub(crate) async fn leave(&self, left: Uuid) -> Result<Uuid, String> {
+        let drawn = milena_random::uuid();
+        self.write_owner(drawn).await.map_err(|it| it.to_string())?;
+        self.change(&mut |image| Ok(tier_ownership::leave(image, left, drawn))).await?;
+        let chosen = self.store_id().await?;
+        warn!(
+            from = keys::text(left),
+            to = keys::text(chosen),
+            event = "tier",
+            "the cluster has a new store id; what the store lacks is uploaded again"
+        );
+        Ok(chosen)
+    }
+
+    /// The store id, if the cluster has one and its level allows changes of ownership.
+    pub(crate) fn store_id_for_ownership(&self) -> Result<Uuid, String> {
+        let (needs, cluster) = (Ability::Transfers.level(), self.image().level());
+        if cluster < needs {
+            return Err(TooEarly { needs, cluster }.to_string());
+        }
+        self.image().tiers().store_id().ok_or_else(|| "no topic has used the store yet".to_owned())
+    }
+
+    /// The offsets that the store has beyond the cluster's pointers, and whether another cluster has committed any.
+    async fn newer_records(&self, store_id: Uuid) -> Result<(Vec<String>, bool), String> {
+        let (image, mut known) = (self.image(), Vec::new());
+        for topic in image.topics() {
+            let Some(folder) = image.tiers().folder_of(topic.id) else { continue };
+            for (index, _) in topic.iter() {
+                let own = image
+                    .tiers()
+                    .pointer(topic.id, index)
+                    .map(|it| TierPointer { owner: store_id, ..TierPointer::clone(it) });
+                known.push((topic, own.unwrap_or_else(|| TierPointer::empty(store_id, folder, index))));
+            }
+        }
+        let lookups = Vec::from_iter(known.iter().map(|(_, own)| Successor::of(&self.downloads.store, own)));
+        let found: Vec<_> =
+            stream::iter(lookups).buffered(LOOKUPS).try_collect().await.map_err(|it| it.to_string())?;
+        let (now, mut newer, mut is_overtaken) = (self.image(), Vec::new(), false);
+        for ((topic, own), found) in known.iter().zip(found) {
+            let Some(found) = found else { continue };
+            // This cluster may have committed manifests meanwhile.
+            is_overtaken |=
+                found.is_foreign && now.tiers().pointer(topic.id, own.index).is_none_or(|it| **it == *own);
+            if found.end > own.end {
+                newer.push(format!(
+                    "offsets {} to {} of {}-{}",
+                    own.end,
+                    found.end + -1,
+                    topic.name,
+                    own.index
+                ));
+            }
+        }
+        Ok((newer, is_overtaken))
+    }
+}
