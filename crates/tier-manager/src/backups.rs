@@ -46,8 +46,10 @@ impl TierManager {
                 observed.problems.remove(&Activity::Backups);
                 continue;
             };
-            let (began, places) =
-                (Instant::now(), Some((backup::places(&self.image()), self.registry.state().revision() > 0)));
+            let (began, places) = (
+                Instant::now(),
+                Some((store_id, backup::places(&self.image()), self.registry.state().revision() > 0)),
+            );
             let is_current = places == named
                 && self.downloads.observed().backed_up_at.is_some_and(|at| began - at < interval);
             if is_current || !self.downloads.is_verified() {
@@ -222,7 +224,17 @@ impl TierManager {
                     Ok(Decision { records: vec![TierFolderRemoved(folder).into()], answer: () })
                 })
                 .await?;
-                info!(topic, event = "tier", "the objects of a deleted topic are removed from the store");
+                let has_earlier = !image.tiers().ownership().earlier.is_empty();
+                let rest = if has_earlier {
+                    "; any below an earlier store id go after `milena tier adopt`"
+                } else {
+                    ""
+                };
+                info!(
+                    topic,
+                    event = "tier",
+                    "the objects of a deleted topic are removed from the store{rest}"
+                );
             }
         }
         Ok(())

@@ -59,10 +59,18 @@ impl TierManager {
         let image = self.image();
         let folders = image.tiers().folders().filter(|it| it.deleted.is_none());
         let replicas = folders.flat_map(|it| self.partitions.of_topic(it.topic));
+        // Tiered records that have given way on a short disk return only when they fit well.
+        let free =
+            std::cell::LazyCell::new(|| self.free_bytes().into_iter().flatten().min().unwrap_or(0) as u64);
+        let fits = |it: &Replica| {
+            it.disk_space() == SpaceLevel::Ample
+                && image.tiers().pointer(it.topic_id, it.index).is_some_and(|it| it.bytes < *free / 4)
+        };
         replicas
             .filter(|it| {
                 it.config().keeps_all_on_disk() && it.look(|state| state.needs_recall()) == Some(true)
             })
+            .filter(|it| !it.config().remote_storage_enable() || fits(it))
             .collect()
     }
 
