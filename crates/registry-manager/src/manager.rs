@@ -85,7 +85,9 @@ impl RegistryManager {
     /// Whether the cluster has the topic of another registry, whose ids this one does not know.
     pub fn awaits_import(&self) -> bool {
         let (image, config) = (self.cluster.committed.image(), self.cluster.settings());
-        (config.registry_awaits_import() || !HttpApi::Registry.is_set(&config))
+        (config.registry_awaits_import()
+            || !HttpApi::Registry.is_set(&config)
+            || !config.is_set("milena.registry.awaits.import"))
             && !image.registry().is_formed
             && image.topic(transfer::TOPIC).is_some()
     }
