@@ -6,40 +6,46 @@ use milena_client::Target;
 use milena_metadata::Image;
 use milena_metadata::decide::mirrors::source::follow_topics;
 use milena_metadata::mirror::{Mirror, NameFilter};
-use milena_reports::mirrors::MirrorCheck;
+use milena_registry::transfer::Item;
+use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_security::Operation;
 use milena_server_common::clock;
+use milena_transfer::{Access, ClusterState, Kind, Part, Plan, Transfer, Verdict};
 use milena_wire::{ApiKey, Uuid};
 
 use crate::MirrorManager;
 use crate::copier::OLDEST_FETCH;
+use crate::followed::Followed;
 use crate::source::{Catalog, QUESTION_TIMEOUT, Source, SourceAcls, Survey, UNFIT_ACLS, sentence};
 
 /// What the source's authorized operations are when it does not tell them.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 impl MirrorManager {
-    /// Returns the source's topics too. `may_be_open`: the operator accepts topics that no ACL protects here.
+    /// Returns the source's topics too. `asked` has what the operator accepts.
     pub(crate) async fn check(
         &self,
         image: &Image,
         mirror: &Mirror,
-        may_be_open: bool,
+        asked: &NewMirror,
     ) -> (MirrorCheck, Survey) {
-        let mut check = MirrorCheck::default();
-        let survey = self.examine(image, mirror, may_be_open, &mut check).await.unwrap_or_else(|problem| {
-            check.problems.push(problem);
-            Survey::default()
-        });
+        let (mut check, mut plan) = (MirrorCheck::default(), Plan::default());
+        let survey = self
+            .examine(image, (mirror, asked), &mut check, &mut plan)
+            .await
+            .map_err(|problem| plan.refuse(Kind::Topics, problem))
+            .unwrap_or_default();
+        (check.left_out, check.problems, check.plan) =
+            (plan.phrases(Verdict::LeftOut), plan.phrases(Verdict::Refused), plan.rows());
         (check, survey)
     }
 
     async fn examine(
         &self,
         image: &Image,
-        mirror: &Mirror,
-        may_be_open: bool,
+        (mirror, asked): (&Mirror, &NewMirror),
         check: &mut MirrorCheck,
+        plan: &mut Plan,
     ) -> Result<Survey, String> {
         let source = Source::open(mirror, QUESTION_TIMEOUT).await?;
         let brokers: Vec<i32> = source.client.metadata().brokers.keys().copied().collect();
@@ -58,27 +64,76 @@ impl MirrorManager {
             }
         }
         let survey = Catalog::default().survey(self, &source, mirror).await?;
-        self.examine_topics(image, &source, mirror, &survey, check).await?;
+        self.examine_topics(image, &source, mirror, &survey, check, plan).await?;
         let groups = source.groups(&mirror.groups).await?;
         let reads_copy =
             |topics: Vec<&String>| topics.into_iter().any(|topic| check.topics.contains_key(topic));
         let copied = groups.groups.iter().filter(|(_, it)| reads_copy(it.topics.keys().collect()));
         check.groups = copied.map(|(name, _)| name.clone()).collect();
-        check.left_out.extend(unmatched(&mirror.groups, groups.groups.keys(), "group"));
-        check.left_out.extend(survey.left_out.iter().cloned().chain(groups.left_out));
+        unmatched(&mirror.groups, groups.groups.keys(), "group")
+            .iter()
+            .chain(&groups.left_out)
+            .for_each(|it| plan.leave_out(Kind::Offsets, it));
+        survey.left_out.iter().for_each(|it| plan.leave_out(Kind::Topics, it));
         let acls = source.acls(self.image().level()).await?;
         // Without Describe on the cluster, Kafka leaves groups out of its list and reports no error.
         if matches!(acls, SourceAcls::Hidden) && !mirror.groups.excluded.iter().any(|it| it == "*") {
             let what = "groups: the source lists only those that the mirror may describe";
             match groups.groups.is_empty() {
-                true => check.problems.push(format!(
+                true => plan.refuse(Kind::Offsets, format!(
                     "{what}, and these are none; allow Describe on its cluster and groups, or give --exclude-groups '*'"
                 )),
-                false => check.left_out.push(what.to_owned()),
+                false => plan.leave_out(Kind::Offsets, what),
             }
         }
-        self.examine_acls(acls, mirror, may_be_open, check);
+        let (access, acls) = (
+            Access::of(!matches!(acls, SourceAcls::NotEnforced), false),
+            examine_acls(acls, mirror, check, plan),
+        );
+        let (users, mut followed) = (source.users().await, Followed::default());
+        followed.copy_settings(self, (&source, mirror, &groups), true).await?;
+        followed.copy_schemas(self, &source, true).await;
+        followed.left_out().for_each(|(kind, what)| plan.leave_out(kind, what));
+        let shares = check.groups.iter().filter(|it| groups.groups[*it].is_share()).count();
+        let mut state = ClusterState::new(access, |kind| match kind {
+            Kind::Topics => Part::Read(check.topics.len()),
+            Kind::Offsets => Part::Read(check.groups.len() - shares),
+            Kind::ShareProgress => Part::Read(shares),
+            Kind::Users => users.clone(),
+            Kind::Acls => acls.clone(),
+            Kind::Quotas | Kind::GroupSettings => followed.settings.part(kind),
+            Kind::Schemas => examine_schemas(&followed, asked, plan),
+            // Only a Milena has these.
+            Kind::DeletedTopics | Kind::Mirrors if followed.schemas.is_absent => Part::Read(0),
+            Kind::DeletedTopics
+            | Kind::Mirrors
+            | Kind::Defaults
+            | Kind::ClusterSettings
+            | Kind::Tokens
+            | Kind::Transactions => Part::Uncounted,
+        });
+        state.replicas = survey
+            .layout
+            .0
+            .values()
+            .filter_map(|it| it.partitions.iter().map(|it| it.replica_nodes.len()).min())
+            .max()
+            .unwrap_or(0);
+        plan.append(milena_transfer::plan(Transfer::Mirror, &state, &self.target(image, asked)));
         Ok(survey)
+    }
+
+    fn target(&self, image: &Image, asked: &NewMirror) -> milena_transfer::Target {
+        let config = self.cluster.settings.broker();
+        milena_transfer::Target {
+            access: Some(Access::of(self.has_authorizer, config.allow_everyone_if_no_acl_found())),
+            may_be_open: asked.open_to_everybody,
+            matches_ranges: image.acls().matches_ranges(),
+            replicas: asked
+                .replication_factor
+                .unwrap_or_else(|| config.topic_replication_factor(image.brokers().count()))
+                as usize,
+        }
     }
 
     async fn examine_topics(
@@ -88,6 +143,7 @@ impl MirrorManager {
         mirror: &Mirror,
         survey: &Survey,
         check: &mut MirrorCheck,
+        plan: &mut Plan,
     ) -> Result<(), String> {
         let config = self.cluster.settings.broker().clone();
         let decision = follow_topics(
@@ -100,15 +156,20 @@ impl MirrorManager {
         let refused: BTreeSet<&String> = decision.answer.iter().map(|(topic, _)| topic).collect();
         let copied = survey.topics.topics.iter().filter(|it| !refused.contains(&it.name));
         check.topics = copied.map(|it| (it.name.clone(), it.leader_epochs.len())).collect();
-        check.left_out.extend(decision.answer.iter().map(|(topic, why)| format!("topic {topic}: {why}")));
+        decision
+            .answer
+            .iter()
+            .for_each(|(topic, why)| plan.leave_out(Kind::Topics, format!("topic {topic}: {why}")));
         if check.topics.is_empty() && !refused.is_empty() {
-            check.problems.push("none of the source's topics can be copied".to_owned());
+            plan.refuse(Kind::Topics, "none of the source's topics can be copied".to_owned());
         }
-        check.left_out.extend(unmatched(&mirror.topics, survey.layout.0.keys(), "topic"));
+        unmatched(&mirror.topics, survey.layout.0.keys(), "topic")
+            .iter()
+            .for_each(|it| plan.leave_out(Kind::Topics, it));
         if survey.topics.topics.iter().any(|it| it.id == Uuid::ZERO) {
             let note =
                 "topic ids: the source has none, so a topic that is created anew there may go unnoticed";
-            check.left_out.push(note.to_owned());
+            plan.leave_out(Kind::Topics, note.to_owned());
         }
         let names: BTreeSet<String> = check.topics.keys().cloned().collect();
         if names.is_empty() {
@@ -122,51 +183,48 @@ impl MirrorManager {
             layout.0.iter().filter(|(_, it)| !may_read(it.topic_authorized_operations)).collect();
         if let Some((topic, _)) = hidden.first() {
             let count = hidden.len();
-            check.problems.push(format!(
+            plan.refuse(Kind::Topics, format!(
                 "the mirror may not read {count} of the source's topics, such as {topic}; allow Read there, or exclude them"
             ));
         }
         Ok(())
     }
+}
 
-    fn examine_acls(&self, acls: SourceAcls, mirror: &Mirror, may_be_open: bool, check: &mut MirrorCheck) {
-        // By default an authorizer denies what no ACL allows, so it also protects topics that have none.
-        let is_protected = !matches!(acls, SourceAcls::NotEnforced);
-        let allows_everyone = self.cluster.settings.broker().allow_everyone_if_no_acl_found();
-        let why_open = match self.has_authorizer {
-            false => Some("this cluster has no authorizer; set authorizer.class.name"),
-            true if allows_everyone => Some("allow.everyone.if.no.acl.found is true here; set it to false"),
-            true => None,
-        };
-        if let Some(why) = why_open.filter(|_| is_protected && !may_be_open) {
-            check.problems.push(format!(
-                "the source protects its topics by ACLs, but {why}, or give --open-to-everybody"
-            ));
+fn examine_acls(acls: SourceAcls, mirror: &Mirror, check: &mut MirrorCheck, plan: &mut Plan) -> Part {
+    if !matches!(acls, SourceAcls::NotEnforced) && mirror.topics.included.iter().any(|it| it.contains('*')) {
+        plan.leave_out(
+            Kind::Topics,
+            "topics that the mirror may not describe, if there are any: the source does not list them",
+        );
+    }
+    match acls {
+        SourceAcls::NotEnforced => {}
+        _ if !mirror.copies_acls => plan.leave_out(Kind::Acls, "ACLs: they are copied only with --acls"),
+        SourceAcls::Hidden => plan.refuse(
+            Kind::Acls,
+            "the source does not show its ACLs; allow Describe on its cluster, or leave out --acls",
+        ),
+        SourceAcls::Listed(entries, 0) => check.acls = entries.len(),
+        SourceAcls::Listed(_, invalid) => {
+            plan.refuse(Kind::Acls, format!("{invalid} ACLs of the source {UNFIT_ACLS}; leave out --acls"))
         }
-        match acls {
-            SourceAcls::Hidden if mirror.copies_acls => {
-                check.problems.push(
-                    "the source does not show its ACLs; allow Describe on its cluster, or leave out --acls"
-                        .into(),
-                );
-            }
-            SourceAcls::Listed(_, invalid @ 1..) if mirror.copies_acls => {
-                check.problems.push(format!("{invalid} ACLs of the source {UNFIT_ACLS}; leave out --acls"));
-            }
-            SourceAcls::Listed(entries, _) if mirror.copies_acls => check.acls = entries.len(),
-            _ if is_protected => check.left_out.push("ACLs: they are copied only with --acls".to_owned()),
-            _ => {}
+    }
+    Part::Read(check.acls)
+}
+
+fn examine_schemas(followed: &Followed, asked: &NewMirror, plan: &mut Plan) -> Part {
+    match &followed.schemas_error {
+        Some(why) if asked.accept_schema_loss => Part::Unreadable(why.clone()),
+        Some(why) => {
+            plan.refuse(Kind::Schemas, format!("schemas: {why}; --accept-schema-loss goes on without them"));
+            Part::Read(0)
         }
-        if is_protected && mirror.topics.included.iter().any(|it| it.contains('*')) {
-            let what =
-                "topics that the mirror may not describe, if there are any: the source does not list them";
-            check.left_out.push(what.to_owned());
-        }
-        if is_protected {
-            check
-                .left_out
-                .push("users and quotas: create them here; no Kafka tells the keys of passwords".to_owned());
-        }
+        None if followed.schemas.is_absent => Part::Unreadable(
+            "they are in a separate registry; run `milena schema import` before one is registered here"
+                .to_owned(),
+        ),
+        None => Part::Read(followed.schemas.items.iter().filter(|it| matches!(it, Item::Schema(_))).count()),
     }
 }
 

@@ -32,12 +32,11 @@ impl MirrorManager {
         creates: bool,
         records: &mut Vec<Record>,
     ) -> Result<MirrorCheck, Explained> {
-        let may_be_open = new.open_to_everybody;
-        let mut mirror = mirror_of(new);
+        let mut mirror = mirror_of(new.clone());
         let image = self.image();
         let (needs, cluster) = (Ability::Mirrors.level(), image.level());
         let allowed = commands::create(&image, &mirror, &mut milena_random::word).map(drop);
-        let (mut check, survey) = self.check(&image, &mirror, may_be_open).await;
+        let (mut check, survey) = self.check(&image, &mirror, &new).await;
         check.problems.extend(allowed.err().filter(|_| creates).map(|refusal| refusal.to_string()));
         check.problems.extend((cluster < needs).then(|| TooEarly { needs, cluster }.to_string()));
         if creates && check.problems.is_empty() {

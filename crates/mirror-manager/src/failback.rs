@@ -25,12 +25,12 @@ impl MirrorManager {
         request: Failback,
         records: &mut Vec<Record>,
     ) -> Result<MirrorCheck, Explained> {
-        let (image, may_be_open) = (self.image(), request.mirror.open_to_everybody);
+        let image = self.image();
         let (needs, cluster) = (Ability::Transfers.level(), image.level());
         if cluster < needs {
             return Err(refused(TooEarly { needs, cluster }));
         }
-        let mut mirror = mirror_of(request.mirror);
+        let mut mirror = mirror_of(request.mirror.clone());
         let source = Source::open(&mirror, QUESTION_TIMEOUT).await.map_err(refused)?;
         let theirs = source.acls(cluster).await.map_err(refused)?;
         mirror.copies_acls |= !request.keep_acls && !matches!(theirs, SourceAcls::NotEnforced);
@@ -42,7 +42,7 @@ impl MirrorManager {
         let begun = begin(&image).map_err(refused)?.preview(&image);
         let deletions: Vec<Record> = replaced.values().map(|id| TopicDeleted { id: *id }.into()).collect();
         let (mut check, survey) =
-            self.check(&begun.with(begun.index(), &deletions), &mirror, may_be_open).await;
+            self.check(&begun.with(begun.index(), &deletions), &mirror, &request.mirror).await;
         let config = self.cluster.settings.broker().clone();
         let replace = |image: &Image| {
             failback::replace(

@@ -9,6 +9,7 @@ mod commands;
 mod copier;
 mod failback;
 mod failover;
+mod followed;
 mod manager;
 mod progress;
 mod source;

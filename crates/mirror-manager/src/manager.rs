@@ -14,6 +14,7 @@ use milena_metadata::decide::Decision;
 use milena_metadata::mirror::Mirror;
 use milena_mirror::RateLimit;
 use milena_quorum::Proposer;
+use milena_registry_manager::RegistryManager;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::Partitions;
 use milena_server_common::task;
@@ -40,6 +41,7 @@ pub struct MirrorManager {
     pub(crate) data_dirs: Arc<DataDirs>,
     coordination: Proposer<Applied>,
     pub(crate) groups: Arc<RwLock<Groups>>,
+    pub(crate) registry: Option<Arc<RegistryManager>>,
     /// Whether this broker enforces ACLs.
     pub(crate) has_authorizer: bool,
     pub(crate) running: Mutex<BTreeMap<String, Arc<Running>>>,
@@ -66,7 +68,23 @@ impl MirrorManager {
         has_authorizer: bool,
     ) -> Self {
         let (controller, running) = (cluster.controller.with_own_queue(), Mutex::default());
-        Self { cluster, controller, partitions, data_dirs, coordination, groups, has_authorizer, running }
+        Self {
+            cluster,
+            controller,
+            partitions,
+            data_dirs,
+            coordination,
+            groups,
+            registry: None,
+            has_authorizer,
+            running,
+        }
+    }
+
+    /// Lets mirrors copy schemas.
+    #[must_use]
+    pub fn with_registry(self, registry: Arc<RegistryManager>) -> Self {
+        Self { registry: Some(registry), ..self }
     }
 
     /// Runs until it is dropped.

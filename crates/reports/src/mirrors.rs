@@ -98,6 +98,8 @@ pub struct NewMirror {
     pub acls: bool,
     /// Whether topics that the source protects by ACLs may be open to every client here.
     pub open_to_everybody: bool,
+    /// Whether the mirror may lack schemas of the source, or have others under their ids.
+    pub accept_schema_loss: bool,
     /// Whether records that the source has lost are cut off here too, without an operator's decision.
     pub follow_truncation: bool,
     /// Most bytes that each broker copies in a second; 0 is no limit.
@@ -127,6 +129,8 @@ pub struct MirrorCheck {
     pub revoked_acls: Vec<String>,
     /// What prevents the mirror, each with the remedy.
     pub problems: Vec<String>,
+    /// What happens to each kind of state.
+    pub plan: Vec<crate::transfer::PlanRow>,
 }
 
 /// A mirror and its topics.

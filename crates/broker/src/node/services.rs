@@ -154,12 +154,15 @@ fn start_tiers(member: &mut Member, services: &Services, store: Arc<Downloads>) 
 
 /// Starts the mirrors, and adds the service by which brokers ask each other for their progress.
 fn start_mirrors(member: &mut Member, services: &Services) -> Arc<MirrorManager> {
-    let mirrors = Arc::new(MirrorManager::new(
-        Arc::clone(&services.cluster),
-        (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
-        (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
-        services.access.has_rules(),
-    ));
+    let mirrors = Arc::new(
+        MirrorManager::new(
+            Arc::clone(&services.cluster),
+            (Arc::clone(&services.partitions), Arc::clone(&services.data_dirs)),
+            (member.quorum.coordination.clone(), Arc::clone(&member.quorum.coordinated.groups)),
+            services.access.has_rules(),
+        )
+        .with_registry(Arc::clone(&services.registry)),
+    );
     if let Some(peering) = &member.peering
         && let Some(identity) = peering.identity()
     {

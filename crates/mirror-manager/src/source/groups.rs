@@ -5,11 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
-use milena_client::Target;
+use milena_client::{Error, Target};
+use milena_group::OffsetToCommit;
 use milena_metadata::mirror::NameFilter;
 use milena_wire::ErrorCode;
+use milena_wire::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use milena_wire::list_groups::ListGroupsRequest;
-use milena_wire::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponsePartition};
+use milena_wire::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+};
 
 use super::{Source, check, sentence};
 
@@ -77,6 +83,43 @@ impl Source {
         self.ask(Target::Broker(broker), request, OFFSET_FETCH).await
     }
 
+    /// The start offsets of a share group, in the form of another group's offsets.
+    async fn share_starts_at(&self, broker: i32, group: &str) -> Result<OffsetFetchResponse, String> {
+        let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+        let answer = match self
+            .client
+            .send_once(
+                Target::Broker(broker),
+                DescribeShareGroupOffsetsRequest { groups, ..Default::default() },
+                i16::MAX,
+            )
+            .await
+        {
+            Err(Error::NoCommonVersion { .. }) => {
+                return Ok(OffsetFetchResponse {
+                    error_code: ErrorCode::UnsupportedVersion.code(),
+                    ..Default::default()
+                });
+            }
+            answer => answer.map_err(sentence)?.groups.pop().unwrap_or_default(),
+        };
+        let topics = answer.topics.into_iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| OffsetFetchResponsePartition {
+                partition_index: it.partition_index,
+                committed_offset: it.start_offset,
+                committed_leader_epoch: OffsetToCommit::SHARE_START,
+                metadata: None,
+                error_code: it.error_code,
+            });
+            OffsetFetchResponseTopic { name: topic.topic_name, partitions: partitions.collect() }
+        });
+        Ok(OffsetFetchResponse {
+            error_code: answer.error_code,
+            topics: topics.collect(),
+            ..Default::default()
+        })
+    }
+
     async fn listed_groups(&self, filter: &NameFilter, require_stable: bool) -> Result<SourceGroups, String> {
         self.client.refresh(&[]).await.map_err(sentence)?;
         let lists = self
@@ -87,13 +130,13 @@ impl Source {
         for (broker, list) in lists.map_err(sentence)? {
             for group in list.groups.into_iter().filter(|it| filter.matches(&it.group_id)) {
                 let name = group.group_id.to_string();
-                if group.group_type.eq_ignore_ascii_case("share") {
-                    found.left_out.push(format!("share group {name}: its positions are not copied"));
-                    continue;
-                }
+                let is_share = group.group_type.eq_ignore_ascii_case("share");
                 let has_members = !["Empty", "Dead", ""].contains(&&*group.group_state);
                 questions.push(async move {
-                    let answer = self.offsets_at(broker, &name, require_stable).await;
+                    let answer = match is_share {
+                        true => self.share_starts_at(broker, &name).await,
+                        false => self.offsets_at(broker, &name, require_stable).await,
+                    };
                     (name, has_members, answer)
                 });
             }
@@ -107,9 +150,17 @@ impl Source {
     }
 }
 
+impl GroupOffsets {
+    pub(crate) fn is_share(&self) -> bool {
+        self.topics.values().flatten().any(|it| it.committed_leader_epoch == OffsetToCommit::SHARE_START)
+    }
+}
+
 impl SourceGroups {
     pub(super) fn add(&mut self, name: String, has_members: bool, answer: OffsetFetchResponse) {
-        if answer.error_code == ErrorCode::GroupAuthorizationFailed.code() {
+        if [ErrorCode::GroupAuthorizationFailed.code(), ErrorCode::UnsupportedVersion.code()]
+            .contains(&answer.error_code)
+        {
             self.left_out.extend(check(|| format!("group {name}"), answer.error_code).err());
             self.refused.insert(name);
             return;

@@ -2,6 +2,8 @@
 
 mod groups;
 mod point;
+mod schemas;
+mod settings;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +22,8 @@ use milena_wire::{ErrorCode, Request};
 
 pub(crate) use groups::{GroupOffsets, SourceGroups};
 pub(crate) use point::{NoPoint, SourcePoint};
+pub(crate) use schemas::SourceSchemas;
+pub(crate) use settings::{Setting, Settings, SourceSettings};
 pub(crate) use topics::{Catalog, Survey};
 
 /// Longest time of one question with its retries.

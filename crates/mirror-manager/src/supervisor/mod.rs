@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::MirrorManager;
+use crate::followed::Followed;
 use crate::manager::Running;
 use crate::source::{Catalog, QUESTION_TIMEOUT, Source, Survey};
 pub use late_records::LATE_RECORDS;
@@ -36,7 +37,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 /// The pause while a promotion waits.
 const PROMOTION_PAUSE: Duration = Duration::from_millis(100);
-/// The interval at which ACLs are read, and the source of promoted topics is looked at.
+/// The interval at which ACLs and quotas are read, and the source of promoted topics is looked at.
 const SLOW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the supervisor has seen, for reports.
@@ -58,6 +59,7 @@ struct Supervisor<'a> {
     running: &'a Running,
     source: Option<Source>,
     catalog: Catalog,
+    followed: Followed,
     /// The source's topics in the last round.
     survey: Survey,
     /// Those of them that could not be created or extended here.
@@ -86,6 +88,7 @@ pub(crate) async fn run(manager: &MirrorManager, running: &Running) {
             running,
             source: None,
             catalog: Catalog::default(),
+            followed: Followed::default(),
             survey: Survey::default(),
             refused: LeftOut::new(),
             round: None,
@@ -152,9 +155,18 @@ impl Supervisor<'_> {
         if is_slow_due && mirror.copies_acls && mirror.state.is_copying() {
             self.copy_acls(&source, &mirror).await?;
         }
+        if mirror.state.is_copying() {
+            self.followed.copy_schemas(self.manager, &source, false).await;
+        }
         // The groups are read before the topics, so that no offset is taken for a topic that was created anew meanwhile.
         let read_at = Instant::now();
         let groups = source.groups(&mirror.groups).await;
+        if let Ok(groups) = &groups
+            && is_slow_due
+            && mirror.state.is_copying()
+        {
+            self.followed.copy_settings(self.manager, (&source, &mirror, groups), false).await?;
+        }
         self.sync_topics(&source, &mirror).await?;
         let groups = groups?;
         let unread =
@@ -173,8 +185,10 @@ impl Supervisor<'_> {
         self.survey = self.catalog.survey(self.manager, source, mirror).await?;
         self.refused = self.manager.follow_topics(&mirror.name, &self.survey.topics).await?;
         let refused = self.refused.iter().map(|(topic, why)| format!("topic {topic}: {why}"));
-        let left_out =
-            refused.chain(self.survey.left_out.iter().chain(&self.acls_left_out).cloned()).collect();
+        let left_out = refused
+            .chain(self.survey.left_out.iter().chain(&self.acls_left_out).cloned())
+            .chain(self.followed.report())
+            .collect();
         self.observe(|it| it.supervision.left_out = left_out);
         Ok(())
     }

@@ -20,8 +20,6 @@ use super::{Supervisor, point};
 use crate::MirrorManager;
 use crate::source::{Bound, GroupOffsets, Source, SourceGroups};
 
-/// About this many bytes of offsets are stored with one command.
-const COMMAND_BYTES: usize = 256 << 10;
 /// The shortest time between two searches for offsets of promoted topics.
 const RELEASE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -67,11 +65,19 @@ impl Supervisor<'_> {
         if found.is_none() && self.keeps_point(&image) {
             return Ok(());
         }
-        let offsets = self.changed_offsets(
+        let mut offsets = self.changed_offsets(
             &image,
             found.as_ref().map_or(groups, |it| &it.groups),
             MirrorState::is_copying,
         );
+        if found.is_some() {
+            // Share groups have no transactions, so their earlier start offsets fit the point.
+            offsets.extend(
+                self.changed_offsets(&image, groups, MirrorState::is_copying)
+                    .into_iter()
+                    .filter(|(_, it)| it.leader_epoch == OffsetToCommit::SHARE_START),
+            );
+        }
         let point = found.as_ref().map(|it| point::by_id(&image, it));
         let (ends, unsearched) = match found {
             Some(found) => (found.ends, found.unsearched),
@@ -151,6 +157,14 @@ impl Supervisor<'_> {
         copied.map(|(group, _)| group.to_owned()).collect()
     }
 
+    /// As [`Self::takes_copies`], also for a share group.
+    pub(super) fn takes_copy(&self, here: &Groups, group: &str, it: &OffsetToCommit) -> bool {
+        match it.leader_epoch {
+            OffsetToCommit::SHARE_START => here.takes_copy(group, it),
+            _ => self.takes_copies(here, group, it.topic_id),
+        }
+    }
+
     /// Whether a group takes the source's offsets of a topic, by the rule that all brokers know.
     pub(super) fn takes_copies(&self, here: &Groups, group: &str, topic: TopicId) -> bool {
         match self.manager.image().level().allows(Ability::Transfers) {
@@ -165,14 +179,8 @@ impl Supervisor<'_> {
             self.set_point(None).await?;
         }
         let includes_empty = self.manager.image().level().allows(Ability::Transfers);
-        let mut offsets = offsets.into_iter().peekable();
-        while offsets.peek().is_some() {
-            let (mut groups, mut bytes) = (BTreeMap::<String, Vec<OffsetToCommit>>::new(), 0);
-            while let Some((group, offset)) = offsets.next_if(|_| bytes < COMMAND_BYTES) {
-                bytes += group.len() + offset.topic.len() + offset.metadata.len() + 48;
-                groups.entry(group).or_default().push(offset);
-            }
-            let command = Command::copy_offsets(clock::unix_ms(), groups);
+        let commands = self.manager.groups.read().unwrap().copy_commands(clock::unix_ms(), offsets);
+        for command in commands {
             self.manager.store(&if includes_empty { command.to_empty_groups() } else { command }).await?;
         }
         Ok(())
@@ -190,8 +198,8 @@ impl Supervisor<'_> {
         for (group, offsets) in &source.groups {
             let mut takes = BTreeMap::new();
             let differing = self.offsets_of(image, offsets, selects).filter(|it| {
-                *takes.entry(it.topic_id).or_insert_with(|| self.takes_copies(&here, group, it.topic_id))
-                    && !is_stored(&here, group, it)
+                *takes.entry(it.topic_id).or_insert_with(|| self.takes_copy(&here, group, it))
+                    && !here.has_copy(group, it)
             });
             changed.extend(differing.map(|it| (group.clone(), it)));
         }
@@ -234,13 +242,6 @@ fn is_awaited(state: MirrorState) -> bool {
         state,
         MirrorState::Promoted | MirrorState::Failed(MirrorFault::Deleted | MirrorFault::Replaced)
     )
-}
-
-fn is_stored(here: &Groups, group: &str, it: &OffsetToCommit) -> bool {
-    let stored = here.offset(group, it.topic_id, it.partition);
-    stored.is_some_and(|stored| {
-        (stored.offset, stored.leader_epoch, &stored.metadata) == (it.offset, it.leader_epoch, &it.metadata)
-    })
 }
 
 /// Lets the copied offsets of promoted topics expire like others, also after their mirror is deleted. It looks when this

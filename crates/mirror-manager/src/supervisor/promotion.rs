@@ -79,6 +79,7 @@ impl Supervisor<'_> {
     ) -> Result<Attempt, String> {
         let source = self.connect(mirror).await?;
         if !promotion.is_surveyed {
+            self.followed.copy_schemas(self.manager, &source, false).await;
             self.sync_topics(&source, mirror).await?;
             promotion.watch.observe(&self.ends(&source, Bound::HighWatermark).await?, clock::monotonic_ms());
             if let Some(why) = self.hindrance(mirror, &source.groups(&mirror.groups).await?) {
@@ -134,6 +135,8 @@ impl Supervisor<'_> {
                 "the offsets of group {group} cannot be read at the source"
             )));
         }
+        self.followed.copy_schemas(self.manager, source, false).await;
+        self.followed.copy_settings(self.manager, (source, mirror, &groups), false).await?;
         // A retention that is out of date would delete records right after the promotion.
         self.catalog.forget_settings();
         self.sync_topics(source, mirror).await?;
@@ -234,6 +237,7 @@ impl Supervisor<'_> {
         let names = (topics.map(|(name, _)| format!("topic {name}")))
             .chain(unread.map(|it| format!("the current settings of {}", it.name)))
             .chain(used.map(|(name, _)| format!("offsets of group {name} (stop and delete it here)")))
+            .chain(self.followed.schemas_error.iter().map(|why| format!("schemas: {why}")))
             .chain(groups.refused.iter().map(|name| format!("group {name}")));
         listed(names).map(|names| format!("the copy lacks {names}"))
     }

@@ -85,7 +85,7 @@ impl Call<'_> {
 }
 
 /// Refuses a version that would give an id, or a number in its subject, another meaning.
-pub(super) fn check_unchanged(registry: &Registry, version: &Version) -> Result<(), Refusal> {
+pub(crate) fn check_unchanged(registry: &Registry, version: &Version) -> Result<(), Refusal> {
     let Version { subject, number, id, .. } = version;
     let other = registry.with_id(*id).find(|it| it.context() == version.context());
     if let Some(other) = other.filter(|it| it.content != version.content) {

@@ -5,7 +5,7 @@ mod configure;
 mod delete;
 mod draft;
 mod ids;
-mod import;
+pub(crate) mod import;
 mod register;
 mod rights;
 mod subjects;

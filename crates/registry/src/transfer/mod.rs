@@ -2,12 +2,15 @@
 
 mod topic;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::api::import::check_unchanged;
 use crate::entry::{Entry, to_json};
 use crate::settings::Config;
-use crate::{Registry, subject};
+use crate::{Registry, Version, subject};
 pub use topic::{TOPIC, TopicReplay};
 
 /// A page ends with the item that brings it to this size.
@@ -79,6 +82,53 @@ impl Registry {
     /// The highest id that each context has had.
     pub fn last_ids(&self) -> impl Iterator<Item = (String, i32)> {
         self.contexts.values().map(|it| (it.name.clone(), it.last_id))
+    }
+
+    /// Splits the items of a mirror's source: those that this registry lacks, and why others contradict it. Ids skip
+    /// `margin` beyond the source's. A source is often made read-only before a move, so its global mode stays behind.
+    pub fn lacking(&self, items: &[Item], margin: i32) -> (Vec<Item>, Vec<String>) {
+        let (mut last_ids, mut lacking, mut conflicts) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut note_id = |context: &str, id: i32| {
+            _ = last_ids.entry(context.to_owned()).and_modify(|it| *it = id.max(*it)).or_insert(id)
+        };
+        for item in items {
+            let is_lacking = match item {
+                Item::Context { name, last_id } => {
+                    note_id(name, *last_id);
+                    false
+                }
+                Item::Schema(entry) => {
+                    let (subject, number, id) = (
+                        entry.subject.as_deref().unwrap_or_default(),
+                        entry.version.unwrap_or(0),
+                        entry.id.unwrap_or(0),
+                    );
+                    let version = Version {
+                        subject: subject.into(),
+                        number,
+                        id,
+                        is_deleted: entry.deleted == Some(true),
+                        time_ms: 0,
+                        content: entry.content().into(),
+                    };
+                    note_id(version.context(), id);
+                    check_unchanged(self, &version).map_err(|it| conflicts.push(it.message)).is_ok()
+                        && self.version(subject, number).is_none_or(|it| version.is_deleted && !it.is_deleted)
+                }
+                Item::Config { subject, config } => {
+                    conflicts.is_empty() && Config::stored(self.configs.get(subject)).fields() != *config
+                }
+                Item::Mode { subject, mode } => {
+                    conflicts.is_empty()
+                        && !subject.is_empty()
+                        && self.modes.get(subject).is_none_or(|it| **it != **mode)
+                }
+            };
+            lacking.extend(is_lacking.then(|| item.clone()));
+        }
+        let contexts =
+            last_ids.into_iter().map(|(name, id)| Item::Context { name, last_id: id.saturating_add(margin) });
+        (contexts.chain(lacking).collect(), conflicts)
     }
 
     /// The state without its first `skipped` items.

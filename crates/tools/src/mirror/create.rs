@@ -9,6 +9,7 @@ use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::Left;
 use milena_tool_common::output::{self, Format, Table, say};
+use milena_transfer::{Kind, PlanRow, Verdict};
 
 use super::{parse_name, source};
 
@@ -39,6 +40,9 @@ pub struct NewMirrorArgs {
     /// Accept that topics which the source protects by ACLs are open to every client here.
     #[arg(long)]
     open_to_everybody: bool,
+    /// Accept that schemas of the source cannot be copied, as when their ids mean other schemas here.
+    #[arg(long)]
+    accept_schema_loss: bool,
     /// What happens when the source has lost records that are copied already.
     #[arg(long, value_enum, value_name = "ACTION", default_value_t)]
     on_truncation: OnTruncation,
@@ -95,6 +99,7 @@ impl NewMirrorArgs {
             exclude_groups: self.exclude_groups.clone(),
             acls: self.acls,
             open_to_everybody: self.open_to_everybody,
+            accept_schema_loss: self.accept_schema_loss,
             follow_truncation: self.on_truncation == OnTruncation::Follow,
             bytes_per_second: self.rate,
             replication_factor: self.replication_factor,
@@ -127,6 +132,14 @@ pub(super) fn tables(check: &MirrorCheck) -> Vec<Table> {
         row("copied", &counted(check.acls, "ACL"));
     }
     check.revoked_acls.iter().for_each(|acl| row("removed", &format!("ACL {acl}")));
+    // The rows above have more to say about these.
+    let is_shown =
+        |it: &PlanRow| [Kind::Topics, Kind::Offsets, Kind::Acls].map(Kind::name).contains(&&*it.kind);
+    check
+        .plan
+        .iter()
+        .filter(|it| it.verdict == Verdict::Copied && !is_shown(it))
+        .for_each(|it| row(it.verdict.name(), &it.what));
     check.left_out.iter().for_each(|what| row("left-out", what));
     check.problems.iter().for_each(|what| row("problem", what));
     vec![table]
