@@ -1,0 +1,165 @@
+# suite: mirror, part migration, beside others
+"""One cluster with every kind of state goes through every transfer. Each kind arrives, or the command names it."""
+
+import re
+
+import pytest
+from harness import apache_moves, mirrors, tiers
+from harness.broker import KIND, REPO, Broker
+from harness.cluster import Cluster
+from harness.mirrors import Mirror
+from harness.monitoring import milena, milena_json
+from harness.tiers import wait_for
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="these transfers are Milena's")
+
+CLOSED = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
+# For each kind: the command that makes it, the one that shows it, and what that prints.
+KINDS = {
+    "topics": ("config alter topic t --set retention.bytes=7654321", "config describe topic t", "7654321"),
+    "deleted topics in the store": ("topic delete gone", "tier status", "gone"),
+    "defaults of topics": (None, "config describe topic t --all", "8000000"),
+    "dynamic settings of brokers": (
+        "config alter broker default --set max.connections=4321",
+        "kafka-configs --describe --broker-defaults",
+        "4321",
+    ),
+    "users": (
+        "kafka-configs --alter --user shop --add-config SCRAM-SHA-512=[password=x]",
+        "security user list",
+        "shop",
+    ),
+    "ACLs": ("kafka-acls --add --allow-principal User:shop --topic t", "kafka-acls --list", "User:shop"),
+    "quotas": (
+        "kafka-configs --alter --client batch --add-config producer_byte_rate=123456",
+        "kafka-configs --describe --client batch",
+        "123456",
+    ),
+    "offsets of groups": (None, "kafka-consumer-groups --describe --group app", r"app +t +0 +1 "),
+    "settings of groups": (
+        "kafka-configs --alter --group workers --add-config share.auto.offset.reset=earliest",
+        "kafka-configs --describe --group workers",
+        "reset=earliest",
+    ),
+    "progress of share groups": (
+        "consume t --share-group workers -n 2",
+        "kafka-share-groups --describe --group workers",
+        r"workers +t +0 +2 ",
+    ),
+    "transactional ids": (None, "txn list", "till"),
+    "schemas": ("schema register t-value -", "schema list", "t-value"),
+}
+# They need logins and a third cluster, and no transfer carries them.
+NEVER_CARRIED = {"delegation tokens", "mirrors"}
+
+
+def promised(*transfers):
+    """The kinds that all of these carry, by the manual."""
+    head, _, *rows = [
+        it[2:-2].split(" | ") for it in re.findall(r"^\|.*", (REPO / "docs/transfers.md").read_text(), re.MULTILINE)
+    ]
+    assert {row[0] for row in rows} == set(KINDS) | NEVER_CARRIED
+    return {row[0] for row in rows if all(row[head.index(it)].startswith("yes") for it in transfers)}
+
+
+def present(broker):
+    return {
+        kind
+        for kind, (_, show, text) in KINDS.items()
+        if re.search(text, milena(broker, *show.split(), code=None).stdout)
+    }
+
+
+def assert_carried(broker, said, *transfers):
+    carried = promised(*transfers)
+    wait_for(lambda: present(broker) ^ carried, lambda it: not it)
+    assert [kind for kind in KINDS if kind not in carried and kind not in said] == []
+    assert mirrors.read(broker, "t") == list(enumerate("abc"))
+
+
+def register(broker, subject, schema):
+    milena(broker, "schema", "register", subject, "-", stdin=schema)
+    return milena_json(broker, "schema", "get", subject)["id"]
+
+
+def test_every_kind_arrives_or_is_named(tmp_path):
+    store = CLOSED | tiers.in_folder(tmp_path / "store")
+    own = {"milena.tier.backup": "true", "milena.tier.backup.users": "true", "message.max.bytes": "8000000"}
+    with Cluster(tmp_path / "source", store | own, count=1) as cluster, Broker(tmp_path / "standby", CLOSED) as standby:
+        source = cluster.brokers[1]
+        mirrors.create(source, "gone", milena_tier_max_delay_ms=0)
+        mirrors.write(source, "gone", "x")
+        tiers.wait_offset(source, "gone", tiers.LATEST_TIERED, 0)
+        mirrors.create(source, "t")
+        mirrors.write(source, "t", *"ab")
+        mirrors.commit(source, "app", "t", 1)
+        mirrors.transactional(source, "till")
+        for make in filter(None, (it[0] for it in KINDS.values())):
+            milena(source, *make.split(), stdin='"int"')
+        mirrors.write(source, "t", "c")
+        wait_for(lambda: present(source), lambda it: it == set(KINDS))
+
+        said = Mirror(standby).json("check", "--source", source.address, "--acls")["left_out"]
+        Mirror(standby).create(source.address, "--acls").run("promote", "--quiet-time", "100ms")
+        assert_carried(standby, str(said), "mirror")
+        assert register(standby, "new", '"long"') > 100_000
+        source.stop()
+
+    words = ("cluster", "restore", "--from", store["milena.tier.store"])
+    with Broker(tmp_path / "open", store | {"allow.everyone.if.no.acl.found": "true"}) as unprotected:
+        assert "allow.everyone" in milena(unprotected, *words, "--dry-run", code=1).stderr
+        assert "protection" in str(milena_json(unprotected, *words, "--dry-run", "--open-to-everybody")["missing"])
+    with Broker(tmp_path / "restored", store) as restored:
+        assert_carried(restored, str(milena_json(restored, *words)["missing"]), "backup and restore")
+
+    exported = apache_moves.milena("export", "--for", "4.4", "--to", tmp_path / "apache", source.data)
+    assert exported.returncode == 0, exported.stderr
+    with apache_moves.to_milena({1: [tmp_path / "apache"]}, tmp_path / "imported") as imported:
+        assert_carried(imported.brokers[1], exported.stdout + exported.stderr, "export", "import")
+
+
+@pytest.mark.full
+def test_standby_follows_quotas_and_share_groups_and_keeps_what_is_its_own(tmp_path):
+    def quota(broker, client, *change):
+        return milena(
+            broker, "kafka-configs", "--alter" if change else "--describe", "--client", client, *change
+        ).stdout
+
+    with Broker(tmp_path / "source") as source, Broker(tmp_path / "standby") as standby:
+        mirrors.create(source, "t")
+        for broker, client, rate in (
+            (source, "a", 1111),
+            (source, "b", 1111),
+            (source, "c", 1111),
+            (standby, "b", 2222),
+        ):
+            quota(broker, client, "--add-config", f"producer_byte_rate={rate}")
+        mirror = Mirror(standby).create(source.address)
+        wait_for(lambda: "1111" in quota(standby, "a"))
+        quota(source, "a", "--add-config", "producer_byte_rate=3333")
+        quota(source, "c", "--delete-config", "producer_byte_rate")
+        mirrors.write(source, "t", *"ab")
+        for kind in ("settings of groups", "progress of share groups", "schemas"):
+            milena(source, *KINDS[kind][0].split(), stdin='"int"')
+        mirrors.write(source, "t", "c")
+        wait_for(lambda: "3333" in quota(standby, "a") and "1111" not in quota(standby, "c"))
+        wait_for(lambda: present(standby), lambda it: it >= {"progress of share groups", "schemas"})
+        mirror.wait_ends("t", 3)
+        source.kill()
+        assert "another value here" in mirror.run("failover").stderr and "2222" in quota(standby, "b")
+        assert milena(standby, "consume", "t", "--share-group", "workers", "-n", 1).stdout == "c\n"
+        assert register(standby, "new", '"long"') > 100_000
+
+
+@pytest.mark.full
+def test_mirror_refuses_schema_ids_that_mean_something_else_here(tmp_path):
+    with Broker(tmp_path / "source") as source, Broker(tmp_path / "target") as target:
+        mirrors.create(source, "t")
+        assert register(source, "order", '"int"') == register(target, "refund", '"long"')
+        assert "wrong schema" in str(Mirror(target).json("check", "--source", source.address, code=1)["problems"])
+        mirror = Mirror(target).create(source.address, "--accept-schema-loss")
+        assert "wrong schema" in mirror.run("promote", code=1).stderr
+        mirror.run("promote", "--accept-loss")
