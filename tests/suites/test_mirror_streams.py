@@ -17,6 +17,10 @@ from test_streams_applications import PATIENCE, Application, assert_counted_once
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="mirrors are Milena's")
 
 
+def point(topic):
+    return topic["partitions"][0]["consistent_end"] or 0
+
+
 def processed(cluster, topic):
     asked = [{"name": topic, "partition_indexes": [0, 1]}]
     answer = cluster.ask("OffsetFetch", 5, to=cluster.coordinator("words"), group_id="words", topics=asked)
@@ -24,20 +28,23 @@ def processed(cluster, topic):
 
 
 def test_each_word_is_counted_once_after_a_consistent_failover(tmp_path_factory):
-    settings = ("group.protocol=classic", "commit.interval.ms=100", "repartition.purge.interval.ms=2000")
+    settings = ("replication.factor=1", "commit.interval.ms=100", "repartition.purge.interval.ms=2000")
     with (
-        Cluster(tmp_path_factory.mktemp("main"), PATIENT) as main,
+        Cluster(tmp_path_factory.mktemp("main"), PATIENT, count=1) as main,
         Cluster(tmp_path_factory.mktemp("standby"), PATIENT) as standby,
     ):
         before, after = (Application(it, "words", STREAMS_VERSIONS[-1]) for it in (main, standby))
         for name in (before.source, before.output):
-            main.create(name, 2)
-        mirror = Mirror(types.SimpleNamespace(address=standby.bootstrap)).create(main.bootstrap)
+            main.create(name, 2, replication=1)
+        mirror = Mirror(types.SimpleNamespace(address=standby.bootstrap))
+        mirror.create(main.bootstrap, "--replication-factor", 3)
         lines, tail = Lines(main, before.source, 2), Tail(standby.bootstrap, before.output, 2)
         try:
             before.word_count("a", *settings)
-            before.wait(lambda: any(it["partitions"][0]["consistent_end"] for it in mirror.status()["topics"]))
             tail.wait_more(700, PATIENCE, before.last_words)
+            first = mirror.wait_topic(before.output, point)
+            mirror.wait_topic(before.output, lambda it: point(it) > point(first))
+            tail.wait_more(20, PATIENCE, before.last_words)
             for it in (*main.brokers.values(), *before.instances):
                 it.kill()
             lines.stopped.set()
@@ -56,5 +63,10 @@ def test_each_word_is_counted_once_after_a_consistent_failover(tmp_path_factory)
         finally:
             for it in (lines, tail):
                 it.stopped.set()
+            # It would try to reach the lost site during all later tests.
+            lines.join()
+            lines.producer.purge()
+            lines.producer.poll(0)
+            del lines.producer
             for it in before.instances + after.instances:
                 it.kill()
