@@ -2,6 +2,7 @@
 
 import pathlib
 from collections.abc import Callable
+from time import monotonic
 from typing import Any
 
 from harness import wire
@@ -19,6 +20,7 @@ EAGER = {
     "log.retention.check.interval.ms": "200",
     "log.cleaner.backoff.ms": "200",
 }
+BACKUP = {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "0"}
 # A topic that keeps nothing on the disk. Retention runs as often as the flushes.
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "0", "file.delete.delay.ms": "0", "flush.ms": "200"}
 
@@ -65,3 +67,9 @@ def wait_backed_up(broker: Any, since: Callable[[], float]) -> None:
         return has_records and (found["backup_age_seconds"] or seconds) < seconds
 
     wait_for(lambda: (since(), status(broker)), is_current)
+
+
+def backed_up(broker: Any) -> None:
+    """The same for all that has happened until now."""
+    changed = monotonic()
+    wait_backed_up(broker, lambda: monotonic() - changed)

@@ -3,7 +3,7 @@
 
 import json
 import shutil
-import time
+
 
 import pytest
 from harness import apache_moves, mirrors, tiers
@@ -13,11 +13,10 @@ from harness.damage import flip, shorten
 from harness.mirrors import commit, committed, create, read, write
 from harness.monitoring import PATIENT, milena, milena_json
 from harness.object_stores import FaultyS3
-from harness.tiers import wait_for
+from harness.tiers import backed_up, wait_for
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="backups are Milena's")
 
-BACKUP = {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "0"}
 HOUR = "3600000"
 
 
@@ -26,7 +25,7 @@ class Site:
 
     def __init__(self, folder):
         self.folder, self.store = folder, folder / "store"
-        self.settings = tiers.in_folder(self.store) | BACKUP
+        self.settings = tiers.in_folder(self.store) | tiers.BACKUP
         self.source = ("--from", self.settings["milena.tier.store"])
 
     def broker(self, name, settings=None):
@@ -48,11 +47,6 @@ class Site:
 @pytest.fixture
 def site(tmp_path):
     return Site(tmp_path)
-
-
-def backed_up(broker):
-    changed = time.monotonic()
-    tiers.wait_backed_up(broker, lambda: time.monotonic() - changed)
 
 
 def test_verify_finds_each_fault_and_writes_nothing(site):
@@ -186,3 +180,25 @@ def test_clean_stop_of_three_brokers_completes_the_backup(site, stop):
         found = site.restore(new)
         assert [it["end"] for it in found["partitions"]] == [2] * 3 and "replicas: topics had" in str(found["missing"])
         assert mirrors.committed(new, "app", "t")[0] == 1
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_output", [False, True])
+def test_deleted_input_comes_back_only_if_its_output_is_lost(site, has_output):
+    with site.broker("old", {"milena.tier.max.delay.ms": HOUR, "milena.tier.delete.delay.ms": HOUR}) as old:
+        create(old, "in")
+        create(old, "out")
+        commit(old, "job", "in", 0)
+        backed_up(old)
+        write(old, "in", *"abc")
+        write(old, "out", *"AB")
+        commit(old, "job", "in", 2)
+        mirrors.delete_records(old, "in", 2)
+        commit(old, "job", "in", 2, "deleted")
+        wait_for(lambda: b"deleted" in max(site.store.glob("*/backups/0*")).read_bytes())
+        assert read(old, "in") == [(2, "c")]
+        (old.stop if has_output else old.kill)()
+    with site.broker("new") as new:
+        site.restore(new)
+        first = 2 if has_output else 0
+        assert committed(new, "job", "in")[0] == first and read(new, "in") == list(enumerate("abc"))[first:]

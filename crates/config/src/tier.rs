@@ -86,11 +86,6 @@ impl TopicConfig {
         self.uses_store() && !self.remote_log_copy_disable()
     }
 
-    /// Whether they do so within `milena.tier.max.delay.ms`.
-    pub fn uploads_eagerly(&self) -> bool {
-        self.uploads() && (self.copy_lag().ms == 0 || self.copy_lag().bytes == 0 || self.tier_backup())
-    }
-
     /// How much is kept in both tiers together.
     pub fn total_retention(&self) -> AgeAndSize {
         let limit = |it| if self.deletes() { it } else { -1 };

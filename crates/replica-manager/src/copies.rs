@@ -63,7 +63,7 @@ impl CopyHolder for CopyService {
     }
 }
 
-/// The offsets on the leaders' disks, for those of the partitions whose leader answers. It needs level 10.
+/// The offsets from log start to log end, for those of the partitions whose leader answers. It needs level 10.
 pub async fn held_by_leaders(
     cluster: &Cluster,
     partitions: &Arc<Partitions>,
@@ -92,13 +92,13 @@ pub async fn held_by_leaders(
 fn own_ends(partitions: &Partitions, request: EndsRequest) -> Vec<LogEnd> {
     let end = |key: Key| {
         let replica = find(partitions, &key)?;
-        let ((leader_epoch, last), (held, _)) = replica.end().zip(replica.held())?;
+        let (leader_epoch, last) = replica.end()?;
         Some(LogEnd {
             key: Some(key),
             leader_epoch: leader_epoch.0,
             last_epoch: last.epoch.0,
             end_offset: last.end_offset.0,
-            log_start: held.start.0,
+            log_start: replica.log_start().0,
         })
     };
     request.keys.into_iter().filter_map(end).collect()

@@ -44,6 +44,8 @@ pub struct Replica {
     pub(crate) tier: Option<Box<TierState>>,
     /// See [`Replica::set_short_of_space`].
     pub(crate) is_short_of_space: bool,
+    /// See [`Replica::want_upload`].
+    pub(crate) wanted_upload: Offset,
 }
 
 impl Replica {
@@ -68,6 +70,7 @@ impl Replica {
             copy: None,
             tier: None,
             is_short_of_space: false,
+            wanted_upload: Offset::ZERO,
         }
     }
 

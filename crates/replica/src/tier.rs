@@ -79,6 +79,22 @@ impl Replica {
         self.tier.as_ref().map(|it| &it.pointer)
     }
 
+    /// Makes the stable records below `end` due for their upload, unless the topic delays that on purpose.
+    pub fn want_upload(&mut self, end: Offset) {
+        let lag = self.config.copy_lag();
+        if self.state.origin() != Origin::Mirrored
+            && (lag.ms == 0 || lag.bytes == 0 || self.config.tier_backup())
+        {
+            self.wanted_upload = self.wanted_upload.max(end).min(self.last_stable_offset());
+        }
+    }
+
+    /// Whether this leader has not uploaded such records yet.
+    pub fn owes_upload(&self) -> bool {
+        let uploaded = self.tier().map_or(Offset::ZERO, |it| it.end).max(self.local_start());
+        self.is_leader() && self.config.uploads() && uploaded < self.wanted_upload
+    }
+
     /// The settings in force.
     pub fn config(&self) -> &Arc<TopicConfig> {
         &self.config

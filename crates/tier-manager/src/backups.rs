@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_cluster::raft_status;
+
 use milena_config::TopicConfig;
 use milena_levels::Ability;
 use milena_metadata::decide::{Decision, tiers};
 use milena_metadata::records::TierFolderRemoved;
 use milena_metadata::{Image, Resource, Topic};
 use milena_replica_manager::copies::held_by_leaders;
-use milena_replica_manager::replica::RemoteReader;
+use milena_replica_manager::replica::{RemoteReader, Replica};
 use milena_replica_manager::replication::PartitionKey;
 use milena_server_common::{clock, task};
 use milena_tier::backup::{self, Backup, GroupOffset, PartitionEnd};
@@ -29,8 +30,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REFRESH_MS: i64 = 600_000;
 /// Longest that the last uploads delay a stop. Docker kills a process after ten seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a stopping broker looks whether they have ended.
-const STOP_INTERVAL: Duration = Duration::from_millis(50);
 /// Most objects of one deletion.
 const DELETED_AT_ONCE: usize = 1_000;
 
@@ -67,7 +66,11 @@ impl TierManager {
     /// Uploads what this broker leads and writes a backup, before it stops. Every broker does, because the last one has no
     /// majority any more.
     pub async fn complete_backup(self: Arc<Self>) {
-        self.stopping.get_or_init(|| ());
+        let all = self.partitions.all().into_iter().map(|it| {
+            let end = it.log_end();
+            (it, end)
+        });
+        let uploaded = Replica::upload_now(all.collect());
         let back_up = || async {
             match self.image().tiers().store_id() {
                 Some(store_id) if self.downloads.is_verified() => self.write_backups(store_id).await,
@@ -77,47 +80,15 @@ impl TierManager {
         };
         // Other brokers may be stopping too, so the first backup does not wait. The second has the folders of new topics.
         let completed = async {
-            back_up().await?;
-            self.until_uploaded().await;
+            // Without a majority the uploads are not committed, but a restore finds them.
+            let _ = tokio::join!(uploaded, back_up());
             back_up().await
         };
-        self.has_work.notify_one();
         if let Err(cause) = timeout(STOP_TIMEOUT, completed)
             .await
             .unwrap_or_else(|_| Err("the store or the voters have not answered in time".to_owned()))
         {
             warn!(cause, event = "tier", "the backup may lack the latest records and offsets of this broker");
-        }
-    }
-
-    /// Waits for the records that are stable now.
-    async fn until_uploaded(&self) {
-        let mut waiting = Vec::from_iter(
-            self.partitions
-                .all()
-                .into_iter()
-                .filter(|it| {
-                    tiers::may_upload(&self.image(), it.topic_id)
-                        && self.image().mirrors().unpromoted(it.topic_id).is_none()
-                })
-                .map(|it| (it, None)),
-        );
-        while !waiting.is_empty() {
-            sleep(STOP_INTERVAL).await;
-            let left = task::blocking(move || {
-                waiting.retain_mut(|(replica, end)| {
-                    Some(true)
-                        == replica.look(|it| {
-                            let uploaded =
-                                it.tier().map(|it| it.end).unwrap_or_default().max(it.local_start());
-                            it.is_leader()
-                                && it.config().uploads_eagerly()
-                                && uploaded < *end.get_or_insert(it.last_stable_offset())
-                        })
-                });
-                waiting
-            });
-            waiting = left.await.unwrap_or_default();
         }
     }
 
@@ -194,7 +165,12 @@ impl TierManager {
                 Some(held) => held.end,
                 None => i64::MAX,
             };
-            PartitionEnd { topic: key.topic.0.to_vec().into(), partition: key.index, end }
+            PartitionEnd {
+                topic: key.topic.0.to_vec().into(),
+                partition: key.index,
+                start: held.get(key).map_or(0, |it| it.start),
+                end,
+            }
         }))
     }
 

@@ -1,6 +1,6 @@
 //! What the tasks of tiered storage share.
 
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use milena_cluster::{Cluster, Controller};
@@ -51,8 +51,7 @@ pub struct TierManager {
     pub(crate) coordination: Proposer<Applied>,
     pub(crate) groups: Arc<RwLock<Groups>>,
     pub(crate) shares: Option<Arc<Shares>>,
-    /// Set when the broker is about to stop.
-    pub(crate) stopping: OnceLock<()>,
+
     /// Whether this broker enforces ACLs.
     pub(crate) has_authorizer: bool,
     pub(crate) commits: Commits,
@@ -82,7 +81,7 @@ impl TierManager {
             coordination,
             groups,
             shares: None,
-            stopping: OnceLock::new(),
+
             has_authorizer,
             commits,
             has_work,

@@ -204,12 +204,16 @@ impl Uploads {
 
     /// Partitions on the fullest disk come first, then those that have waited longest.
     fn begin_rounds(&mut self, store_id: Uuid, may_write: bool, timing: Timing) {
+        let read = std::cell::LazyCell::new(|| self.manager.groups.read().unwrap().read_topics());
         let idle = self.led.iter_mut().filter(|(_, led)| !led.is_running);
         let mut due = Vec::from_iter(idle.filter_map(|(tenure, led)| {
-            if self.manager.stopping.get().is_some() {
-                led.schedule.upload_all();
-            }
-            let work = led.replica.look(|state| led.schedule.next(state, store_id, timing))??;
+            let has_deleted =
+                led.replica.look(|it| it.tier().is_some_and(|tier| tier.start < it.log_start()))?;
+            let has_groups = !has_deleted || read.contains(&milena_group::TopicId(led.replica.topic_id.0));
+            let work = led.replica.look(|state| {
+                led.schedule.defer_deletion(state, timing, has_groups);
+                led.schedule.next(state, store_id, timing)
+            })??;
             Some((*tenure, led, work))
         }));
         due.sort_by_cached_key(|(_, led, _)| (Reverse(led.replica.disk_space()), led.began_ms));

@@ -52,8 +52,8 @@ pub struct Schedule {
     suspects_loss: bool,
     /// An object that the last search did not find.
     missing: Option<String>,
-    /// The broker is about to stop.
-    is_stopping: bool,
+    /// A log start offset that the store has not reached, and from when it may.
+    deferred_start: Option<(Offset, i64)>,
     failures: u32,
     retry_at_ms: i64,
 }
@@ -110,7 +110,7 @@ impl Schedule {
             compared_ms: i64::MIN,
             suspects_loss: false,
             missing: None,
-            is_stopping: false,
+            deferred_start: None,
             failures: 0,
             retry_at_ms: i64::MIN,
         }
@@ -121,9 +121,18 @@ impl Schedule {
         self.pending_since_ms
     }
 
-    /// Makes all records due, because the broker is about to stop.
-    pub fn upload_all(&mut self) {
-        self.is_stopping = true;
+    /// Keeps deleted records in the store for `milena.tier.delete.delay.ms` if the partition `has_groups`: a restore may
+    /// give these older offsets. Call this before [`Schedule::next`].
+    pub fn defer_deletion(&mut self, replica: &Replica, timing: Timing, has_groups: bool) {
+        let (start, known) = (replica.log_start(), self.deferred_start.take());
+        // The objects must have no gap, and lost ones are of no use.
+        if let Some(tier) = replica.tier().filter(|it| {
+            has_groups && it.start < start && start <= it.end && self.missing.is_none() && self.failures == 0
+        }) {
+            self.deferred_start = known
+                .filter(|it| it.0 > tier.start)
+                .or(Some((start, timing.now_ms.saturating_add(timing.delete_delay_ms))));
+        }
     }
 
     /// The key of an object that the manifest needs and the store lacks.
@@ -151,11 +160,14 @@ impl Schedule {
         if !replica.is_leader() || replica.state().is_held() || must_pause {
             return None;
         }
-        let (upload, expiry, cleaned) = (
+        let (upload, mut expiry, cleaned) = (
             from..self.due_end(replica, from, timing),
             Expiry::of(replica, now_ms),
             self.cleaned(replica, timing),
         );
+        if let Some((tier, (start, due_ms))) = before.zip(self.deferred_start) {
+            expiry.start = if now_ms < due_ms { tier.start } else { start };
+        }
         self.suspects_loss |= self.failures == 0 && before.is_some_and(|it| it.owner != store_id);
         self.suspects_loss &= before.is_some();
         let sweeps = self.suspects_loss || now_ms >= self.sweep_at_ms;
@@ -249,8 +261,8 @@ impl Schedule {
         let kept_ms = if is_mirrored { lag.ms } else { config.local_retention().ms };
         let must_leave = replica.gives_way()
             || (config.remote_storage_enable() && reaches(age_ms(active.time_ms), kept_ms));
-        if (is_eager
-            && ((self.is_stopping && !is_mirrored) || reaches(waited_ms, config.tier_max_delay_ms())))
+        if replica.owes_upload()
+            || (is_eager && reaches(waited_ms, config.tier_max_delay_ms()))
             || (must_leave && waited_ms >= timing.interval_ms)
         {
             return stable;

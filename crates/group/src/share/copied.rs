@@ -1,6 +1,6 @@
 //! Start offsets that a mirror or a restore gives to share groups. They travel among the offsets of other groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::Command;
 use crate::groups::Groups;
@@ -8,6 +8,7 @@ use crate::offsets::messages::OffsetToCommit;
 use crate::share::group::StartFrom;
 use crate::share::messages::ChangeShareOffsets;
 use crate::stored::command::Kind;
+use crate::topic::TopicId;
 
 /// About this many bytes of offsets are stored with one command.
 const COMMAND_BYTES: usize = 256 << 10;
@@ -18,6 +19,11 @@ impl OffsetToCommit {
 }
 
 impl Groups {
+    /// The topics in which some group has an offset or a start offset.
+    pub fn read_topics(&self) -> BTreeSet<TopicId> {
+        self.entries.values().flat_map(|it| it.offsets.keys().copied().chain(it.share_topic_ids())).collect()
+    }
+
     /// Whether a group would take this offset or start offset, because it is not used here.
     pub fn takes_copy(&self, group: &str, it: &OffsetToCommit) -> bool {
         match it.leader_epoch {

@@ -59,7 +59,30 @@ pub trait RemoteReader: Send + Sync {
     }
 }
 
+/// How often a caller that waits for uploads looks whether they have ended.
+const UPLOAD_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+
 impl Replica {
+    /// Has the leaders among these replicas upload their records below the offsets, and waits for that.
+    pub async fn upload_now(mut wanted: Vec<(Arc<Self>, Offset)>) {
+        wanted.retain(|(it, _)| {
+            it.remote.is_some() && it.config().uploads() && !milena_metadata::names::is_internal(&it.topic)
+        });
+        while !wanted.is_empty() {
+            let left = milena_server_common::task::blocking(move || {
+                wanted.retain_mut(|(it, end)| {
+                    it.with(|state| {
+                        state.want_upload(std::mem::take(end));
+                        state.owes_upload()
+                    }) == Some(true)
+                });
+                wanted
+            });
+            wanted = left.await.unwrap_or_default();
+            tokio::time::sleep(UPLOAD_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Reads batches from the tier that has them. [`Fetched::remote`] is set if they are being downloaded.
     pub async fn fetch(
         self: &Arc<Self>,

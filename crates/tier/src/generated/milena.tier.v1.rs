@@ -154,9 +154,12 @@ pub struct PartitionEnd {
     pub topic: ::prost::bytes::Bytes,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// The largest number if no replica has answered.
+    /// The largest number if its leader has not answered.
     #[prost(int64, tag = "3")]
     pub end: i64,
+    /// The log start offset. The store may keep older records for groups that must repeat work.
+    #[prost(int64, tag = "4")]
+    pub start: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaContext {

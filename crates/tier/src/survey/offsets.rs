@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std::sync::Arc;
+
 use milena_transfer::Kind;
 use milena_wire::Uuid;
 
@@ -36,18 +38,23 @@ impl Survey {
         let newest = self.restore.backup.clone();
         let settled = if takes_latest { Some(newest.clone()) } else { self.settled(store).await? };
         let (earlier, mut notes) = (settled.as_ref().map(by_place).unwrap_or_default(), BTreeSet::new());
+        let (mut starts, earlier_starts) =
+            (log_starts(&newest), settled.as_ref().map(log_starts).unwrap_or_default());
         for (place @ (group, is_share, id, partition), last) in by_place(&newest) {
             if self.restore.old.topic_by_id(id).is_none() {
                 continue;
             }
             let (topic, restored) = (self.name(id).to_owned(), self.offsets(id, partition));
             let taken = earlier.get(&place).map(|it| if it.offset < last.offset { *it } else { last });
-            let wanted = taken.map_or(0, |it| it.offset);
+            let wanted = taken
+                .map_or(0, |it| it.offset)
+                .max(earlier_starts.get(&(id, partition)).copied().unwrap_or(0));
             let offset = wanted.max(restored.start).min(last.offset).min(restored.end);
-            if taken.is_some() && wanted < offset {
+            if settled.is_some() && wanted < offset {
                 notes.insert(format!("input of group {group} that was deleted, and whose output may be missing: offsets {wanted} to {} of {topic}-{partition}", offset - 1));
             }
             if offset < last.offset.min(restored.end) {
+                starts.entry((id, partition)).and_modify(|it| *it = offset.min(*it));
                 notes.insert(format!("the latest progress of group {group} in {topic}; it repeats records whose output may be missing"));
             } else if offset < last.offset {
                 notes
@@ -62,6 +69,11 @@ impl Survey {
                 offset,
                 metadata,
             });
+        }
+        // Deleted records come back only for the groups that repeat them.
+        for (place, stored) in &mut self.restore.partitions {
+            let pointer = Arc::make_mut(&mut stored.pointer);
+            pointer.start.0 = starts.get(place).copied().unwrap_or(0).clamp(pointer.start.0, pointer.end.0);
         }
         if !self.positions.is_empty()
             && settled.as_ref().is_some_and(|it| it.0.details.is_none() || !self.has_output_of(it))
@@ -90,6 +102,16 @@ impl Survey {
             self.restore.old.tiers().folder_of(topic).map(|_| self.offsets(topic, index).end)
         })
     }
+}
+
+fn log_starts(backup: &Backup) -> BTreeMap<(Uuid, i32), i64> {
+    backup
+        .0
+        .details
+        .iter()
+        .flat_map(|it| &it.ends)
+        .map(|it| ((topic_id(&it.topic), it.partition), it.start))
+        .collect()
 }
 
 /// By group, whether that is a share group, topic and partition.

@@ -22,6 +22,9 @@ use tracing::warn;
 use crate::api::context::Context;
 use crate::api::parked::Parked;
 
+/// Longest wait for the upload of the records. A job that is restored with older offsets needs its deleted input.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Handles each partition separately.
 pub(crate) async fn answer(
     context: Context<(Arc<Partitions>, Arc<DataDirs>)>,
@@ -29,6 +32,23 @@ pub(crate) async fn answer(
 ) -> DeleteRecordsResponse {
     let (partitions, data_dirs) = context.parts.clone();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let asked = request
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (TopicRef::Name(topic.name.clone()), it)));
+    let wanted = asked
+        .filter_map(|(topic, it)| {
+            Some((
+                partitions.find(&topic, it.partition_index).ok()?,
+                Offset(if it.offset == -1 { i64::MAX } else { it.offset }),
+            ))
+        })
+        .collect();
+    let _ = tokio::time::timeout(
+        UPLOAD_TIMEOUT.min((deadline - Instant::now()) / 2),
+        Replica::upload_now(wanted),
+    )
+    .await;
     let deleted_from = Arc::clone(&partitions);
     // On a blocking thread, since a file is written.
     let work = tokio::task::spawn_blocking(move || {
