@@ -129,7 +129,7 @@ def test_standby_follows_quotas_and_share_groups_and_keeps_what_is_its_own(tmp_p
         ).stdout
 
     with Broker(tmp_path / "source") as source, Broker(tmp_path / "standby") as standby:
-        mirrors.create(source, "t")
+        mirrors.create(source, "t", min_insync_replicas=2)
         for broker, client, rate in (
             (source, "a", 1111),
             (source, "b", 1111),
@@ -148,6 +148,7 @@ def test_standby_follows_quotas_and_share_groups_and_keeps_what_is_its_own(tmp_p
         wait_for(lambda: "3333" in quota(standby, "a") and "1111" not in quota(standby, "c"))
         wait_for(lambda: present(standby), lambda it: it >= {"progress of share groups", "schemas"})
         mirror.wait_ends("t", 3)
+        assert mirrors.settings_of(standby, "t", "min.insync.replicas") == {"min.insync.replicas": "2"}
         source.kill()
         assert "another value here" in mirror.run("failover").stderr and "2222" in quota(standby, "b")
         assert milena(standby, "consume", "t", "--share-group", "workers", "-n", 1).stdout == "c\n"

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::failure;
 
 /// More schema ids than the lost voters can have given out without this node.
-const SKIPPED_SCHEMA_IDS: i32 = 100_000;
+const SKIPPED_SCHEMA_IDS: i32 = milena_transfer::SCHEMA_ID_MARGIN;
 /// Most partitions or transactional ids in one entry.
 const BATCH: usize = 5_000;
 

@@ -159,8 +159,10 @@ impl Catalog {
                     value: it.value.as_ref().map(ToString::to_string),
                     is_set: it.config_source == SET_ON_TOPIC,
                 });
-                let chosen =
-                    settings::choose(&settings.collect::<Vec<_>>(), &config).within(manager.image().level());
+                let settings = Vec::from_iter(settings);
+                let chosen = settings::choose(&settings, &config)
+                    .with_minimum(&settings, &config)
+                    .within(manager.image().level());
                 self.settings.insert((*key).clone(), (chosen, now_ms));
             }
         }

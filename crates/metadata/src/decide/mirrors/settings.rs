@@ -72,6 +72,21 @@ impl Chosen {
         }
     }
 
+    /// The copy begins with the source's `min.insync.replicas` if this cluster's is lower. Later the operator decides.
+    #[must_use]
+    pub fn with_minimum(mut self, source: &[SourceSetting], config: &BrokerConfig) -> Self {
+        const NAME: &str = "min.insync.replicas";
+        let theirs =
+            source.iter().find(|it| it.name == NAME).and_then(|it| it.value.as_ref()?.parse::<i32>().ok());
+        if let Some(minimum) =
+            theirs.filter(|it| *it > TopicConfig::resolve(&Overrides::new(), config).min_insync_replicas())
+        {
+            self.overrides.insert(NAME.to_owned(), minimum.to_string());
+            self.left_out.retain(|(name, _)| name != NAME);
+        }
+        self
+    }
+
     /// Leaves out the settings that a cluster at `level` cannot store.
     #[must_use]
     pub fn within(mut self, level: Level) -> Self {
