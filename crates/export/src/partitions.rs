@@ -107,7 +107,7 @@ pub(crate) fn check_whole(
         some_of(names)
     );
     let remedy =
-        "copy them with MirrorMaker; or start Milena and switch it off for them, see docs/tiered-storage.md";
+        "copy them with MirrorMaker; or start Milena and bring them back to the disks, see docs/export.md";
     plan.refuse(Kind::Topics, format!("{what}; {remedy}"));
 }
 
