@@ -85,6 +85,11 @@ pub(crate) fn read_summed(fs: &dyn FileSystem, path: &Path) -> Result<String, Er
     }
 }
 
+/// Whether a checksum of `path` was kept.
+pub(crate) fn is_summed(fs: &dyn FileSystem, path: &Path) -> bool {
+    fs.stat(&path.with_extension(SUMS)).is_ok()
+}
+
 const SUMS: &str = "crc";
 
 fn sum_of(text: &str) -> String {

@@ -18,7 +18,7 @@ use crate::error::{Damage, Error};
 use crate::flush::FlushState;
 use crate::fs::{FileSystem, Stat};
 use crate::log::{EPOCHS, Log, PARTITION_METADATA};
-use crate::log_dir::LastShutdown;
+use crate::log_dir::{Checkpoint, LastShutdown};
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
 use crate::recovery::Recovery;
 use crate::replay::ReplayEvent;
@@ -180,6 +180,8 @@ impl Log {
         }
         let lacks_summary = has_no_summary
             && options.cleaned_to > Offset::ZERO
+// An imported or upgraded directory has no summaries yet.
+&& checkpoint::is_summed(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()))
             && files.logs.values().any(|it| it.len > 0)
             && match options.shutdown {
                 LastShutdown::Clean => true,
