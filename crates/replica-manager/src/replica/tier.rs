@@ -60,7 +60,7 @@ pub trait RemoteReader: Send + Sync {
 }
 
 /// How often a caller that waits for uploads looks whether they have ended.
-const UPLOAD_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
+const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Replica {
     /// Has the leaders among these replicas upload their records below the offsets, and waits for that.
