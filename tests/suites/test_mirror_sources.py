@@ -22,6 +22,7 @@ AUTHORIZER = {
 }
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 SECRET = "s3cret-of-the-mirror"
+LIST_TRANSACTIONS = 66
 CONSUMERS = ("java", "confluent-kafka", "franz-go")
 
 
@@ -53,6 +54,19 @@ def test_mirror_makes_apache_kafka_create_nothing(apache, target, topic):
 
 def test_copy_has_the_same_batches_offsets_times_and_settings(apache, target, topic):
     mirrors.check_exact_copy(apache, target, topic).run("failover")
+
+
+def test_consistent_point_is_found_if_the_source_lists_its_transactions(apache, target, topic):
+    with wire.Peer(apache.address) as peer:
+        lists_them = LIST_TRANSACTIONS in [it["api_key"] for it in peer.ask("ApiVersions", 0)["api_keys"]]
+    mirrors.create(apache, topic)
+    mirrors.begin(mirrors.transactional(apache, topic), topic, "a").commit_transaction(PATIENCE)
+    mirror = Mirror(target).create(apache.address, "--topics", topic)
+    if lists_them:
+        mirror.wait_topic(topic, lambda it: it["partitions"][0]["consistent_end"] == 2)
+        assert mirror.json("failover", "--consistent")["cut"] == []
+    else:
+        mirror.wait(lambda it: "cannot list its transactions" in str(it["no_consistent_point"]))
 
 
 def test_records_that_the_source_has_lost_are_cut_off_only_on_request(apache, target, topic):
