@@ -1,9 +1,8 @@
-# suite: tiers, part storage, beside others
+# suite: backups, part storage, beside others
 """What a restore gives on a bad day, and what `milena backup verify` says before it."""
 
 import json
 import shutil
-
 
 import pytest
 from harness import apache_moves, mirrors, tiers

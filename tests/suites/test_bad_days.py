@@ -1,4 +1,4 @@
-# suite: tiers, part storage, beside others
+# suite: backups, part storage, beside others
 """The four recipes of docs/operations.md for lost sites, clusters, buckets and volumes, as they stand there."""
 
 import re

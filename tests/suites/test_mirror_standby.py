@@ -1,4 +1,4 @@
-# suite: mirror, part migration, beside others
+# suite: standby, part migration, beside others
 """A standby on the bad day: failovers, the way back, and sources that are slow, old or a provider's."""
 
 import contextlib
