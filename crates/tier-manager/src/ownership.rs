@@ -40,6 +40,8 @@ pub(crate) struct Writer<'a> {
     /// Store id and claim at its start. Only a writer changes them, so a change shows that it belongs to one.
     at_start: (Option<Uuid>, Option<Claim>),
     challenged_at: Option<Instant>,
+    /// The content of `owner` at the last check.
+    owner: Option<Vec<u8>>,
     /// The greatest claim that the store has had, by store id. A copy stays one if that object is removed.
     seen: Option<(Uuid, Claim)>,
     /// The count of its writes after its last renewal.
@@ -76,7 +78,7 @@ impl<'a> Writer<'a> {
     pub fn new(manager: &'a TierManager) -> Self {
         let (location, at_start) =
             (locate(manager.data_dirs.first().root()).unwrap_or_default(), manager.claim());
-        Self { manager, location, at_start, challenged_at: None, seen: None, writes: None }
+        Self { manager, location, at_start, challenged_at: None, owner: None, seen: None, writes: None }
     }
 
     /// Sets the gate, and renews the claim if that is due.
@@ -103,7 +105,8 @@ impl<'a> Writer<'a> {
         let (manager, store, began) = (self.manager, &self.manager.downloads.store, Instant::now());
         let claims = Claims::list(store, store_id).await?;
         self.seen = self.seen.filter(|it| it.0 == store_id).max(claims.newest().map(|it| (store_id, it)));
-        let foreign = || self.seen.map(|it| it.1).filter(|it| Some(*it) > manager.claim().1);
+        let seen = self.seen;
+        let foreign = || seen.map(|it| it.1).filter(|it| Some(*it) > manager.claim().1);
         if foreign().is_some() {
             // Another broker of this cluster may just have renewed the claim.
             manager.catch_up().await.map_err(TierError::Unavailable)?;
@@ -117,7 +120,7 @@ impl<'a> Writer<'a> {
     }
 
     /// A rule that expires objects takes `owner` first. It is written again if other objects show that this is the store.
-    async fn find_owner(&self, store_id: Uuid, claims: &Claims) -> Result<bool, TierError> {
+    async fn find_owner(&mut self, store_id: Uuid, claims: &Claims) -> Result<bool, TierError> {
         let downloads = &self.manager.downloads;
         match downloads.store.get(keys::owner(store_id), None).await {
             Err(TierError::Missing(key)) => {
@@ -137,7 +140,13 @@ impl<'a> Writer<'a> {
                 downloads.observed().suspects_loss = true;
                 Ok(true)
             }
-            found => found.map(|_| true),
+            found => {
+                let found = found?.to_vec();
+                // Another broker has missed it, and written it again.
+                downloads.observed().suspects_loss |=
+                    self.owner.replace(found.clone()).is_some_and(|before| before != found);
+                Ok(true)
+            }
         }
     }
 

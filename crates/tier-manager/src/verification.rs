@@ -104,8 +104,15 @@ impl TierManager {
         Ok(chosen)
     }
 
+    /// Its content differs each time, which makes all brokers search for lost objects.
     pub(crate) async fn write_owner(&self, store_id: Uuid) -> Result<(), TierError> {
-        self.downloads.store.put(keys::owner(store_id), vec![keys::text(store_id).into()]).await
+        self.downloads
+            .store
+            .put(
+                keys::owner(store_id),
+                vec![format!("{} {:016x}", keys::text(store_id), milena_random::word()).into()],
+            )
+            .await
     }
 
     async fn probe(&self, store_id: Uuid) -> Result<(), TierError> {
