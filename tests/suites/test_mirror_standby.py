@@ -352,3 +352,17 @@ def test_batch_that_takes_longer_than_the_timeout_of_a_fetch_is_copied(standby, 
     with behind_relay(tmp_path / "source", bytes_per_second=25_000) as source:
         write(source, "t", os.urandom(410_000).hex())
         Mirror(standby).create(source.address).wait_ends("t", 1)
+
+
+@pytest.mark.full
+def test_failback_names_a_transaction_that_the_failover_has_aborted_and_groups_of_its_own(main, standby):
+    commit(main, "local", "t", 1)
+    mirror = Mirror(standby).create(main.address, "--exclude-groups", "local")
+    producer = begin(transactional(main, "till"), "t", "paid", "too")
+    mirror.wait_ends("t", 5)
+    mirror.run("failover")
+    producer.commit_transaction()
+    tiers.wait_for(lambda: offset(main, "t") == 6)
+    found = Mirror(main).json("failback", "--source", standby.address, *QUICKLY, code=1)
+    assert [(it["first_offset"], it["last_offset"]) for it in found["only_here"]] == [(3, 5)]
+    assert "offsets of group local in t-0" in str(found["problems"])

@@ -11,7 +11,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_client::{Client, Error, Target};
 use milena_mirror::Comparison;
 use milena_records::{BatchHeader, Offset};
-use milena_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_wire::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use milena_wire::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -64,7 +64,27 @@ impl<'a> Log<'a> {
         }
         let end = comparison.first_difference().map_or(end, |it| it.0);
         // Without a common record nothing shows that the other log has ever had the earlier ones.
-        Ok(if end > start { end } else { self.offsets.start })
+        if end <= start {
+            return Ok(self.offsets.start);
+        }
+        if end == self.offsets.end {
+            return Ok(end);
+        }
+        // A failover aborts the transactions whose markers it lacks, although they may be committed here.
+        let (ours, theirs) = (self.aborted_at(end - 1).await?, other.aborted_at(end - 1).await?);
+        Ok(theirs.into_iter().filter(|it| !ours.contains(it)).fold(end, i64::min).max(self.offsets.start))
+    }
+
+    /// The first offsets of the aborted transactions around `offset`.
+    async fn aborted_at(&self, offset: i64) -> Outcome<Vec<i64>> {
+        Ok(self
+            .fetch(Offset(offset), true)
+            .await?
+            .aborted_transactions
+            .iter()
+            .flatten()
+            .map(|it| it.first_offset)
+            .collect())
     }
 
     /// The last epoch up to `leader_epoch`, and where it ends; -1 if the leader knows none.
@@ -82,6 +102,11 @@ impl<'a> Log<'a> {
     }
 
     async fn header(&self, offset: Offset) -> Outcome<Option<BatchHeader>> {
+        Ok(BatchHeader::parse(&self.fetch(offset, false).await?.records.unwrap_or_default().into_bytes())
+            .ok())
+    }
+
+    async fn fetch(&self, offset: Offset, is_committed: bool) -> Outcome<PartitionData> {
         let partitions = vec![FetchPartition {
             partition: self.partition.partition,
             fetch_offset: offset.0,
@@ -93,11 +118,16 @@ impl<'a> Log<'a> {
             partitions,
             ..Default::default()
         }];
-        let request = FetchRequest { max_wait_ms: FETCH_WAIT_MS, min_bytes: 1, topics, ..Default::default() };
+        let request = FetchRequest {
+            max_wait_ms: FETCH_WAIT_MS,
+            min_bytes: 1,
+            isolation_level: is_committed.into(),
+            topics,
+            ..Default::default()
+        };
         let answer = self.client.send_at_most(Target::Broker(self.leader), request, FETCH_BY_NAME).await?;
         let found = answer.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-        self.check(found.error_code)?;
-        Ok(BatchHeader::parse(&found.records.unwrap_or_default().into_bytes()).ok())
+        self.check(found.error_code).map(|()| found)
     }
 
     fn check(&self, code: i16) -> Outcome {

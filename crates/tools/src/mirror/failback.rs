@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
+use milena_admin::group_offsets::OffsetKind;
 use milena_admin::offsets::{self, at};
 use milena_admin::topics::{self, TopicDescription};
-use milena_admin::{TopicPartition, counted, groups, mirrors, some_of, time};
+use milena_admin::{TopicPartition, counted, groups, mirrors, share_offsets, some_of, time};
 use milena_client::{Client, ClientOptions};
 use milena_metadata::decide::mirrors::{EPOCH_DISTANCE, LEAST_EPOCH_DISTANCE};
 use milena_metadata::mirror::NameFilter;
@@ -31,7 +32,7 @@ pub struct FailbackArgs {
     /// Only compare the sites, and show what would be replaced and removed.
     #[arg(long)]
     dry_run: bool,
-    /// Delete all records of the replaced topics that the source does not have.
+    /// Delete all records and offsets of the replaced topics that the source does not have.
     #[arg(long)]
     accept_loss: bool,
     /// Delete only those that the source has had, and has deleted since.
@@ -91,6 +92,9 @@ impl FailbackArgs {
         sleep_until(began + self.quiet_time).await;
         let mut problems = clients(&here, &ours, &before).await?;
         problems.extend(self.unaccepted(&only_here));
+        if !self.accept_loss {
+            problems.extend(own_groups((&here, &source), &before).await?);
+        }
 
         let replaced = ours.iter().map(|it| (it.name.clone(), it.id.0)).collect();
         let dry_run = self.dry_run || !problems.is_empty();
@@ -247,6 +251,21 @@ async fn clients(here: &Client, ours: &[TopicDescription], before: &Bounds) -> O
         now.iter().filter(|(it, offsets)| offsets.end != before[*it].end).map(|(it, _)| it.to_string()),
     );
     problems.extend((!grown.is_empty()).then(|| format!("producers still write to {grown} here; stop them")));
+    Ok(problems)
+}
+
+/// Problems with groups that only this cluster has. Their offsets are deleted with the replaced topics.
+async fn own_groups((here, source): (&Client, &Client), replaced: &Bounds) -> Outcome<Vec<String>> {
+    let (theirs, mut problems) =
+        (BTreeSet::from_iter(groups::list(source, &[], &[]).await?.into_iter().map(|it| it.id)), Vec::new());
+    let shares = share_offsets::groups(here).await?;
+    for group in
+        groups::list(here, &[], &[]).await?.into_iter().map(|it| it.id).filter(|it| !theirs.contains(it))
+    {
+        let kind = if shares.contains(&group) { OffsetKind::ShareStart } else { OffsetKind::Committed };
+        let lost = some_of(kind.read(here, &group).await?.keys().filter(|it| replaced.contains_key(it)));
+        problems.extend((!lost.is_empty()).then(|| format!("only this cluster has the offsets of group {group} in {lost}; note them, and give --accept-loss")));
+    }
     Ok(problems)
 }
 
