@@ -166,6 +166,9 @@ impl MirrorManager {
         unmatched(&mirror.topics, survey.layout.0.keys(), "topic")
             .iter()
             .for_each(|it| plan.leave_out(Kind::Topics, it));
+        if config.tier_backup() {
+            plan.leave_out(Kind::Topics, "a backup of the copies: it begins at their promotion");
+        }
         if survey.topics.topics.iter().any(|it| it.id == Uuid::ZERO) {
             let note =
                 "topic ids: the source has none, so a topic that is created anew there may go unnoticed";

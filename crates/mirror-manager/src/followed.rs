@@ -72,6 +72,14 @@ impl Followed {
                 .iter()
                 .map(|it| it.left_out("it has another value here; delete that to take the source's")),
         );
+        // They may have been copied, and removed at the source while this broker did not follow it.
+        let own = Setting::all_in(&manager.image()).into_iter().filter(|it| {
+            !now.contains_key(it)
+                && !self.copied.contains_key(it)
+                && !self.settings.unreadable.contains_key(&it.kind())
+                && mirror.topics.included == ["*"]
+        });
+        self.settings.left_out.extend(own.map(|it| it.left_out("only this cluster has it, and it stays")));
         if !is_dry_run {
             manager
                 .change_all(|image| {

@@ -44,6 +44,18 @@ pub(crate) struct SourceSettings {
 }
 
 impl Setting {
+    pub(crate) fn all_in(image: &Image) -> Vec<Self> {
+        Vec::from_iter(
+            [Kind::Quotas, Kind::GroupSettings].iter().flat_map(|it| it.records(image)).filter_map(
+                |record| match record {
+                    Record::QuotaSet(it) => Some(Self::Quota(it.entity, it.kind)),
+                    Record::ConfigSet(it) => Some(Self::OfGroup(it.resource.name().to_owned(), it.name)),
+                    _ => None,
+                },
+            ),
+        )
+    }
+
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Quota(..) => Kind::Quotas,
