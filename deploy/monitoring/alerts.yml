@@ -183,6 +183,13 @@ groups:
         annotations:
           summary: "The newest backup of {{ $labels.job }} is older than 15 minutes, or its age is unknown."
           action: "`milena tier status` shows why. `milena backup verify` shows what a restore would give."
+      - alert: MilenaUploadsWait
+        expr: milena_tier_oldest_pending_seconds > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records on {{ $labels.instance }} have waited an hour for their upload."
+          action: "`milena tier status` names the topic. Look for an open transaction, unless uploads lag on purpose."
       - alert: MilenaTierDiskFills
         expr: milena_tier_disk_full_in_seconds < 4 * 3600
         for: 5m

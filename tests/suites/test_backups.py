@@ -201,3 +201,28 @@ def test_deleted_input_comes_back_only_if_its_output_is_lost(site, has_output):
         site.restore(new)
         first = 2 if has_output else 0
         assert committed(new, "job", "in")[0] == first and read(new, "in") == list(enumerate("abc"))[first:]
+
+
+@pytest.mark.full
+def test_records_that_an_earlier_backup_lacks_are_named_and_not_adopted_unasked(site):
+    with site.broker("old") as old:
+        create(old, "t")
+        backed_up(old)
+        before = site.verify()["backup_ms"]
+        create(old, "later")
+        write(old, "later", "a")
+    with site.broker("new") as new:
+        assert "later-0" in str(site.restore(new, "--at", before)["missing"])
+        assert "later-0" in milena(new, "tier", "adopt", "--yes", code=1).stderr
+
+
+@pytest.mark.full
+def test_all_leaders_upload_again_when_one_has_noticed_the_loss(site):
+    with Cluster(site.folder / "old", PATIENT | site.settings | {"milena.tier.delete.delay.ms": HOUR}) as old:
+        old.create("t", assignment=[[1], [2], [3]])
+        for partition in range(3):
+            write(old.brokers[1], "t", "a", partition=partition)
+        backed_up(old.brokers[1])
+        for path in [*site.store.glob("*/*/*/d/*"), *site.store.glob("*/owner")]:
+            path.unlink()
+        wait_for(lambda: apache_moves.milena("backup", "verify", "--deep", *site.source), lambda it: not it.returncode)

@@ -30,8 +30,8 @@ pub(crate) async fn answer(
         TierRequest::TakeOver { is_confirmed } => {
             serde_json::to_vec(&manager()?.take_over(is_confirmed).await.map_err(refused)?)
         }
-        TierRequest::Adopt { is_confirmed } => {
-            serde_json::to_vec(&manager()?.adopt(is_confirmed).await.map_err(refused)?)
+        TierRequest::Adopt { is_confirmed, accepts_loss } => {
+            serde_json::to_vec(&manager()?.adopt(is_confirmed, accepts_loss).await.map_err(refused)?)
         }
         TierRequest::RestoreTopic { name, new_name } => {
             serde_json::to_vec(&manager()?.restore_topic(&name, &new_name).await.map_err(refused)?)

@@ -19,6 +19,8 @@ pub enum TierRequest {
     Adopt {
         /// Otherwise the refusal says what would be deleted.
         is_confirmed: bool,
+        /// Whether partitions may be deleted that were not restored.
+        accepts_loss: bool,
     },
     /// Brings a deleted topic back. Answered with [`Restored`].
     RestoreTopic {

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use milena_metadata::decide::tier_ownership;
 use milena_replica_manager::replica::RemoteReader;
+use milena_reports::words::some_of;
 use milena_tier::claims::{self, Claims};
+use milena_tier::survey::unrestored;
 use milena_tier::{Manifest, Store, TierError, keys};
 use milena_wire::Uuid;
 use tokio::time::{Instant, sleep};
@@ -31,7 +33,7 @@ impl TierManager {
     }
 
     /// Adopts all earlier store ids, and returns what it has done. The caller has checked the permission.
-    pub async fn adopt(&self, is_confirmed: bool) -> Result<String, String> {
+    pub async fn adopt(&self, is_confirmed: bool, accepts_loss: bool) -> Result<String, String> {
         let (own, earlier) =
             (self.store_id_for_ownership()?, self.image().tiers().ownership().earlier.clone());
         let ids = Vec::from_iter(earlier.iter().filter(|(_, is_adopted)| !**is_adopted).map(|(id, _)| *id));
@@ -49,6 +51,16 @@ impl TierManager {
         futures_util::future::try_join_all(checks).await.map_err(|it| it.to_string())?;
         if !self.downloads.is_verified() {
             return Err("this cluster may not write to the store; `milena tier status` says why".to_owned());
+        }
+        for id in ids.iter().filter(|_| !accepts_loss) {
+            let lacking =
+                unrestored(&self.downloads.store, *id, &self.image()).await.map_err(|it| it.to_string())?;
+            if !lacking.is_empty() {
+                return Err(format!(
+                    "this would delete records that this cluster does not have: {}; finish the restore, or add --accept-loss",
+                    some_of(lacking)
+                ));
+            }
         }
         for id in ids {
             self.fence(id, own).await.map_err(|it| it.to_string())?;

@@ -155,12 +155,6 @@ impl Restore {
         source.replicas = self.old.topics().map(Topic::replication_factor).max().unwrap_or(0);
         let mut plan = milena_transfer::plan(Transfer::Restore, &source, target);
         self.backup.left_out().for_each(|(kind, what)| plan.leave_out(kind, what));
-        for topic in self.old.topics().filter(|it| self.old.tiers().folder_of(it.id).is_none()) {
-            plan.leave_out(
-                Kind::Topics,
-                format!("all records of topic {}, which was neither tiered nor backed up", topic.name),
-            );
-        }
         if let Some(topic) =
             image.topics().find(|it| !it.is_internal() && self.old.topic_by_id(it.id).is_none())
         {

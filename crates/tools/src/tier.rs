@@ -24,7 +24,14 @@ pub enum TierCommand {
     /// After a restore or a take-over, own the objects of the old cluster, and delete them as they expire.
     ///
     /// This is refused while the old cluster answers through the store, which takes 15 seconds to find out.
-    Adopt(OwnershipArgs),
+    Adopt {
+        /// Also delete the partitions that were not restored.
+        #[arg(long)]
+        accept_loss: bool,
+        /// The common arguments.
+        #[command(flatten)]
+        args: OwnershipArgs,
+    },
 }
 
 /// Arguments of `milena tier take-over` and `milena tier adopt`.
@@ -63,7 +70,11 @@ impl TierCommand {
         let args = match self {
             Self::Status(args) => args,
             Self::TakeOver(args) => return args.send(TierRequest::TakeOver { is_confirmed: args.yes }).await,
-            Self::Adopt(args) => return args.send(TierRequest::Adopt { is_confirmed: args.yes }).await,
+            Self::Adopt { accept_loss, args } => {
+                return args
+                    .send(TierRequest::Adopt { is_confirmed: args.yes, accepts_loss: accept_loss })
+                    .await;
+            }
         };
         let client = args.connection.open().await?;
         let live = Vec::from_iter(

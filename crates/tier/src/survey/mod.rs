@@ -9,12 +9,14 @@ use std::sync::Arc;
 use ::bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_config::{BrokerConfig, Layer};
+use milena_metadata::tier::TierPointer;
 use milena_metadata::{BrokerId, Command, Image, Resource};
 use milena_reports::tiers::{RestoreOptions, Restored, RestoredPartition};
 use milena_transfer::{Access, Kind, Part, Plan, Target, Verdict};
 use milena_wire::Uuid;
 
 use crate::backup::{self, Backup, SchemaContext};
+use crate::claims::{Claims, is_adoption};
 use crate::restore::Restore;
 use crate::{Store, TierError, keys, schemas};
 
@@ -42,6 +44,42 @@ pub struct Survey {
     offsets_ms: Option<i64>,
 }
 
+/// The partitions of which the cluster of `source` has records in the store, and that of `image` has none.
+pub async fn unrestored(store: &dyn Store, source: Uuid, image: &Image) -> Result<Vec<String>, TierError> {
+    let known = BTreeSet::from_iter(
+        image
+            .tiers()
+            .folders()
+            .flat_map(|it| image.tiers().pointers_in(it.id))
+            .map(|it| (it.folder, it.index)),
+    );
+    beyond(store, source, &known).await
+}
+
+/// Those of the partitions in the newest backup that have objects with records, and whose folder and number are not `known`.
+async fn beyond(
+    store: &dyn Store,
+    source: Uuid,
+    known: &BTreeSet<(Uuid, i32)>,
+) -> Result<Vec<String>, TierError> {
+    let (Some((_, old)), mut found) = (Backup::newest(store, source).await?, Vec::new()) else {
+        return Ok(Vec::new());
+    };
+    for (folder, topic, count) in backup::places(&old) {
+        for index in Vec::from_iter((0..count as i32).filter(|index| !known.contains(&(folder, *index)))) {
+            let has_records = old.tiers().pointer(topic, index).is_some_and(|it| it.objects > 0)
+                || !store
+                    .list(keys::object(source, &TierPointer::empty(source, folder, index), keys::BATCHES))
+                    .await?
+                    .is_empty();
+            found.extend(
+                old.topic_by_id(topic).filter(|_| has_records).map(|it| format!("{}-{index}", it.name)),
+            );
+        }
+    }
+    Ok(found)
+}
+
 impl Survey {
     /// Reads the backup that `options` choose in the store at `address`, for the cluster of `image`.
     pub async fn read(
@@ -53,6 +91,17 @@ impl Survey {
         let mut survey = Self::find((store, address), options, image.tiers().store_id(), now_ms).await?;
         survey.locate_partitions(store).await?;
         survey.keep_restored_ends(image);
+        survey.note_topics_without_records();
+        if options.at_ms.is_some() {
+            let known =
+                survey.restore.partitions.values().map(|it| (it.pointer.folder, it.pointer.index)).collect();
+            let later = beyond(store, survey.restore.source, &known).await?;
+            survey.left_out.extend(
+                later
+                    .iter()
+                    .map(|it| (Kind::Topics, format!("all records of {it} that only a later backup names"))),
+            );
+        }
         survey.place_groups(store, options.latest_offsets).await?;
         let (export, damaged) = schemas::newest_sound(store, survey.restore.source).await?;
         let fault = match (&export, damaged) {
@@ -207,6 +256,14 @@ impl Survey {
                 });
             }
         }
+        // The backups of an adopted store id only wait for their deletion.
+        for at in (0..found.len()).rev() {
+            if found.len() > 1
+                && Claims::list(store, found[at].restore.source).await?.newest().is_some_and(is_adoption)
+            {
+                found.remove(at);
+            }
+        }
         if found.len() > 1 {
             let each = Vec::from_iter(found.iter().map(|Self { restore: it, .. }| {
                 let (id, age_s) = (keys::text(it.source), (now_ms - it.backup.time_ms()) / 1_000);
@@ -237,6 +294,26 @@ impl Survey {
             self.restore.add(place, it);
         }
         Ok(())
+    }
+
+    fn note_topics_without_records(&mut self) {
+        const BACKUP: &str = "milena.tier.backup";
+        let (old, default) = (&self.restore.old, self.restore.backup.defaults().remove(BACKUP));
+        for topic in old.topics().filter(|it| old.tiers().folder_of(it.id).is_none()) {
+            let own = old.overrides(&Resource::Topic(topic.name.to_string()));
+            let (list, why) = match own
+                .get(BACKUP)
+                .or(default.as_ref())
+                .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+            {
+                true => (
+                    &mut self.faults,
+                    "whose backup had not begun, as in a mirrored topic before its promotion",
+                ),
+                false => (&mut self.left_out, "which was neither tiered nor backed up"),
+            };
+            list.push((Kind::Topics, format!("all records of topic {}, {why}", topic.name)));
+        }
     }
 
     fn note_fault(&mut self, (topic, index): (Uuid, i32), error: &TierError) {
