@@ -174,14 +174,12 @@ groups:
           summary: "{{ $labels.instance }} cannot write to its store, or read from it."
           action: "`milena tier status` shows the error. Records stay on the disks meanwhile."
       - alert: MilenaBackupIsOld
-        expr: >-
-          max by (job) (milena_tier_backup_age_seconds) > 900
-          or count by (job) (kafka_server_brokertopicmetrics_remotelogsizebytes)
-          unless count by (job) (milena_tier_backup_age_seconds)
+        # A coordinator that has never written a backup has no age, and raises MilenaTierFails.
+        expr: milena_tier_backup_age_seconds > 900
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The newest backup of {{ $labels.job }} is older than 15 minutes, or its age is unknown."
+          summary: "The newest backup of {{ $labels.instance }} is older than 15 minutes."
           action: "`milena tier status` shows why. `milena backup verify` shows what a restore would give."
       - alert: MilenaUploadsWait
         expr: milena_tier_oldest_pending_seconds > 3600
