@@ -107,6 +107,7 @@ def test_way_back_refuses_clients_deleted_records_and_another_topic_of_the_name(
     with member(main.address) as consumer:
         consumer.poll(PATIENCE)
         assert "group g still reads t-0" in back.run("failback", *flags, code=1).stderr
+    commit(standby, "g", "t", 3)
     assert mirrors.delete_records(standby, "t", 2) == 0
     assert "offsets 0 to 1 of t-0, which the source has deleted" in back.run("failback", *flags, code=1).stdout
     back.run("failback", *flags, "--drop-expired")
