@@ -18,6 +18,12 @@ use crate::MirrorManager;
 use crate::commands::mirror_of;
 use crate::source::{QUESTION_TIMEOUT, Source, SourceAcls};
 
+/// A command with so many records gets no further step.
+const COMMAND_RECORDS: usize = 1_000;
+
+/// A bounded decision, which is repeated until it has no records.
+type Step<'a> = &'a dyn Fn(&Image) -> Result<Decision<()>, MirrorRefusal>;
+
 impl MirrorManager {
     /// Changes nothing if the answer has problems. `records` gets the changes, for the audit log.
     pub async fn fail_back(
@@ -62,13 +68,17 @@ impl MirrorManager {
             return Ok(check);
         }
 
-        self.command(records, begin).await?;
+        let adopt = |image: &Image| {
+            let left = Vec::from_iter(adopted.iter().filter(|it| image.acls().contains(it)).cloned());
+            Ok(acls::adopt(image, &mirror.name, &left))
+        };
+        let follow = |image: &Image| {
+            Ok(theirs
+                .as_ref()
+                .map_or(Decision::unchanged(()), |it| acls::follow_acls(image, &mirror.name, it)))
+        };
         // Revoked rights go before the newer records arrive.
-        if let Some(theirs) = theirs {
-            self.command_all(records, |image| Ok(acls::adopt(image, &mirror.name, &adopted))).await?;
-            self.command_all(records, |image| Ok(acls::follow_acls(image, &mirror.name, &theirs))).await?;
-        }
-        self.command_all(records, replace).await?;
+        self.command_all(records, |image| in_turn(image, &[&begin, &adopt, &follow, &replace])).await?;
         // The coordinator creates the other topics after a failure here.
         let _ = self.follow_topics(&mirror.name, &survey.topics).await;
         Ok(check)
@@ -90,6 +100,23 @@ impl MirrorManager {
             }
         }
     }
+}
+
+/// The next changes of `steps`, each of which is finished before the next. Usually all fit one command, so that the
+/// coordinator never reports a half-made mirror.
+fn in_turn(image: &Image, steps: &[Step<'_>]) -> Result<Decision<()>, MirrorRefusal> {
+    let (mut image, mut all) = (image.clone(), Decision::unchanged(()));
+    for step in steps {
+        while all.records.len() < COMMAND_RECORDS {
+            let decision = step(&image)?;
+            if decision.records.is_empty() {
+                break;
+            }
+            image = decision.preview(&image);
+            all.records.extend(decision.records);
+        }
+    }
+    Ok(all)
 }
 
 /// Runs all steps of a bounded decision on a copy of the metadata.
