@@ -5,6 +5,7 @@ import re
 
 import pytest
 from harness import apache_moves, mirrors, tiers
+from harness.apis import with_apis
 from harness.broker import KIND, REPO, Broker
 from harness.cluster import Cluster
 from harness.mirrors import Mirror
@@ -164,3 +165,11 @@ def test_mirror_refuses_schema_ids_that_mean_something_else_here(tmp_path):
         mirror = Mirror(target).create(source.address, "--accept-schema-loss")
         assert "wrong schema" in mirror.run("promote", code=1).stderr
         mirror.run("promote", "--accept-loss")
+
+
+@pytest.mark.full
+def test_mirrored_topic_of_another_registry_guards_its_ids_with_a_listener_too(tmp_path):
+    with Broker(tmp_path / "source") as source, with_apis(Broker(tmp_path / "target")) as target:
+        mirrors.create(source, "_schemas")
+        Mirror(target).create(source.address)
+        assert "--from-topic" in milena(target, "schema", "register", "s", "-", stdin='"int"', code=1).stderr

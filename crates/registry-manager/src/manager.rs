@@ -9,6 +9,7 @@ use milena_config::HttpApi;
 use milena_levels::Ability;
 use milena_metadata::TooEarly;
 use milena_metadata::decide::registry::found;
+use milena_metadata::records::IMPORTED_COORDINATOR_EPOCH;
 use milena_registry::api::{self, Need, Outcome, Recency};
 use milena_registry::{Code, Policy, Refusal, Registry, transfer};
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
@@ -85,9 +86,12 @@ impl RegistryManager {
     /// Whether the cluster has the topic of another registry, whose ids this one does not know.
     pub fn awaits_import(&self) -> bool {
         let (image, config) = (self.cluster.committed.image(), self.cluster.settings());
+        let is_mirrored =
+            image.topic(transfer::TOPIC).is_some_and(|it| image.mirrors().topic(it.id).is_some());
+        let is_foreign = is_mirrored || image.import_note(IMPORTED_COORDINATOR_EPOCH).is_some();
         (config.registry_awaits_import()
             || !HttpApi::Registry.is_set(&config)
-            || !config.is_set("milena.registry.awaits.import"))
+            || (is_foreign && !config.is_set("milena.registry.awaits.import")))
             && !image.registry().is_formed
             && image.topic(transfer::TOPIC).is_some()
     }

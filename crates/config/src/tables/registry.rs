@@ -10,8 +10,8 @@ settings! { BrokerConfig part 11 REGISTRY:
     /// Address of the schema registry as `host:port`; empty closes it. Unset, it is port 8081 of `milena.api.host` if that
     /// is free and the cluster was founded by release 0.8.0 or later.
     registry_listener: "milena.registry.listener", MaybeText = null, Any, ReadOnly, Now;
-    /// Whether an unused registry refuses changes while a topic `_schemas` exists. It does unless this is set to false
-    /// and its listener is set too.
+    /// Whether an unused registry refuses changes while a topic `_schemas` exists. It always does if its listener is not
+    /// set. `SCHEMA_REGISTRY_LISTENERS` makes this the default.
     registry_awaits_import: "milena.registry.awaits.import", Boolean = false, Any, ReadOnly, Now;
     /// Whether that port uses TLS, with the settings `listener.name.registry.ssl.*` or `ssl.*`. Unset, it has the
     /// protection and the key of the port for metrics.
