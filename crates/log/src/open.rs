@@ -24,7 +24,7 @@ use crate::recovery::Recovery;
 use crate::replay::ReplayEvent;
 use crate::segment::Place;
 use crate::storage::Storage;
-use crate::summary::{SUMMARY, Summary};
+use crate::summary::{OUTDATED_SUMMARY, SUMMARY, Summary};
 
 /// What the owner knows before a log is opened.
 #[derive(Clone, Debug)]
@@ -145,7 +145,11 @@ impl Log {
         }
         let summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
-        let has_no_summary = storage.keeps_summaries() && summary.segments.is_empty();
+        let has_no_summary = storage.keeps_summaries()
+            && summary.segments.is_empty()
+            && !files.has_outdated_summary
+            // Summaries are not flushed.
+            && options.shutdown != LastShutdown::Unclean;
         if has_no_summary {
             files.check_beginning(dir, options, epochs.as_ref())?;
         }
@@ -181,9 +185,7 @@ impl Log {
             && options.cleaned_to > Offset::ZERO
             // An imported or upgraded directory has no summaries yet.
             && checkpoint::is_summed(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()))
-            && files.logs.values().any(|it| it.len > 0)
-            // A process that dies while it replaces segments leaves none either, but that takes only a moment.
-            && options.shutdown != LastShutdown::Unclean;
+            && files.logs.values().any(|it| it.len > 0);
         let recovery = Recovery {
             log,
             options,
@@ -215,6 +217,8 @@ pub(crate) struct Files {
     deleted: Vec<Offset>,
     /// Whether there are files of other kinds, which an interrupted cleaning may have left.
     has_others: bool,
+    /// Whether segments were removed, replaced or truncated, and no summary has been written since.
+    has_outdated_summary: bool,
 }
 
 impl Files {
@@ -234,8 +238,8 @@ impl Files {
         epochs: Option<&EpochCache>,
     ) -> Result<(), Error> {
         let is_explained = options.may_begin_later
+            // Retention may have run just before the cluster reached the level for summaries.
             || (!self.deleted.is_empty() && options.shutdown != LastShutdown::Clean)
-            || options.shutdown == LastShutdown::Unclean
             || options.damage == DamagePolicy::CutThere;
         let start =
             epochs.and_then(|it| it.entries().first()).map(|it| it.start_offset.max(options.log_start));
@@ -251,7 +255,13 @@ impl Files {
 
     fn list(storage: &Storage, dir: &Path) -> Result<Self, Error> {
         let mut files = Self::default();
-        for entry in storage.fs.list(dir).map_err(Error::io("list", dir))? {
+        let entries = storage.fs.list(dir).map_err(Error::io("list", dir))?;
+        let has_summary = entries.iter().any(|it| it.name == SUMMARY);
+        for entry in entries {
+            if entry.name == OUTDATED_SUMMARY && !has_summary {
+                files.has_outdated_summary = true;
+                continue;
+            }
             if entry.name.ends_with(TEMPORARY) {
                 let path = dir.join(&entry.name);
                 // The process that wrote it died before the rename.

@@ -527,7 +527,7 @@ impl Segment {
     }
 }
 
-pub(crate) fn remove_if_there(place: Place<'_>, path: &Path) -> Result<(), Error> {
+fn remove_if_there(place: Place<'_>, path: &Path) -> Result<(), Error> {
     match place.storage.fs.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),

@@ -1,13 +1,15 @@
 //! `segment-summary`: what a log held at one moment, with a checksum. Kafka's files cannot tell a lost segment from a
 //! compacted one, nor a lost index of aborted transactions from a segment without any.
 //!
-//! Appends leave a summary true. It is deleted before anything leaves the log, and written again afterwards; names
-//! change in order, so a crash leaves a true one or none. Only other replicas can tell what a log without one has lost.
+//! Appends leave a summary true. It is renamed before anything leaves the log, and written again afterwards; names
+//! change in order, so a crash leaves a true one or a renamed one. Only other replicas can tell what a log with neither
+//! has lost.
 //!
 //! The file holds big-endian numbers of eight bytes: the log end, the count of segments, six for each segment, and two
 //! for each leader epoch. A CRC-32C follows.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use milena_bugs::{Bug, is_on};
 use milena_partition::{EpochCache, EpochEntry};
@@ -21,9 +23,11 @@ use crate::log_dir::LastShutdown;
 use crate::open::{DamagePolicy, OpenOptions};
 use crate::scan::{OffsetSum, base_offset_in, crc32c};
 use crate::scrub::OtherReplicas;
-use crate::segment::{Place, TimestampOffset, remove_if_there};
+use crate::segment::{Place, TimestampOffset};
 
 pub(crate) const SUMMARY: &str = "segment-summary";
+/// The name of an outdated summary. The next one is written under this name, and then renamed.
+pub(crate) const OUTDATED_SUMMARY: &str = "segment-summary.tmp";
 
 /// The part of the file that must still be true.
 #[derive(Debug, Default)]
@@ -127,13 +131,17 @@ impl Log {
         }
     }
 
-    /// Deletes the summary, before a segment is removed, replaced or truncated.
+    /// Marks the summary as outdated, before a segment is removed, replaced or truncated.
     pub(crate) fn forget_summary(&mut self) -> Result<(), Error> {
         if !self.storage.keeps_summaries() {
             return Ok(());
         }
         self.summarized_to = Offset::NONE;
-        remove_if_there(self.place(), &self.dir.join(SUMMARY))
+        let path = self.dir.join(SUMMARY);
+        match self.storage.fs.rename(&path, &self.dir.join(OUTDATED_SUMMARY)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("rename", &path)(error)),
+            _ => Ok(()),
+        }
     }
 
     /// Writes the summary if the log has none, as when the cluster has just reached the level for it.

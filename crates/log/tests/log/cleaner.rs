@@ -1,11 +1,13 @@
 //! What compaction keeps, drops and never touches.
 
-use milena_log::fs::{Fault, FileSystem};
-use milena_log::{CleaningError, LastShutdown, Log, LogConfig};
+use std::path::Path;
+
+use milena_log::fs::{Fault, FileSystem, Open};
+use milena_log::{CleaningError, LastShutdown, Log, LogConfig, OpenOptions};
 use milena_records::{Compression, Offset, TransactionResult};
 
 use crate::compacted::*;
-use crate::support::{Rig, content, extents, options, small};
+use crate::support::{DIR, Rig, content, extents, options, small};
 
 fn rig() -> Rig {
     Rig::new(LogConfig { segment_bytes: 4000, ..small() })
@@ -362,7 +364,7 @@ fn an_idle_log_is_closed_for_compaction_when_its_oldest_record_is_too_old() {
 /// Several groups, transactions, tombstones, a producer's empty batch.
 fn worth_cleaning(rig: &Rig) -> Log {
     let mut log = rig.create().unwrap();
-    rig.fs.sync_dir(std::path::Path::new("/")).unwrap();
+    rig.fs.sync_dir(Path::new("/")).unwrap();
     for round in 0..12 {
         let value = format!("{round}").repeat(40);
         put(&mut log, &[("a", Some(&value)), (&format!("k{round}"), Some(&value))]);
@@ -414,8 +416,12 @@ fn whatever_change_a_crash_interrupts_the_log_reads_the_same() {
                 LastShutdown::ProcessCrash
             };
             let what = format!("change {nth}, power {power}");
-            let (mut log, _) =
-                rig.open(&options(shutdown, end.0)).unwrap_or_else(|error| panic!("{what}: {error}"));
+            // The directory has checksums, and the log was compacted before.
+            let sums = Path::new(DIR).with_file_name("recovery-point-offset-checkpoint.crc");
+            rig.fs.open(&sums, Open::Truncate).unwrap();
+            let options = OpenOptions { cleaned_to: Offset(1), ..options(shutdown, end.0) };
+            let (mut log, report) = rig.open(&options).unwrap_or_else(|error| panic!("{what}: {error}"));
+            assert!(!report.lacks_summary, "{what}");
             assert_eq!((log.log_end(), latest(&log)), (end, want.clone()), "{what}");
             assert!(!names(&rig).iter().any(|it| it.ends_with("swap") || it.ends_with("cleaned")), "{what}");
             check_times(&log);
