@@ -72,7 +72,7 @@ pub struct Monitor {
     expect: Expectations,
     body: HeartbeatBody,
     members: Members,
-    /// When the controller's own stream last brought a heartbeat.
+    /// When the controller's own stream last worked in both directions.
     controller_heard: Duration,
     /// The inputs of `paces` besides the members.
     planned_for: (Contact, bool),
@@ -178,7 +178,10 @@ impl Monitor {
             return None;
         }
         if path == Path::Accepted && self.members.controller == Some(from) {
-            self.controller_heard = now;
+            // The controller's heartbeats also arrive while TCP repeats one of the answers.
+            let held = echo.map_or(Duration::ZERO, |it| it.held);
+            let overdue = held.saturating_sub(Pace::Steady.interval(&self.expect));
+            self.controller_heard = self.controller_heard.max(now.saturating_sub(overdue));
         }
         if path == Path::Dialled && self.checked.remove(&from) {
             self.plan(now);
@@ -457,5 +460,43 @@ impl Monitor {
             Arc::make_mut(&mut self.health).insert(node, peer);
         }
         is_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broker_uses_a_second_stream_only_while_its_answers_do_not_reach_the_controller() {
+        let (controller, broker, expect) = (NodeId(1), NodeId(4), Expectations::default());
+        let voters = BTreeSet::from([1, 2, 3].map(NodeId));
+        let members = Members {
+            nodes: (1..=4).map(NodeId).collect(),
+            controller: Some(controller),
+            ..Members::all_voting(voters)
+        };
+        let [mut sender, mut answerer] = [controller, broker].map(|node| {
+            let mut monitor = Monitor::new(node, Incarnation([node.0 as u8; 16]), expect, Duration::ZERO);
+            monitor.set_members(members.clone(), Duration::ZERO);
+            monitor
+        });
+        let mut now = Duration::ZERO;
+        let mut pace_after = |beats: u32, answers_arrive: bool| {
+            for _ in 0..beats {
+                now += Pace::Steady.interval(&expect);
+                let beat = sender.compose(broker, None, Vec::new(), now);
+                answerer.received(controller, Path::Accepted, beat, now);
+                answerer.settle(now, Vec::new);
+                if answers_arrive {
+                    let answer = answerer.compose(controller, None, Vec::new(), now);
+                    sender.received(broker, Path::Dialled, answer, now);
+                }
+            }
+            answerer.paces[&controller]
+        };
+        assert_eq!(pace_after(20, true), Pace::Slow);
+        assert_eq!(pace_after(4, false), Pace::Checking);
+        assert_eq!(pace_after(2, true), Pace::Slow);
     }
 }

@@ -49,7 +49,7 @@ pub enum Pace {
 /// The peers to which a node keeps a stream.
 pub type Paces = BTreeMap<NodeId, Pace>;
 
-/// Whether a node gets the controller's heartbeats.
+/// Whether a node gets the controller's heartbeats, and the controller gets its answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Contact {
     Regular,
