@@ -137,6 +137,26 @@ def test_snapshot_reads_its_records_and_goes_on_beside_the_newer_ones(tmp_path, 
         assert read(node, "t") == list(enumerate("ac")) and files(old) == before
 
 
+@pytest.mark.full
+def test_copy_does_not_adopt_the_later_records_of_its_original_unasked(tmp_path, settings):
+    with Broker(tmp_path / "original", settings) as original:
+        create(original, "t")
+        write(original, "t", "a")
+        wait_backed_up(original)
+        original.stop()
+        copy = Broker(tmp_path / "copy", settings)
+        shutil.copytree(original.data, copy.data, dirs_exist_ok=True)
+        original.start()
+        with copy:
+            wait_problem(copy, "is a copy")
+            milena(copy, "tier", "take-over", "--yes")
+            for node, values in ((original, "b"), (copy, "cd")):
+                write(node, "t", *values)
+                wait_backed_up(node)
+            original.stop()
+            assert "t-0 from offset 1 on" in milena(copy, "tier", "adopt", "--yes", code=1).stderr
+
+
 @pytest.mark.parametrize(
     "lost", ["**/*", *(pytest.param(it, marks=pytest.mark.full) for it in ("*/owner", "**/d/*0-*", "**/m/*"))]
 )

@@ -3,14 +3,12 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_levels::Ability;
-use milena_metadata::TooEarly;
-use milena_metadata::decide::{registry, tier_ownership};
-use milena_metadata::records::ProducerIdsAllocated;
+use milena_metadata::decide::{Decision, tier_ownership, tiers};
 use milena_metadata::tier::TierPointer;
+use milena_metadata::{Image, TooEarly};
 use milena_replica_manager::replica::RemoteReader;
 use milena_tier::successors::Successor;
 use milena_tier::{Store, keys};
-use milena_transfer::{PRODUCER_ID_MARGIN, SCHEMA_ID_MARGIN};
 use milena_wire::Uuid;
 use tracing::warn;
 
@@ -49,14 +47,11 @@ impl TierManager {
         }
         // The original may have given out further ids.
         let last = self.schema_contexts().iter().map(|it| it.last_id).max().unwrap_or(0);
-        let reserved = last.saturating_add(SCHEMA_ID_MARGIN);
-        self.change(&mut |image| {
-            let mut decision = registry::reserve_ids(image, reserved);
-            let next = image.next_producer_id().saturating_add(PRODUCER_ID_MARGIN);
-            decision.records.push(ProducerIdsAllocated { next }.into());
-            Ok(decision)
-        })
-        .await?;
+        let skipped = |image: &Image| milena_transfer::skip_ids(image, image.next_producer_id(), last);
+        self.change(&mut |image| Ok(Decision { records: skipped(image), answer: () })).await?;
+        for topic in Vec::from_iter(self.image().tiers().folders().map(|it| it.topic)) {
+            self.change(&mut |image| Ok(tiers::skip_leader_epochs(image, topic))).await?;
+        }
         let mut done =
             format!("this cluster now writes below the store id {}", keys::text(self.leave(left).await?));
         done.extend(newer.first().map(|_| format!("; these records stay in {from}: {named}")));

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
-use milena_metadata::decide::{Decision, Random, registry, tiers};
-use milena_metadata::records::{ClusterSecretSet, ProducerIdsAllocated, TierFolderSet, TierPointerSet};
+use milena_metadata::decide::{Decision, Random, tiers};
+use milena_metadata::records::{ClusterSecretSet, TierFolderSet, TierPointerSet};
 use milena_metadata::tier::{TierFolder, TierPointer};
 use milena_metadata::{Image, Record, Topic};
 use milena_records::Offset;
 use milena_transfer::{
-    Access, ClusterState, Kind, PRODUCER_ID_MARGIN, Part, Plan, Target, Transfer, Verdict, kept_defaults,
+    Access, ClusterState, Kind, Part, Plan, Target, Transfer, Verdict, kept_defaults, skip_ids,
 };
 use milena_wire::Uuid;
 
@@ -219,10 +219,8 @@ impl Restore {
         if image.secret().is_none() && self.old.users().next().is_some() {
             records.push(ClusterSecretSet(secret.into()).into());
         }
-        let next = self.old.next_producer_id().saturating_add(PRODUCER_ID_MARGIN);
-        records.extend((next > image.next_producer_id()).then(|| ProducerIdsAllocated { next }.into()));
         // The first schema may be younger than the backup.
-        records.extend(registry::reserve_ids(image, milena_transfer::SCHEMA_ID_MARGIN).records);
+        records.extend(skip_ids(image, self.old.next_producer_id(), 0));
         records
     }
 

@@ -12,5 +12,5 @@ mod table;
 pub use kind::Kind;
 pub use milena_reports::transfer::{PlanRow, Verdict};
 pub use plan::{ClusterState, Part, Plan, Target, plan};
-pub use rules::{Access, PRODUCER_ID_MARGIN, SCHEMA_ID_MARGIN, follow, kept_defaults};
+pub use rules::{Access, SCHEMA_ID_MARGIN, follow, kept_defaults, skip_ids};
 pub use table::Transfer;

@@ -4,12 +4,23 @@
 use std::collections::BTreeMap;
 
 use milena_config::Overrides;
+use milena_metadata::decide::registry;
+use milena_metadata::records::ProducerIdsAllocated;
+use milena_metadata::{Image, Record};
 
 /// More producer ids than a source gives out after it was last read. A new producer with the id of an old one would have
 /// its batches taken for repeats.
-pub const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
+const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
 /// The same for the schema ids of a context. Copied records may name them.
 pub const SCHEMA_ID_MARGIN: i32 = 100_000;
+
+/// Makes the cluster of `image` skip the ids that another one may have given out since it had these.
+pub fn skip_ids(image: &Image, next_producer_id: i64, last_schema_id: i32) -> Vec<Record> {
+    let mut records = registry::reserve_ids(image, last_schema_id.saturating_add(SCHEMA_ID_MARGIN)).records;
+    let next = next_producer_id.saturating_add(PRODUCER_ID_MARGIN);
+    records.extend((next > image.next_producer_id()).then(|| ProducerIdsAllocated { next }.into()));
+    records
+}
 
 /// What a cluster allows a client for which it has no ACL; from open to closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

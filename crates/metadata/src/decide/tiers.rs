@@ -8,6 +8,7 @@ use milena_config::{BrokerConfig, Invalid, Overrides, TopicConfig};
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
+use super::mirrors::in_epoch;
 use super::topics::{self, NewTopic};
 use super::{Decision, Random, tier_ownership};
 use crate::records::{ConfigSet, TierFolderSet, TierPointerSet, TierStoreSet};
@@ -159,6 +160,18 @@ pub fn create_again(
         }
     }
     Ok(records)
+}
+
+/// Gives a copy of a cluster leader epochs that its original does not use, so that their later records can be told apart.
+/// A mirror's records have the epochs of its source.
+pub fn skip_leader_epochs(image: &Image, topic: Uuid) -> Decision<()> {
+    let topic = image.topic_by_id(topic).filter(|it| image.mirrors().unpromoted(it.id).is_none());
+    let records = topic.into_iter().flat_map(|topic| {
+        topic.iter().map(|(index, it)| {
+            in_epoch(topic.id, index, it, LeaderEpoch(it.leader_epoch.0.saturating_add(EPOCH_MARGIN)))
+        })
+    });
+    Decision { records: records.collect(), answer: () }
 }
 
 /// The deletion of a topic's folder, if its next settings ask for that (KIP-950).

@@ -103,7 +103,7 @@ fn noted(
 }
 
 /// The same leader in a later epoch.
-fn in_epoch(topic: Uuid, index: i32, partition: &Partition, leader_epoch: LeaderEpoch) -> Record {
+pub(super) fn in_epoch(topic: Uuid, index: i32, partition: &Partition, leader_epoch: LeaderEpoch) -> Record {
     let partition_epoch = PartitionEpoch(partition.partition_epoch.0 + 1);
     PartitionSet { topic, index, partition: Partition { leader_epoch, partition_epoch, ..partition.clone() } }
         .into()
