@@ -381,6 +381,26 @@ def test_tier_keeps_a_delayed_record(tmp_path):
             check_delayed_record_is_kept(group, "retention.ms=1")
 
 
+@pytest.mark.full
+def test_restore_keeps_a_delayed_record_that_is_beyond_its_retention(tmp_path):
+    settings = tiers.in_folder(tmp_path / "store") | tiers.BACKUP
+    with Cluster(tmp_path / "old", settings, count=1) as old:
+        group = ShareGroup(old, "workers", "jobs")
+        old.create(group.topic, 1, 1, segment_ms=1)
+        group.start_at(0)
+        group.configure(DELAYED)
+        write(group, [Job("a", at_ms=now_us() // 1000 + 30 * DAY_MS)])
+        write(group, [Job("b")])
+        milena(leader(group), "topic", "alter", group.topic, "--set=retention.ms=1")
+        tiers.backed_up(leader(group))
+    with Cluster(tmp_path / "new", settings, count=3) as new, ShareGroup(new, "workers", "jobs") as group:
+        milena(new.brokers[1], "cluster", "restore", "--from", settings["milena.tier.store"])
+        group.start("franz-go")
+        group.wait_accepted([(0, 1)])
+        group.configure({"milena.share.deliver.at.enable": "false"})
+        group.wait_accepted([(0, 0)])
+
+
 def test_slow_key_is_named_and_others_pass_it_beyond_the_window(group):
     group.configure(ORDERED | {"share.partition.max.record.locks": 100, "share.record.lock.duration.ms": 60_000})
     write(group, [Job("slow")] * 50)

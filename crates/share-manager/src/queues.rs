@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_group::{ShareStart, StartFrom, TopicId};
+use milena_group::ShareStart;
 use milena_metadata::Resource;
 use milena_records::Offset;
 use milena_reports::KeptLog;
@@ -27,7 +27,8 @@ const GRACE_MS: u64 = 600_000;
 /// A share partition with order or delays. This broker may get a replica of it at any time.
 struct Queue {
     id: SharePartitionId,
-    start: ShareStart,
+    /// A partition that was added after the group got its offsets has none until a member joins.
+    start: Option<ShareStart>,
     is_ordered: bool,
     keeps_records: bool,
 }
@@ -89,7 +90,8 @@ impl Shares {
             matches!(it, Resource::Group(group) if self.settings(group).rules.reads_times
                 && self.coordinated.groups.read().unwrap().share_topics(group).is_empty())
         });
-        let topics = image.topics().filter(|it| is_awaited && image.mirrors().unpromoted(it.id).is_some());
+        let topics = image.topics().take_while(|_| is_awaited);
+        let topics = topics.filter(|it| image.mirrors().unpromoted(it.id).is_some());
         topics.flat_map(|topic| topic.iter().map(|(index, _)| (topic.id, index))).collect()
     }
 
@@ -104,7 +106,7 @@ impl Shares {
 
     /// A node whose state is behind, or has none yet, keeps more.
     fn kept_from(&self, Queue { id, start, keeps_records, .. }: &Queue) -> Option<Offset> {
-        let stored = || store::window(&self.store.states.read().unwrap(), id, *start);
+        let stored = || store::window(&self.store.states.read().unwrap(), id, (*start)?);
         keeps_records.then(|| Offset(stored().map_or(0, |it| it.0.kept_from())))
     }
 
@@ -120,14 +122,18 @@ impl Shares {
             let keeps_records = kept_until.contains_key(group);
             let groups = self.coordinated.groups.read().unwrap();
             let topics = groups.share_topics(group).into_iter().filter(|_| is_ordered || keeps_records);
-            for topic in topics.filter_map(|it| image.topic_by_id(Uuid(it.0))) {
-                queues.extend(topic.iter().map(|(partition, _)| {
-                    let id = SharePartitionId { group: group.as_str().into(), topic_id: topic.id, partition };
-                    // A partition that was added after the group got its offsets has no start until a member joins.
-                    let unstarted = ShareStart { state_epoch: u64::MAX, from: StartFrom::Beginning };
-                    let start =
-                        groups.share_start(group, TopicId(topic.id.0), partition).unwrap_or(unstarted);
-                    Queue { id, start, is_ordered, keeps_records }
+            for topic in topics {
+                let topic_id = Uuid(topic.0);
+                // A restore stores the offsets before it creates their topic.
+                let partitions = match image.topic_by_id(topic_id) {
+                    Some(it) => it.partitions.len() as i32,
+                    None => groups.partitions_with_share_offsets(group, topic),
+                };
+                queues.extend((0..partitions).map(|partition| Queue {
+                    id: SharePartitionId { group: group.as_str().into(), topic_id, partition },
+                    start: groups.share_start(group, topic, partition),
+                    is_ordered,
+                    keeps_records,
                 }));
             }
         }

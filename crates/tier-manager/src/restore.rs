@@ -25,6 +25,12 @@ const COMMAND_ITEMS: usize = 1_000;
 /// Longest wait until all brokers have a restored topic.
 const TIMEOUT_MS: i32 = 15_000;
 
+/// The commands that store the positions of groups.
+struct OffsetCommands {
+    share_starts: Vec<Command>,
+    committed: Vec<Command>,
+}
+
 impl TierManager {
     /// Makes a topic of the objects of a deleted one.
     pub async fn restore_topic(&self, name: &str, new_name: &str) -> Result<Restored, String> {
@@ -120,7 +126,7 @@ impl TierManager {
         &self,
         restore: &Restore,
         schemas: Vec<milena_registry::transfer::Item>,
-        offsets: Vec<Command>,
+        offsets: OffsetCommands,
         audited: &mut Vec<Record>,
     ) -> Result<(), String> {
         self.store_id().await?;
@@ -135,12 +141,11 @@ impl TierManager {
             audited.extend_from_slice(records);
         }
         self.registry.import(schemas, false).await.map_err(|it| it.to_string())?;
+        // These keep delayed records from retention. They are stored again, as a new coordinator would remove them now.
+        self.store_offsets(&offsets.share_starts).await?;
         self.create_topics(restore).await?;
-        for command in offsets {
-            let stored =
-                timeout(COORDINATION_TIMEOUT, self.coordination.propose(command.encode().into())).await;
-            stored.ok().and_then(Result::ok).ok_or("the offsets of groups are not stored")?;
-        }
+        self.store_offsets(&offsets.share_starts).await?;
+        self.store_offsets(&offsets.committed).await?;
         self.until_applied_everywhere().await;
         info!(
             from = keys::text(restore.source),
@@ -148,6 +153,15 @@ impl TierManager {
             event = "tier",
             "cluster restored"
         );
+        Ok(())
+    }
+
+    async fn store_offsets(&self, commands: &[Command]) -> Result<(), String> {
+        for command in commands {
+            let stored =
+                timeout(COORDINATION_TIMEOUT, self.coordination.propose(command.encode().into())).await;
+            stored.ok().and_then(Result::ok).ok_or("the offsets of groups are not stored")?;
+        }
         Ok(())
     }
 
@@ -168,7 +182,7 @@ impl TierManager {
     }
 
     /// A group that is in use here keeps its own offsets, and is named in the plan.
-    fn offset_commands(&self, survey: &Survey, plan: &mut Plan) -> Vec<Command> {
+    fn offset_commands(&self, survey: &Survey, plan: &mut Plan) -> OffsetCommands {
         let (groups, mut offsets, mut used) = (self.groups.read().unwrap(), Vec::new(), BTreeSet::new());
         for it in survey.positions.iter().cloned() {
             let (topic_id, kind) = (
@@ -194,11 +208,10 @@ impl TierManager {
         });
         let (now_ms, topics) =
             (clock::unix_ms(), Vec::from_iter(survey.restore.old.topics().map(|it| TopicId(it.id.0))));
-        groups
-            .copy_commands(now_ms, offsets)
-            .into_iter()
-            .chain([Command::release_copies(now_ms, &topics)])
-            .collect()
+        let (shares, others) = offsets.into_iter().partition(|(_, kind, _)| *kind == OffsetKind::ShareStart);
+        let mut committed = groups.copy_commands(now_ms, others);
+        committed.push(Command::release_copies(now_ms, &topics));
+        OffsetCommands { share_starts: groups.copy_commands(now_ms, shares), committed }
     }
 
     /// A broker that is late refuses clients for a moment, so that is no error.

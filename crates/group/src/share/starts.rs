@@ -55,6 +55,12 @@ impl Groups {
         self.entries.get(group)?.share_group()?.topics.get(&topic_id)?.start(partition)
     }
 
+    /// The count of a topic's partitions, up to the last one in which a share group was given an offset.
+    pub fn partitions_with_share_offsets(&self, group: &str, topic: TopicId) -> i32 {
+        let topic = self.entries.get(group).and_then(|it| it.share_group()?.topics.get(&topic));
+        topic.and_then(|it| it.chosen.last()).map_or(0, |it| it.partition + 1)
+    }
+
     /// The progress of forming the Raft group `share`.
     pub fn share_quorum(&self) -> ShareQuorum {
         match &self.share_quorum {
