@@ -115,8 +115,13 @@ impl<'a> Call<'a> {
         let parsed = parse(is_strict)
             .and_then(|it| if is_strict { it.schema.require_checkable().map(|()| it) } else { Ok(it) });
         parsed.map_err(|why| {
-let way_out = (is_strict && parse(false).is_ok()).then(|| format!(r#"; to register it as it is, send {{"validateNewSchemas": false}} with PUT to /config/{subject}"#));
-Refusal::invalid_schema(format!("{why} (read as {:.40}){}", content.format, way_out.unwrap_or_default())) })
+            let way_out = (is_strict && parse(false).is_ok()).then(|| {
+                let body = r#"{"validateNewSchemas": false}"#;
+                format!("; to register it as it is, send {body} with PUT to /config/{subject}")
+            });
+            let (format, way_out) = (&content.format, way_out.unwrap_or_default());
+            Refusal::invalid_schema(format!("{why} (read as {format:.40}){way_out}"))
+        })
     }
 
     pub(super) fn check_size(&self, content: &Content) -> Result<(), Refusal> {
