@@ -72,6 +72,22 @@ class Namespace:
             check=True,
         )
 
+    def make_hub(self) -> None:
+        """Gives it a bridge for brokers, with an address for clients."""
+        self.ip(
+            "link add name hub type bridge",
+            f"address add {host(254)}/24 dev hub",
+            "link set dev hub up",
+            "link set dev lo up",
+        )
+
+    def plug_into(self, hub: "Namespace", node: int) -> None:
+        hub.ip(
+            f"link add name node{node} type veth peer name eth0 netns {self.path}",
+            f"link set dev node{node} master hub up",
+        )
+        self.ip(f"address add {host(node)}/24 dev eth0", "link set dev eth0 up", "link set dev lo up")
+
 
 class NamespacedBroker(Broker):
     namespace: Namespace
@@ -103,22 +119,9 @@ class NamespacedCluster(Cluster):
             self.namespaces.append(broker.namespace)
         hub = Namespace.enter_new()
         self.namespaces.append(hub)
-        hub.ip(
-            "link add name hub type bridge",
-            f"address add {host(254)}/24 dev hub",
-            "link set dev hub up",
-            "link set dev lo up",
-        )
+        hub.make_hub()
         for node, broker in self.brokers.items():
-            hub.ip(
-                f"link add name node{node} type veth peer name eth0 netns {broker.namespace.path}",
-                f"link set dev node{node} master hub up",
-            )
-            broker.namespace.ip(
-                f"address add {host(node)}/24 dev eth0",
-                "link set dev eth0 up",
-                "link set dev lo up",
-            )
+            broker.namespace.plug_into(hub, node)
         super().start(patience)
 
     def stop(self) -> None:

@@ -1,13 +1,13 @@
 # suite: half-alive, part repair, beside others
 """A node runs, but its clock is wrong or some of its connections do not work."""
 
-import glob
 import subprocess
 import time
 
 import pytest
 from harness import network
 from harness.broker import KIND
+from harness.clocks import FAKETIME, shifted_by
 from harness.cluster import Cluster, Load, judged
 from harness.damage import SMALL_SEGMENTS, assert_all_is_read, fill
 from harness.drivers import BY_NAME, await_line, until
@@ -16,7 +16,6 @@ from harness.monitoring import PATIENT, milena
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka notices neither")
 cuts = pytest.mark.skipif(not network.can_lose_packets(), reason="needs network namespaces and iptables")
 
-FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
 SETTINGS = PATIENT | {
     "min.insync.replicas": "2",
     "log.retention.check.interval.ms": "200",
@@ -34,8 +33,7 @@ def test_wrong_clock_of_a_leader_deletes_only_what_is_old(tmp_path, restarts):
     cluster, shift = Cluster(tmp_path, SETTINGS), tmp_path / "shift"
     wrong = cluster.brokers[1]
     shift.write_text("+0")
-    faked = [f"LD_PRELOAD={FAKETIME[0]}", f"FAKETIME_TIMESTAMP_FILE={shift}", "FAKETIME_CACHE_DURATION=1"]
-    command = ["env", *faked, "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1", *wrong.milena_command()]
+    command = [*shifted_by(shift), *wrong.milena_command()]
     wrong.milena_command = lambda: command
     with cluster:
         for topic, replicas in {"fresh": [1, 2, 3], "single": [1], "old": [1]}.items():
