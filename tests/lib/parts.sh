@@ -123,7 +123,7 @@ run_parts() {
     for name in "${chosen[@]}"; do
         case $name in
         aarch64) late+=("$name") builds+=(aarch64) ;;
-        upgrades) late+=("$name") builds+=(release) ;;
+        soak | upgrades) late+=("$name") builds+=(release) ;;
         *) [ -n "${rust_parts[$name]:-}" ] || early+=("$name") ;;
         esac
     done

@@ -2,14 +2,16 @@
 
 import contextlib
 import errno
+import pathlib
 import random
 import shutil
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 
 from harness import damage
 from model import Broken
-from sites import Failed, Node, Site, insist
+from sites import Failed, Node, Site, confirm, insist, new_namespace, offers, shell, start
 
 # `cluster health` must know of a broker that has been out of service for so many seconds.
 NOTICED_AFTER = 8
@@ -88,7 +90,7 @@ def lost_packets(site, node, draw):
     node.iptables("-F")
 
 
-@fault()
+@fault(lambda has: "clocks" in has)
 def wrong_clock(site, node, draw):
     restarts = draw.random() < 0.3
     if restarts:
@@ -102,7 +104,7 @@ def wrong_clock(site, node, draw):
 
 @fault()
 def damaged_file(site, node, draw):
-    """Any file but the Raft log, whose damage needs an operator."""
+    """Any file but the Raft log."""
     halt = draw.choice([node.stop, node.kill, None])
     if halt:
         halt()
@@ -120,7 +122,37 @@ def damaged_file(site, node, draw):
     if halt:
         node.start()
     yield
-    insist("damage is repaired", lambda: site.run("cluster", "verify"))
+    if offers("cluster verify"):
+        insist("damage is repaired", lambda: site.run("cluster", "verify"))
+
+
+@fault()
+def damaged_raft_log(site, node, draw):
+    """The broker starts, or refuses to. Then the recipe of docs/repair.md follows."""
+    draw.choice([node.stop, node.kill])()
+    path, how = draw.choice(sorted((node.dirs[0] / "raft").iterdir())), draw.choice(list(damage.DAMAGES))
+    print(f"    {how} {path.relative_to(node.data)}")
+    damage.DAMAGES[how](path)
+    yield from out_of_service(site)
+    try:
+        node.start()
+    except Broken:
+        if node.alive():
+            raise
+        node.log_end = node.log.stat().st_size
+        if offers("cluster recover"):
+            join_anew(site, node, lambda: confirm("cluster", "recover", "--rejoin", node.dirs[0]))
+        else:
+            join_anew(site, node, node.empty)
+
+
+def join_anew(site: Site, node: Node, prepare: Callable[[], None]) -> None:
+    if node.id in site.voters:
+        site.do("cluster", "remove-voter", node.id)
+    prepare()
+    node.start()
+    if node.id in site.voters:
+        site.do("cluster", "add-voter", node.id)
 
 
 @fault()
@@ -138,13 +170,27 @@ def full_disk(site, node, draw):
 def emptied_disk(site, node, draw):
     """With the recipe of docs/operations.md."""
     node.kill()
-    node.empty()
     yield from out_of_service(site)
-    if node.id in site.voters:
-        site.do("cluster", "remove-voter", node.id)
-    node.start()
-    if node.id in site.voters:
-        site.do("cluster", "add-voter", node.id)
+    join_anew(site, node, node.empty)
+
+
+@fault(lambda has: has & {"tiering", "backup"})
+def clone(site, node, draw):
+    """Copies of all volumes run in another network, with the same addresses and the same store."""
+    folder, hub = pathlib.Path(tempfile.mkdtemp(prefix="clone-", dir=site.directory)), new_namespace()
+    hub.make_hub()
+    clones = {id: Node(folder / f"broker-{id}", id, it.number, hub) for id, it in site.brokers.items()}
+    site.copy_volumes({id: it.data for id, it in clones.items()})
+    time.sleep(draw.choice([0, 5]))
+    for id, it in clones.items():
+        dirs = site.brokers[id].settings["log.dirs"].replace(str(site.brokers[id].data), str(it.data))
+        it.settings = site.brokers[id].settings | {"log.dirs": dirs, "milena.tier.delete.delay.ms": "1000"}
+    start(clones.values())
+    yield
+    time.sleep(5)
+    for it in clones.values():
+        draw.choice([it.stop, it.kill])()
+        shell("umount", it.data)
 
 
 @fault(lambda has: has & {"tiering", "backup"})

@@ -119,8 +119,8 @@ class Ledger:
 class Work:
     """What a group has done with the records of a topic."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self.ledger = ledger
+    def __init__(self, ledger: Ledger, is_ordered: bool = False) -> None:
+        self.ledger, self.is_ordered = ledger, is_ordered
         self.done: set[int] = set()
         self.last_of_key: dict[str, int] = {}
 
@@ -133,7 +133,7 @@ class Work:
         self.note(read, now)
         if began < (due_at := self.ledger.sent[read.id].due_at):
             raise Broken("no record is delivered early", f"{read} came {due_at - began:.3f} s before its time")
-        if read.id < (last := self.last_of_key.get(read.key, 0)):
+        if read.id < (last := self.last_of_key.get(read.key, 0)) and self.is_ordered:
             raise Broken("a key keeps its order", f"{read} was finished after id {last}")
         self.last_of_key[read.key] = read.id
 

@@ -2,6 +2,7 @@
 
 import json
 import random
+import shutil
 import subprocess
 import time
 from collections.abc import Callable
@@ -18,9 +19,8 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 from harness import mirrors
-from harness.broker import MILENA
-from model import Broken, Ledger
-from sites import Failed, Site, expect, insist, start
+from model import Ledger
+from sites import Failed, Site, confirm, expect, insist, offers, shell, start
 from world import World
 
 # By name, the step and whether a run with some features can have it.
@@ -127,6 +127,25 @@ def rolling_restart(world, draw):
         world.site.wait_healthy()
 
 
+def upgrade(world: World, draw: random.Random) -> None:
+    """The first step of a run that begins with the last release. Its brokers get only what they are known to survive."""
+    nodes = [node for site in world.sites for node in site.brokers.values()]
+    for node in draw.sample(nodes, len(nodes)):
+        draw.choice([node.stop, node.stop, node.kill])()
+        node.binary = None
+        node.start()
+        world.heal()
+        draw.choice([add_partition, reassign, elect])(world, draw)
+        world.start_clients()
+    for site in world.sites:
+        site.do("cluster", "upgrade", "finalize")
+    world.heal()
+    if world.tasks:
+        # The locks that the last release has forgotten may still be held.
+        time.sleep(5)
+        world.tasks.is_ordered = True
+
+
 @operator(ALONE)
 def kill_all(world, draw):
     world.site.kill()
@@ -162,11 +181,15 @@ def lose_site(world: World, draw: random.Random, is_copied: Callable[[], None]) 
     world.start_clients()
     world.heal()
     time.sleep(draw.uniform(0, 4))
+    kill_site(world)
+    return since
+
+
+def kill_site(world: World) -> None:
     for client in world.clients:
         client.stopped.set()
     world.site.kill()
     world.stop_clients()
-    return since
 
 
 def fail_back(world: World, draw: random.Random, *flags: str) -> None:
@@ -176,7 +199,12 @@ def fail_back(world: World, draw: random.Random, *flags: str) -> None:
         late.kill()
     start(it for it in standby.brokers.values() if it is not late and not it.alive())
     world.mirror = f"back-{draw.getrandbits(16)}"
-    standby.do("mirror", "failback", world.mirror, *world.mirror_flags, *flags)
+    if offers("mirror failback"):
+        standby.do("mirror", "failback", world.mirror, *world.mirror_flags, *flags)
+    else:
+        for topic in world.ledgers:
+            standby.do("topic", "delete", topic)
+        standby.do("mirror", "create", world.mirror, *world.mirror_flags)
     if late:
         late.start()
 
@@ -189,11 +217,12 @@ def fail_over(world, draw):
 
     since = lose_site(world, draw, is_copied)
     world.site, world.standby = world.standby, world.site
-    flags = ["--consistent"] if "job" in world.features and draw.random() < 0.5 else []
+    is_consistent = "job" in world.features and draw.random() < 0.5 and offers("mirror failover", "--consistent")
+    flags = ["--consistent"] * is_consistent
     world.site.do("mirror", "failover", world.mirror, *flags)
     world.site.wait_healthy()
     world.site.do("mirror", "delete", world.mirror)
-    world.accept_loss(since, is_consistent=bool(flags))
+    world.accept_loss(since, is_consistent)
     world.start_clients()
     fail_back(world, draw, "--accept-loss")
 
@@ -231,22 +260,41 @@ def restore(world, draw):
     site.do("cluster", "restore", "--from", source)
     world.accept_loss(since)
     world.start_clients()
-    if draw.random() < 0.5:
+    if draw.random() < 0.5 and offers("tier adopt"):
         site.do("tier", "adopt", "--yes", "--accept-loss")
+
+
+@operator(ALONE, lambda has: "backup" in has and "standby" not in has)
+def return_to_snapshot(world, draw):
+    """All volumes go back, and the cluster goes on with their records."""
+    site, since = world.site, time.time()
+    snapshots = {id: it.directory / "snapshot" for id, it in site.brokers.items()}
+    site.copy_volumes(snapshots)
+    world.heal()
+    time.sleep(draw.choice([5, 10, 30]))
+    kill_site(world)
+    for id, node in site.brokers.items():
+        node.empty()
+        shell("cp", "-a", f"{snapshots[id]}/.", node.data)
+        shutil.rmtree(snapshots[id])
+    start(site.brokers.values())
+    if offers("tier take-over"):
+        site.do("tier", "take-over", "--yes")
+    site.wait_healthy()
+    world.accept_loss(since, is_consistent=True)
 
 
 @operator(ALONE, lambda has: "balancer" not in has)
 def recover(world, draw):
     """Two voters are lost while the cluster rests, so the last one has everything."""
+    if not offers("cluster recover"):
+        return
     site, last = world.site, draw.choice(list(world.site.brokers.values()))
     world.stop_clients()
     time.sleep(2)
     site.wait_healthy()
     site.kill()
-    command = [MILENA, "cluster", "recover", last.dirs[0]]
-    done = subprocess.run(command, input="yes", capture_output=True, text=True, timeout=60, check=False)
-    if done.returncode:
-        raise Broken("an operator's command succeeds", done.stdout + done.stderr)
+    confirm("cluster", "recover", last.dirs[0])
     others = [it for it in site.brokers.values() if it is not last]
     for node in others:
         node.empty()

@@ -24,6 +24,10 @@ FEATURES = {
     "directories": 0.3,
     "flushing": 0.3,
     "balancer": 0.3,
+    # The run begins with the last release.
+    "upgrade": 0.2,
+    # The brokers run with libfaketime, which makes them slow.
+    "clocks": 0.4,
 }
 
 
@@ -56,3 +60,11 @@ def steps(seed: int) -> Iterator[Step]:
         else:
             fault, operator = draw.choice(all_faults), draw.choice(beside) if draw.random() < 0.7 else None
         yield Step(number, fault, operator, draw.getrandbits(32))
+
+
+def possible_pairs() -> dict[str, list[str]]:
+    """By fault and operator's step, the features that a run can have with it."""
+    return {
+        name: [it for it in FEATURES if any(is_possible({it, other}) for other in FEATURES)]
+        for name, (_, is_possible) in (faults.ALL | operators.BESIDE_A_FAULT | operators.ALONE).items()
+    }

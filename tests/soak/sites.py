@@ -2,7 +2,7 @@
 
 import base64
 import concurrent.futures
-import glob
+import functools
 import json
 import pathlib
 import random
@@ -15,8 +15,9 @@ from typing import Any
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
-from harness import tiers
-from harness.broker import MILENA
+from harness import releases, tiers
+from harness.broker import CACHE, MILENA
+from harness.clocks import shifted_by
 from harness.cluster import Cluster
 from harness.network import Namespace, NamespacedBroker, host
 from harness.wire import Refused
@@ -24,8 +25,8 @@ from model import Broken
 
 # What the cluster gets to heal, and an operator to finish a step while one broker is sick.
 PATIENCE = 90
-FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
 GUEST_PORT = 9094
+LAST_RELEASE = CACHE / f"release-{releases.LAST}/milena"
 
 
 class Failed(Exception):
@@ -53,40 +54,42 @@ def expect(condition: object, otherwise: object) -> None:
         raise Failed(otherwise)
 
 
-def make_hub() -> None:
-    """Gives the run's own namespace the bridge of all brokers."""
-    Namespace().ip(
-        "link add name hub type bridge",
-        f"address add {host(254)}/24 dev hub",
-        "link set dev hub up",
-        "link set dev lo up",
-    )
+@functools.cache
+def offers(command: str, flag: str = "--help") -> bool:
+    """Whether the binary has a command and its flag. An earlier release goes without the steps that need them."""
+    return flag in subprocess.run([MILENA, *command.split(), "--help"], capture_output=True, text=True, check=False).stdout
+
+
+def confirm(*words: object) -> None:
+    """Runs a command that needs no cluster, and answers its question."""
+    command = [MILENA, *map(str, words)]
+    done = subprocess.run(command, input="yes", capture_output=True, text=True, timeout=60, check=False)
+    if done.returncode:
+        raise Broken("an operator's command succeeds", done.stdout + done.stderr)
+
+
+def new_namespace() -> Namespace:
+    own, new = Namespace(), Namespace.enter_new()
+    own.enter()
+    return new
 
 
 class Node(NamespacedBroker):
-    def __init__(self, directory: pathlib.Path, id: int, number: int) -> None:
+    def __init__(self, directory: pathlib.Path, id: int, number: int, hub: Namespace) -> None:
         super().__init__(directory)
-        self.id, self.host, self.address = id, host(number), f"{host(number)}:9092"
+        self.id, self.number, self.host, self.address = id, number, host(number), f"{host(number)}:9092"
         self.clock = directory / "clock"
-        self.clock.write_text("+0")
         self.data.mkdir()
         shell("mount", "-t", "tmpfs", "-o", "size=256m", "none", self.data)
-        hub = Namespace()
-        self.namespace = Namespace.enter_new()
-        hub.enter()
-        hub.ip(
-            f"link add name node{number} type veth peer name eth0 netns {self.namespace.path}",
-            f"link set dev node{number} master hub up",
-        )
-        self.namespace.ip(f"address add {self.host}/24 dev eth0", "link set dev eth0 up", "link set dev lo up")
+        self.namespace = new_namespace()
+        self.namespace.plug_into(hub, number)
 
     @property
     def dirs(self) -> list[pathlib.Path]:
         return [pathlib.Path(it) for it in self.settings["log.dirs"].split(",")]
 
     def milena_command(self) -> list[str]:
-        clock = [f"LD_PRELOAD={FAKETIME[0]}", f"FAKETIME_TIMESTAMP_FILE={self.clock}", "FAKETIME_CACHE_DURATION=1"]
-        return ["env", *clock, "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1", *super().milena_command()]
+        return [*(shifted_by(self.clock) if self.clock.exists() else []), *super().milena_command()]
 
     def wait_ready(self, began: float) -> None:
         try:
@@ -117,11 +120,14 @@ class Site(Cluster):
         self.directory, self.store = directory, directory / "store/objects"
         self.sick: Node | None = None
         ids = range(1, 5 if "balancer" in features else 4)
-        self.brokers = {id: Node(directory / f"broker-{id}", id, first + id) for id in ids}
+        self.brokers = {id: Node(directory / f"broker-{id}", id, first + id, Namespace()) for id in ids}
         self.store.parent.mkdir()
         shell("mount", "-t", "tmpfs", "none", self.store.parent)
         for node in self.brokers.values():
             node.settings = self.settings_of(node, features)
+            node.binary = LAST_RELEASE if "upgrade" in features else None
+            if "clocks" in features:
+                node.clock.write_text("+0")
 
     def settings_of(self, node: Node, features: set[str]) -> dict[str, str]:
         listeners = f"PLAINTEXT://{node.address}"
@@ -197,6 +203,15 @@ class Site(Cluster):
             node.freeze()
         for node in running:
             node.kill()
+
+    def copy_volumes(self, targets: dict[int, pathlib.Path]) -> None:
+        """A snapshot of all running brokers at one moment."""
+        for node in self.brokers.values():
+            node.freeze()
+        for id, node in self.brokers.items():
+            shell("cp", "-a", "--sparse=always", f"{node.data}/.", targets[id])
+        for node in self.brokers.values():
+            node.freeze(False)
 
     def wait_healthy(self) -> None:
         for node in self.brokers.values():

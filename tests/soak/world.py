@@ -26,7 +26,7 @@ class World:
         self.mirror = "first"
         self.ledgers = {it.name: it for it in self.topics()}
         self.reading = Work(self.ledgers["orders"])
-        self.tasks = Work(self.ledgers["tasks"]) if "queue" in features else None
+        self.tasks = Work(self.ledgers["tasks"], "upgrade" not in features) if "queue" in features else None
         # By id, the name of its field and when it was registered.
         self.schemas: dict[int, tuple[str, float]] = {}
         self.guest_may_read = False
@@ -210,6 +210,13 @@ class World:
 
     def finish_work(self) -> None:
         """Stops the writers, and waits until the groups have done all."""
+
+        def enough_is_written() -> None:
+            for ledger in self.written():
+                expect(len(ledger.promised()) >= LEAST_RECORDS, f"{ledger.name} has {len(ledger.promised())} records")
+
+        self.start_clients()
+        insist("enough happens in a run", enough_is_written, 30)
         self.stop_clients(lambda it: isinstance(it, clients.Writer))
         self.judge()
 
@@ -224,6 +231,3 @@ class World:
 
         insist("no job is skipped", nothing_is_left)
         self.stop_clients()
-        for ledger in self.written():
-            if ledger.name != "clicks" and len(ledger.promised()) < LEAST_RECORDS:
-                raise Broken("enough happens in a run", f"{ledger.name} has {len(ledger.promised())} records")
