@@ -181,7 +181,10 @@ prepare_engine() { "$cache/$clients_venv/bin/python" "$repo/tests/compose/run" -
 # What tests/soak/run needs. Returns 3 where the kernel or the user may not make namespaces.
 prepare_namespaces() {
     hash ip iptables faketime || { echo "iproute2, iptables or faketime is not installed"; return 2; }
-    unshare --net --mount --pid --fork ip link add name hub type bridge || { echo "namespaces need root"; return 3; }
+    unshare --net --mount --pid --fork --mount-proc sh -c 'mount -t tmpfs none /dev/shm &&
+        ip link add name hub type bridge && ip link add name one type veth peer name two &&
+        iptables -A INPUT -m statistic --mode random --probability 0.5 -j DROP' ||
+        { echo "namespaces need root, and a kernel with bridges, veth and iptables"; return 3; }
 }
 
 # What builds the packages and renders the chart. Helm is no package of Debian.

@@ -57,7 +57,8 @@ def expect(condition: object, otherwise: object) -> None:
 @functools.cache
 def offers(command: str, flag: str = "--help") -> bool:
     """Whether the binary has a command and its flag. An earlier release goes without the steps that need them."""
-    return flag in subprocess.run([MILENA, *command.split(), "--help"], capture_output=True, text=True, check=False).stdout
+    done = subprocess.run([MILENA, *command.split(), "--help"], capture_output=True, text=True, check=False)
+    return flag in done.stdout
 
 
 def confirm(*words: object) -> None:
