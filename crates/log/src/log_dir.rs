@@ -14,7 +14,7 @@ use crate::log::{EPOCHS, PARTITION_METADATA, write_topic_id};
 use crate::meta_properties::{META_PROPERTIES, MetaProperties};
 use crate::names::{self, TopicId};
 use crate::open::read_topic_id;
-use crate::summary::SUMMARY;
+use crate::summary::{OUTDATED_SUMMARY, SUMMARY};
 
 pub(crate) const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -409,8 +409,10 @@ impl LogDir {
     /// Whether a partition has nothing in its directory but what a log keeps there.
     fn is_all_ours(&self, dir: &Path) -> Result<bool, Error> {
         let is_ours = |name: &str| {
-            let name = name.strip_suffix(names::TEMPORARY).unwrap_or(name);
-            [PARTITION_METADATA, EPOCHS, SUMMARY].contains(&name) || names::parse(name).is_some()
+            let stem = name.strip_suffix(names::TEMPORARY).unwrap_or(name);
+            [PARTITION_METADATA, EPOCHS, SUMMARY].contains(&stem)
+                || name == OUTDATED_SUMMARY
+                || names::parse(stem).is_some()
         };
         let entries = self.fs.list(dir).map_err(Error::io("list", dir))?;
         Ok(entries.iter().all(|entry| !entry.stat.is_dir && is_ours(&entry.name)))

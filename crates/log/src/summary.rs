@@ -26,8 +26,9 @@ use crate::scrub::OtherReplicas;
 use crate::segment::{Place, TimestampOffset};
 
 pub(crate) const SUMMARY: &str = "segment-summary";
-/// The name of an outdated summary. The next one is written under this name, and then renamed.
-pub(crate) const OUTDATED_SUMMARY: &str = "segment-summary.tmp";
+/// The name of an outdated summary, until the next one is written. That must be a new file: after a loss of power this
+/// one may have its old name again.
+pub(crate) const OUTDATED_SUMMARY: &str = "segment-summary.old.tmp";
 
 /// The part of the file that must still be true.
 #[derive(Debug, Default)]
@@ -125,7 +126,13 @@ impl Log {
         bytes.extend(crc32c(&bytes).to_be_bytes());
         // The summary confirms the file of the epochs, which must therefore be as new.
         let (saved, path) = (self.save_epochs(Durability::Later), self.dir.join(SUMMARY));
-        match saved.and_then(|()| checkpoint::replace(&*self.storage.fs, &path, &bytes, Durability::Later)) {
+        let written =
+            saved.and_then(|()| checkpoint::replace(&*self.storage.fs, &path, &bytes, Durability::Later));
+        if written.is_ok() && self.summarized_to <= Offset::ZERO {
+            // Otherwise the next start removes it.
+            let _ = self.storage.fs.remove_file(&self.dir.join(OUTDATED_SUMMARY));
+        }
+        match written {
             Ok(()) => self.summarized_to = self.log_end,
             Err(error) => tracing::warn!(%error, "summary of a log not written"),
         }

@@ -404,7 +404,7 @@ fn whatever_change_a_crash_interrupts_the_log_reads_the_same() {
             rig.fs.fail_at(nth, Fault::Crash { after_bytes: 100 });
             // The last changes write the summary, whose failure ends no cleaning.
             assert!(
-                clean(&mut log, &how).is_err() || (rig.fs.is_dead() && changes - nth <= 3),
+                clean(&mut log, &how).is_err() || (rig.fs.is_dead() && changes - nth <= 4),
                 "{nth} of {changes}"
             );
             drop(log);
