@@ -195,11 +195,15 @@ impl Draft<'_> {
         pointer.epochs = work.epochs.iter().copied().filter(|(_, start)| start.0 < entry.end).collect();
         let mut producers = producers.entries();
         let open = producers.iter().filter(|it| it.current_transaction_first_offset >= Offset::ZERO);
+        // A log that has lost its snapshot knows a transaction only from its first local record on.
+        let aborted_before =
+            Vec::from_iter(pointer.unmarked.iter().filter(|it| it.is_aborted).map(|it| it.first_offset));
         pointer.unmarked = Vec::from_iter(open.map(|it| TierTransaction {
             producer_id: it.producer_id,
             producer_epoch: it.epoch,
             first_offset: it.current_transaction_first_offset,
-            is_aborted: aborted_later.contains(&it.producer_id.0),
+            is_aborted: aborted_later.contains(&it.producer_id.0)
+                || aborted_before.contains(&it.current_transaction_first_offset),
         }));
         producers.retain(|it| {
             it.current_transaction_first_offset >= Offset::ZERO
