@@ -230,6 +230,10 @@ bugs! {
     ReplayProducerOfSource;
     /// A transaction of the source stays open after a failover.
     KeepTxnOfSourceOpen;
+    /// A topic is promoted before its copy has reached the end of the source.
+    PromoteIncompleteCopy;
+    /// A topic is promoted although its source has got records during the last step.
+    PromoteChangedSource;
     /// Own records get offsets that a former leader of the mirrored partition has skipped.
     ReuseSkippedOffsets;
     /// A leader that was replaced commits its manifest.

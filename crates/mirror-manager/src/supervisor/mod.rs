@@ -16,6 +16,7 @@ use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::promotion::promoting;
 use milena_metadata::decide::mirrors::source::{LeftOut, SourceTopics, follow_topics};
 use milena_metadata::mirror::{Mirror, MirrorState};
+use milena_mirror::Promotion;
 use milena_reports::mirrors::Supervision;
 use milena_server_common::clock;
 use tokio::time::{Instant, sleep, timeout};
@@ -30,7 +31,6 @@ pub use late_records::LATE_RECORDS;
 use offsets::Round;
 pub(crate) use offsets::release_offsets;
 use point::PointSearch;
-use promotion::Promotion;
 use used_groups::UsedGroup;
 
 /// The pause between two rounds. A source with very many topics or groups gets four times the duration of a round.

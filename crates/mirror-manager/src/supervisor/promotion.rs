@@ -1,13 +1,13 @@
-//! Promotes topics when their source has come to rest and everything is copied.
+//! Carries out the tasks of a [`Promotion`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use milena_metadata::Image;
 use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::commands::Changed;
 use milena_metadata::decide::mirrors::promotion::{SourceEnds, abandon, finish, promoting};
 use milena_metadata::mirror::{Mirror, MirrorState};
-use milena_mirror::QuietWatch;
+use milena_mirror::{CopyState, Ends, Next, Promotion, Report, Task};
 use milena_reports::words::some_of;
 use milena_server_common::clock;
 use tokio::time::Instant;
@@ -17,26 +17,8 @@ use super::used_groups::differing;
 use crate::error::MirrorError;
 use crate::source::{Bound, Source, SourceGroups};
 
-type Ends = BTreeMap<(String, i32), i64>;
-
-const KEEPS_DELETED: &str = "the copies still have records that the source has deleted";
-
-/// A promotion that waits.
-#[derive(Default)]
-pub(super) struct Promotion {
-    watch: QuietWatch<(String, i32)>,
-    /// Whether the source's topics and groups have been read since it began, or since an error.
-    is_surveyed: bool,
-    /// What it last waited for.
-    obstacle: Option<String>,
-}
-
-/// The result of one attempt.
-enum Attempt {
-    Promoted,
-    WaitsFor(String),
-    Impossible(String),
-}
+/// The source's groups in the last step, and when they were read.
+type LastGroups = Option<(SourceGroups, Instant)>;
 
 impl Supervisor<'_> {
     pub(super) async fn promote(&mut self, mirror: &Mirror) -> Result<(), MirrorError> {
@@ -49,94 +31,90 @@ impl Supervisor<'_> {
         let Some((deadline_ms, quiet_ms)) = terms.reduce(|a, b| (a.0.max(b.0), a.1.max(b.1))) else {
             return Ok(());
         };
-        let mut promotion = self.promotion.take().unwrap_or_default();
-        let attempt = match promotion.obstacle.as_ref().filter(|_| clock::unix_ms() > deadline_ms) {
-            Some(obstacle) => Ok(Attempt::Impossible(obstacle.clone())),
-            None => self.attempt(mirror, quiet_ms, &mut promotion).await,
-        };
-        promotion.is_surveyed &= attempt.is_ok();
-        promotion.obstacle = match &attempt {
-            Ok(Attempt::Promoted) => None,
-            Ok(Attempt::WaitsFor(obstacle)) | Err(MirrorError::Unavailable(obstacle)) => {
-                Some(obstacle.clone())
-            }
-            Ok(Attempt::Impossible(why)) | Err(MirrorError::Refused(why)) => {
-                let reason = format!("the promotion was given up: {why}");
-                self.decide(|image| abandon(image, &mirror.name, &reason, clock::unix_ms())).await?;
-                None
-            }
-        };
+        let (mut promotion, mut groups, mut result) =
+            (self.promotion.take().unwrap_or_default(), None, Ok(()));
+        let mut next = promotion.attempt(quiet_ms, clock::unix_ms() > deadline_ms, clock::monotonic_ms());
+        while let Next::Do(task) = next {
+            let report =
+                self.carry_out(task, mirror, promotion.ends(), &mut groups).await.unwrap_or_else(|error| {
+                    let report = match &error {
+                        MirrorError::Unavailable(why) => Report::Failed(why.clone()),
+                        MirrorError::Refused(why) => Report::Impossible(why.clone()),
+                    };
+                    result = Err(error);
+                    report
+                });
+            next = promotion.advance(report, clock::monotonic_ms());
+        }
+        if let Next::GiveUp(why) = &next {
+            let reason = format!("the promotion was given up: {why}");
+            self.decide(|image| abandon(image, &mirror.name, &reason, clock::unix_ms())).await?;
+        }
+        self.promotion = (next == Next::Wait).then_some(promotion);
         self.observe(|it| {
-            it.supervision.promotion_waits_for.clone_from(&promotion.obstacle);
-            it.supervision.awaits_deletions = promotion.obstacle.as_deref() == Some(KEEPS_DELETED);
+            let waiting = self.promotion.as_ref();
+            it.supervision.promotion_waits_for = waiting.and_then(Promotion::obstacle).map(str::to_owned);
+            it.supervision.awaits_deletions = waiting.is_some_and(Promotion::awaits_deletions);
         });
-        self.promotion = promotion.obstacle.is_some().then_some(promotion);
-        attempt.map(drop)
+        result
     }
 
-    async fn attempt(
+    async fn carry_out(
         &mut self,
+        task: Task,
         mirror: &Mirror,
-        quiet_ms: i64,
-        promotion: &mut Promotion,
-    ) -> Result<Attempt, MirrorError> {
+        ends: &Ends,
+        last_groups: &mut LastGroups,
+    ) -> Result<Report, MirrorError> {
         let source = self.connect(mirror).await?;
-        if !promotion.is_surveyed {
-            self.followed.copy_schemas(self.manager, &source, false).await;
-            self.sync_topics(&source, mirror).await?;
-            promotion.watch.observe(&self.ends(&source, Bound::HighWatermark).await?, clock::monotonic_ms());
-            if let Some(why) = self.hindrance(mirror, &source.groups(&mirror.groups).await?) {
-                return Ok(Attempt::Impossible(why));
+        Ok(match task {
+            Task::Survey => {
+                self.followed.copy_schemas(self.manager, &source, false).await;
+                self.sync_topics(&source, mirror).await?;
+                Report::Ends(self.ends(&source, Bound::HighWatermark).await?)
             }
-            promotion.is_surveyed = true;
-        }
-        let asked_ms = clock::monotonic_ms();
-        let ends = self.ends(&source, Bound::HighWatermark).await?;
-        promotion.watch.observe(&ends, clock::monotonic_ms());
-        let (grown, new): (Vec<_>, Vec<_>) =
-            promotion.watch.restless(quiet_ms, asked_ms).partition(|(_, has_grown)| *has_grown);
-        if let Some(names) = listed(grown.iter().map(|(place, _)| name(place))) {
-            return Ok(Attempt::WaitsFor(format!("producers still write to {names} at the source")));
-        }
-        if !new.is_empty() {
-            return Ok(Attempt::WaitsFor("the source has not been at rest for long enough".to_owned()));
-        }
-        let stable = self.ends(&source, Bound::LastStable).await?;
-        if let Some(names) =
-            listed(ends.iter().filter(|(place, end)| stable.get(*place) < Some(*end)).map(|(it, _)| name(it)))
-        {
-            return Ok(Attempt::WaitsFor(format!("transactions are open in {names} at the source")));
-        }
-        let progress = self.manager.gather(&self.manager.image(), &mirror.name).await.partitions;
-        let is_copied = |place, end| {
-            progress
-                .get(place)
-                .is_some_and(|it| it.is_current && [it.high_watermark, it.last_stable_offset] == [end; 2])
-        };
-        if let Some(names) =
-            listed(ends.iter().filter(|(place, end)| !is_copied(*place, **end)).map(|(it, _)| name(it)))
-        {
-            return Ok(Attempt::WaitsFor(format!("the copies of {names} are not complete")));
-        }
-        let keeps_deleted = ends.keys().any(|place| progress[place].keeps_deleted);
-        self.conclude(&source, mirror, &ends, keeps_deleted).await
+            Task::CheckGroups => self
+                .hindrance(mirror, &source.groups(&mirror.groups).await?)
+                .map_or(Report::Done, Report::Impossible),
+            Task::ReadEnds | Task::ConfirmEnds => {
+                Report::Ends(self.ends(&source, Bound::HighWatermark).await?)
+            }
+            Task::ReadStableEnds => Report::Ends(self.ends(&source, Bound::LastStable).await?),
+            Task::ReadCopies => {
+                let progress = self.manager.gather(&self.manager.image(), &mirror.name).await.partitions;
+                let copies = progress.into_iter().filter(|(_, it)| it.is_current).map(|(place, it)| {
+                    let (high_watermark, last_stable_offset) = (it.high_watermark, it.last_stable_offset);
+                    (place, CopyState { high_watermark, last_stable_offset, keeps_deleted: it.keeps_deleted })
+                });
+                Report::Copies(copies.collect())
+            }
+            Task::CopyLastState => self.copy_last_state(&source, mirror, ends, last_groups).await?,
+            Task::StoreOffsets => {
+                let (groups, read_at) = last_groups.as_ref().expect("an earlier task has read them");
+                self.drop_round();
+                self.store_offsets(self.changed_offsets(&self.manager.image(), groups, is_promoting)).await?;
+                self.observe(|it| it.offsets_read_at = Some(*read_at));
+                Report::Done
+            }
+            Task::Finish => {
+                let (groups, _) = last_groups.as_ref().expect("an earlier task has read them");
+                self.finish(mirror, ends, groups).await?
+            }
+        })
     }
 
-    /// Copies the last offsets, makes sure that nothing has changed meanwhile, and promotes.
-    async fn conclude(
+    async fn copy_last_state(
         &mut self,
         source: &Source,
         mirror: &Mirror,
         ends: &Ends,
-        keeps_deleted: bool,
-    ) -> Result<Attempt, MirrorError> {
+        last_groups: &mut LastGroups,
+    ) -> Result<Report, MirrorError> {
         let read_at = Instant::now();
         let topics: BTreeSet<String> = ends.keys().map(|(topic, _)| topic.clone()).collect();
         let groups = source.final_groups(&mirror.groups, &self.copied_groups(&topics)).await?;
         if let Some(group) = &groups.unsettled {
-            return Ok(Attempt::WaitsFor(format!(
-                "the offsets of group {group} cannot be read at the source"
-            )));
+            return Ok(Report::Early(format!("the offsets of group {group} cannot be read at the source")));
         }
         self.followed.copy_schemas(self.manager, source, false).await;
         self.followed
@@ -146,27 +124,27 @@ impl Supervisor<'_> {
         self.catalog.forget_settings();
         self.sync_topics(source, mirror).await?;
         if let Some(why) = self.hindrance(mirror, &groups) {
-            return Ok(Attempt::Impossible(why));
+            return Ok(Report::Impossible(why));
         }
         if self.survey.lacks_coordinator {
-            return Ok(Attempt::WaitsFor("some groups have no coordinator at the source".to_owned()));
+            return Ok(Report::Early("some groups have no coordinator at the source".to_owned()));
         }
         if let Err(why) = source.confirm_leaders(&self.survey.layout, &topics).await {
             // A new client may ask another broker.
             self.source = None;
             return Err(why);
         }
-        let changed = Attempt::WaitsFor("the source has changed during the last step".to_owned());
-        if self.ends(source, Bound::HighWatermark).await? != *ends {
-            return Ok(changed);
-        }
+        *last_groups = Some((groups, read_at));
+        Ok(Report::Done)
+    }
+
+    async fn finish(
+        &self,
+        mirror: &Mirror,
+        ends: &Ends,
+        groups: &SourceGroups,
+    ) -> Result<Report, MirrorError> {
         let image = self.manager.image();
-        self.drop_round();
-        self.store_offsets(self.changed_offsets(&image, &groups, is_promoting)).await?;
-        self.observe(|it| it.offsets_read_at = Some(read_at));
-        if keeps_deleted {
-            return Ok(Attempt::WaitsFor(KEEPS_DELETED.to_owned()));
-        }
         let active = groups
             .groups
             .iter()
@@ -174,13 +152,13 @@ impl Supervisor<'_> {
         let active = listed(active.map(|(group, _)| group.clone())).map(|names| {
             format!("groups still had members at the source, whose later commits are not copied: {names}")
         });
-        let used = listed(differing(&self.find_used_groups(&image, &groups, is_promoting))).map(|names| {
+        let used = listed(differing(&self.find_used_groups(&image, groups, is_promoting))).map(|names| {
             format!("groups that were used here go on at their offsets here, not at the source's: {names}")
         });
         let reason = active
             .into_iter()
             .chain(used)
-            .chain(self.not_copied(&image, mirror, &groups))
+            .chain(self.not_copied(&image, mirror, groups))
             .collect::<Vec<_>>()
             .join("; ");
         let by_id =
@@ -189,9 +167,9 @@ impl Supervisor<'_> {
         let promoted =
             self.decide(|image| finish(image, &mirror.name, &ends, &reason, clock::unix_ms())).await?;
         Ok(if promoted.len() == promoting(&image, &mirror.name).count() {
-            Attempt::Promoted
+            Report::Done
         } else {
-            changed
+            Report::Outdated
         })
     }
 
@@ -265,10 +243,6 @@ impl Supervisor<'_> {
 
 fn is_promoting(state: MirrorState) -> bool {
     matches!(state, MirrorState::Promoting { .. })
-}
-
-fn name((topic, index): &(String, i32)) -> String {
-    format!("{topic}-{index}")
 }
 
 /// The first names and the number of the others; `None` if there are none.
