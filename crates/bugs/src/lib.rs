@@ -180,6 +180,8 @@ bugs! {
     KeepStoredLocksLong;
     /// A new leader delivers at once although its predecessor has stored no locks.
     IgnoreUnknownLocks;
+    /// A new leader delivers the records behind a locked one whose key compaction has removed.
+    PassLockedRecordWithoutKey;
     /// The records behind one key stay in the window, and fill it.
     KeepBlockedRecordsInWindow;
     /// Retention spares the window of a share group, but not its delayed records.

@@ -11,7 +11,7 @@ use crate::window::{Limits, Run, State, Window};
 impl Window {
     /// The offset from which the leader must read labels; `None` while the window needs none.
     pub fn next_unlabelled(&self) -> Option<i64> {
-        let queue = self.queue.as_ref().filter(|it| it.rules.needs_labels() && it.labels.is_empty())?;
+        let queue = self.queue.as_ref().filter(|it| it.rules.needs_labels() && it.admitted >= it.labelled)?;
         let unfinished = self.within(queue.labelled..self.end()).find(|it| *it.1 != State::Finished);
         Some(unfinished.map_or(self.end().max(queue.labelled), |it| it.0.start))
     }
@@ -86,8 +86,15 @@ impl Window {
         while let Some(queue) = self.queue.as_ref().filter(|it| it.admitted < it.labelled) {
             let (from, next) = (queue.admitted, queue.labels.front().copied());
             let until = next.map_or(queue.labelled, |it| it.offset);
-            self.skip(from..until);
-            self.queue_mut().admitted = until;
+            // Compaction may have removed a record that a member got from an earlier leader. Any key could be its key.
+            let is_ordered = queue.rules.is_ordered && !is_on(Bug::PassLockedRecordWithoutKey);
+            let is_locked = |it: &(_, &State)| is_ordered && matches!(it.1, State::Acquired(..));
+            let locked = self.within(from..until).find(is_locked).map(|it: (Range<i64>, _)| it.0.start);
+            self.skip(from..locked.unwrap_or(until));
+            self.queue_mut().admitted = locked.unwrap_or(until);
+            if locked.is_some() {
+                return;
+            }
             if !next.is_some_and(|it| self.admit(it, limits)) {
                 if next.is_some() && until >= self.end() && self.capacity(limits) <= 0 && self.park(limits) {
                     continue;
