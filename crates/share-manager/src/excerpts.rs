@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Shares;
 use super::partition::{SharePartition, now_ms};
-use super::reading::{Budget, Taken, is_deliverable};
+use super::reading::{Budget, Taken};
 
 /// The bytes of all excerpts of the process. Beyond them fetches read the log.
 static MEMORY: Semaphore = Semaphore::const_new(64 << 20);
@@ -161,7 +161,7 @@ impl SharePartition {
         let inflate = move || {
             Excerpt::of(&BatchRecords::open(&bytes, MAX_DECOMPRESSED).ok()?, &offsets, MAX_EXCERPT_BYTES)
         };
-        let records = match is_large(&header) && is_deliverable(&header, &fetched.aborted) {
+        let records = match is_large(&header) && fetched.delivers(&header) {
             true => tokio::task::spawn_blocking(inflate).await.ok()?,
             false => None,
         };

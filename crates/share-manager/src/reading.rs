@@ -4,8 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_log::AbortedTransaction;
-use milena_records::{BatchHeader, batches};
+use milena_records::batches;
 use milena_replica::{FetchFrom, FetchRefusal, Fetched};
 use milena_replica_manager::replica::ReadPattern;
 use milena_share::{Acquisition, Batch, Limits, Window};
@@ -247,7 +246,7 @@ fn offer(
             break;
         }
         let offsets = header.base_offset.0..header.next_offset().0;
-        let batch = Batch { offsets, is_deliverable: is_deliverable(&header, &fetched.aborted) };
+        let batch = Batch { offsets, is_deliverable: fetched.delivers(&header) };
         let count = window.acquire(&mut taken.acquisition, (offset, &batch), budget.records, limits, now_ms);
         if count > 0 {
             (budget.records, budget.bytes) = (budget.records - count, budget.bytes + bytes.len());
@@ -257,13 +256,4 @@ fn offer(
         offset = batch.offsets.end;
     }
     record_bytes
-}
-
-pub(crate) fn is_deliverable(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
-    let includes = |it: &AbortedTransaction| {
-        it.producer_id == header.producer_id
-            && (it.first_offset..=it.last_offset).contains(&header.base_offset)
-    };
-    let is_aborted = header.is_transactional() && aborted.iter().any(includes);
-    header.record_count > 0 && !header.is_control() && !is_aborted
 }

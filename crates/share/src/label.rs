@@ -3,14 +3,17 @@
 use std::num::NonZeroU64;
 use std::ops::Range;
 
+use bytes::Bytes;
 use jiff::civil::date;
 use jiff::fmt::temporal::Pieces;
-use milena_records::Record;
+use milena_records::{BatchHeader, OpenError, Record, Rules, batches, visit_records};
 
 const HEADER: &[u8] = b"milena-deliver-at";
 /// From 1973 to 9999. Other numbers are seconds, microseconds or a duration.
 const MILLISECONDS: Range<i64> = 100_000_000_000..253_402_300_800_000;
 const MAX_TIME_BYTES: usize = 128;
+/// Most labels that wait for room in a window.
+pub(crate) const MAX_LABELS: usize = 20_000;
 
 /// Stands for a key. It is stored, so the function never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +47,47 @@ impl Label {
             key: record.key.map(KeyHash::of),
             deliver_at_ms: header.map_or(Some(0), |it| delivery_time(it.value?)),
         }
+    }
+
+    /// The labels from `from` on of the batches that are deliverable, and the offsets that they cover. It fails only if
+    /// the first batch cannot be read.
+    pub fn of_batches(
+        from: i64,
+        records: &Bytes,
+        is_deliverable: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<(Range<i64>, Vec<Self>), OpenError> {
+        let (mut end, mut labels) = (from, Vec::new());
+        for (header, bytes) in batches(records).map_while(Result::ok) {
+            if is_deliverable(&header) {
+                match Self::of_batch(from, &bytes) {
+                    Ok(more) => labels.extend(more),
+                    Err(error) if end == from => return Err(error),
+                    Err(_) => break,
+                }
+            }
+            end = labels.get(MAX_LABELS).map_or(header.next_offset().0, |it: &Self| it.offset);
+            if labels.len() >= MAX_LABELS {
+                labels.truncate(MAX_LABELS);
+                break;
+            }
+        }
+        Ok((from..end, labels))
+    }
+
+    /// The labels of a batch from `from` on. Of a huge one only the first are read.
+    pub fn of_batch(from: i64, batch: &Bytes) -> Result<Vec<Self>, OpenError> {
+        let mut labels = Vec::new();
+        // With a limit below that of Produce, an accepted batch could stop the group.
+        visit_records(batch, Rules::default().inflated_limit, |record| {
+            labels.extend((record.offset.0 >= from).then(|| Self::of(&record)));
+            labels.len() <= MAX_LABELS
+        })?;
+        Ok(labels)
+    }
+
+    /// Whether compaction has removed records of the batch.
+    pub fn are_missing_in(header: &BatchHeader) -> bool {
+        i64::from(header.record_count) < header.next_offset().0 - header.base_offset.0
     }
 }
 

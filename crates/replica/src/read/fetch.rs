@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_log::{AbortedIndex, AbortedTransaction, Error, ReadPlan};
-use milena_records::{LeaderEpoch, Offset};
+use milena_records::{BatchHeader, LeaderEpoch, Offset};
 
 use super::{FetchRefusal, Read, Source, Step};
 use crate::{RemoteRange, Replica};
@@ -39,6 +39,18 @@ pub struct Fetched {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// Set instead of the records if these are only in tiered storage.
     pub remote: Option<RemoteRange>,
+}
+
+impl Fetched {
+    /// Whether one of its batches has records for an application: it is not empty, no marker, and not aborted.
+    pub fn delivers(&self, header: &BatchHeader) -> bool {
+        let includes = |it: &AbortedTransaction| {
+            it.producer_id == header.producer_id
+                && (it.first_offset..=it.last_offset).contains(&header.base_offset)
+        };
+        let is_aborted = header.is_transactional() && self.aborted.iter().any(includes);
+        header.record_count > 0 && !header.is_control() && !is_aborted
+    }
 }
 
 /// A read of batches. Offsets between the end of the readable records and the log end are valid and return no records.

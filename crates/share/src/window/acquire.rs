@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_bugs::{Bug, is_on};
 
 use super::{Limits, Lock, State, Window};
+use crate::label::{Label, MAX_LABELS};
 
 /// The maximum number of offsets by which the last batch may exceed the limit of the window. It keeps the stored form below a MiB.
 const MAX_OVERRUN: i64 = 100_000;
@@ -174,9 +175,12 @@ impl Window {
         count
     }
 
-    /// Finishes those of the offsets that could be delivered and have no record. Each frees the next of its key.
-    pub fn skip_missing(&mut self, offsets: Range<i64>, is_missing: impl Fn(&i64) -> bool) {
-        let end = offsets.end.min(self.admitted().unwrap_or(self.end()));
+    /// Finishes those of the offsets that could be delivered and are not among the `labels` of their batch. Each frees the
+    /// next of its key.
+    pub fn skip_unlabelled(&mut self, offsets: Range<i64>, labels: &[Label]) {
+        let known_until = labels.get(MAX_LABELS).map_or(i64::MAX, |it| it.offset);
+        let end = offsets.end.min(known_until).min(self.admitted().unwrap_or(self.end()));
+        let is_missing = |at: &i64| labels.binary_search_by_key(at, |it| it.offset).is_err();
         let unfinished = self.within(offsets.start..end).filter(|it| *it.1 != State::Finished);
         for offset in Vec::from_iter(unfinished.flat_map(|it| it.0).filter(is_missing)) {
             self.skip(offset..offset + 1);
