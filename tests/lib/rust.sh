@@ -40,7 +40,7 @@ openraft_tests() { simulator_tests "${with_openraft[@]}" openraft::; }
 fresh_seeds() {
     local mode sim=$scratch/milena-sim
     build "${with_openraft[@]}" --bin milena-sim && cp "$built/debug/milena-sim" "$sim" || return
-    for mode in "" --transactions --groups --consumers --shares --streams; do
+    for mode in "" --transactions --groups --consumers --shares --streams --mirrors --tiers; do
         "$sim" ${mode:+"$mode"} --from "$seed" --seeds 50 --jobs 2 || return
     done
     for mode in --openraft --quorum; do "$sim" "$mode" --from "$seed" --seeds 5 --jobs 2 || return; done

@@ -4,7 +4,22 @@ use std::ops::RangeInclusive;
 
 use milena_sim::Mode;
 
-pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --shares | --streams | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
+pub(crate) const USAGE: &str = "milena-sim [--transactions | --groups | --consumers | --shares | --streams | --mirrors | --tiers | --quorum] [--openraft] [--seeds N] [--from S] [--jobs J] [--events E] [--seed X [--trace]]";
+
+/// What is simulated.
+#[derive(Clone, Copy)]
+pub(crate) enum World {
+    Partitions,
+    Transactions,
+    Groups,
+    Consumers,
+    Streams,
+    Shares,
+    Mirrors,
+    Tiers,
+    #[cfg(feature = "openraft")]
+    Quorum,
+}
 
 pub(crate) struct Arguments {
     pub(crate) seeds: u64,
@@ -13,13 +28,7 @@ pub(crate) struct Arguments {
     pub(crate) events: u64,
     pub(crate) seed: Option<u64>,
     pub(crate) trace: bool,
-    pub(crate) transactions: bool,
-    pub(crate) groups: bool,
-    pub(crate) consumers: bool,
-    pub(crate) shares: bool,
-    pub(crate) streams: bool,
-    #[cfg_attr(not(feature = "openraft"), allow(dead_code))]
-    pub(crate) quorum: bool,
+    pub(crate) world: World,
     pub(crate) mode: Mode,
     #[cfg_attr(not(feature = "bugs"), allow(dead_code))]
     pub(crate) bugs: Option<String>,
@@ -45,12 +54,7 @@ pub(crate) fn arguments() -> Option<Arguments> {
         events: 100_000,
         seed: None,
         trace: false,
-        transactions: false,
-        groups: false,
-        consumers: false,
-        streams: false,
-        shares: false,
-        quorum: false,
+        world: World::Partitions,
         mode: Mode::Model,
         bugs: None,
     };
@@ -64,13 +68,15 @@ pub(crate) fn arguments() -> Option<Arguments> {
             "--events" => it.events = number(&mut words)?,
             "--seed" => it.seed = Some(number(&mut words)?),
             "--trace" => it.trace = true,
-            "--transactions" => it.transactions = true,
-            "--groups" => it.groups = true,
-            "--consumers" => it.consumers = true,
-            "--streams" => it.streams = true,
-            "--shares" => it.shares = true,
+            "--transactions" => it.world = World::Transactions,
+            "--groups" => it.world = World::Groups,
+            "--consumers" => it.world = World::Consumers,
+            "--streams" => it.world = World::Streams,
+            "--shares" => it.world = World::Shares,
+            "--mirrors" => it.world = World::Mirrors,
+            "--tiers" => it.world = World::Tiers,
             #[cfg(feature = "openraft")]
-            "--quorum" => it.quorum = true,
+            "--quorum" => it.world = World::Quorum,
             #[cfg(feature = "openraft")]
             "--openraft" => it.mode = Mode::Openraft,
             #[cfg(feature = "bugs")]

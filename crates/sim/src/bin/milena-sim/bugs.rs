@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use crate::arguments::Arguments;
+use milena_sim::{hunt, tiers};
+
+use crate::arguments::{Arguments, World};
 
 /// Injects every known bug in turn, or one, and prints the table of `crates/sim/README.md`.
 pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
@@ -30,22 +32,19 @@ pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
 /// After how many seeds a mistake was noticed, and how.
 fn hunted(bug: milena_bugs::Bug, arguments: &Arguments) -> Option<(u64, String)> {
     let (mode, seeds) = (arguments.mode, arguments.seeds);
-    #[cfg(feature = "openraft")]
-    if arguments.quorum {
-        return milena_sim::hunt::hunt_in_quorum(bug, seeds);
-    }
-    if arguments.transactions {
-        milena_sim::hunt::hunt_in_transactions(bug, seeds)
-    } else if arguments.streams {
-        milena_sim::hunt::hunt_in_streams(bug, seeds)
-    } else if arguments.consumers {
-        milena_sim::hunt::hunt_in_consumers(bug, seeds)
-    } else if arguments.shares {
-        milena_sim::hunt::hunt_in_shares(bug, seeds)
-    } else if arguments.groups {
-        milena_sim::hunt::hunt_in_groups(bug, mode, seeds)
-    } else {
-        let found = milena_sim::hunt::hunt(bug, mode, seeds, arguments.events);
-        found.map(|found| (found.seeds, found.violation.what))
+    match arguments.world {
+        World::Partitions => {
+            hunt::hunt(bug, mode, seeds, arguments.events).map(|it| (it.seeds, it.violation.what))
+        }
+        World::Transactions => hunt::hunt_in_transactions(bug, seeds),
+        World::Groups => hunt::hunt_in_groups(bug, mode, seeds),
+        World::Consumers => hunt::hunt_in_consumers(bug, seeds),
+        World::Streams => hunt::hunt_in_streams(bug, seeds),
+        World::Shares => hunt::hunt_in_shares(bug, seeds),
+        World::Mirrors => hunt::hunt_in_mirrors(bug, 1..=seeds),
+        World::Tiers => (1..=seeds)
+            .find_map(|seed| Some((seed, milena_bugs::with(Some(bug), || tiers::run(seed)).err()?))),
+        #[cfg(feature = "openraft")]
+        World::Quorum => hunt::hunt_in_quorum(bug, seeds),
     }
 }

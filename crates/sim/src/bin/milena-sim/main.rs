@@ -8,9 +8,9 @@ mod runs;
 
 use std::process::ExitCode;
 
-use milena_sim::{Options, Plan, run};
+use milena_sim::{Options, Plan, mirrors, run, tiers};
 
-use arguments::{Arguments, USAGE, arguments};
+use arguments::{Arguments, USAGE, World, arguments};
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
@@ -25,28 +25,20 @@ fn main() -> ExitCode {
     if let Some(only) = &arguments.bugs {
         return bugs::hunt_bugs(only, &arguments);
     }
-    if arguments.transactions {
-        return runs::of_transactions(&arguments);
-    }
-    if arguments.streams {
-        return runs::of_streams(&arguments);
-    }
-    if arguments.consumers {
-        return runs::of_consumers(&arguments);
-    }
-    if arguments.shares {
-        return runs::of_shares(&arguments);
-    }
-    if arguments.groups {
-        return runs::of_groups(&arguments);
-    }
-    #[cfg(feature = "openraft")]
-    if arguments.quorum {
-        return runs::of_quorum(&arguments);
-    }
-    match arguments.seed {
-        Some(seed) => one(seed, &arguments),
-        None => runs::of_partitions(&arguments),
+    match arguments.world {
+        World::Partitions => match arguments.seed {
+            Some(seed) => one(seed, &arguments),
+            None => runs::of_partitions(&arguments),
+        },
+        World::Transactions => runs::of_transactions(&arguments),
+        World::Groups => runs::of_groups(&arguments),
+        World::Consumers => runs::of_consumers(&arguments),
+        World::Streams => runs::of_streams(&arguments),
+        World::Shares => runs::of_shares(&arguments),
+        World::Mirrors => runs::of_one_partition(&arguments, mirrors::run),
+        World::Tiers => runs::of_one_partition(&arguments, tiers::run),
+        #[cfg(feature = "openraft")]
+        World::Quorum => runs::of_quorum(&arguments),
     }
 }
 

@@ -214,6 +214,20 @@ pub(crate) fn of_shares(arguments: &Arguments) -> ExitCode {
     exit(failed.len() as u64)
 }
 
+/// Runs seeds of the simulation of a mirror, or of tiered storage.
+pub(crate) fn of_one_partition(arguments: &Arguments, run: fn(u64) -> Result<(), String>) -> ExitCode {
+    let mut failed = Vec::new();
+    let seconds = each(arguments, run, |seed, result| {
+        if let Err(violation) = result {
+            println!("seed={seed}: {violation}");
+            failed.push(seed);
+        }
+    });
+    println!("{} seeds failed, {seconds:.1} s", failed.len());
+    first_of(&mut failed);
+    exit(failed.len() as u64)
+}
+
 /// Runs seeds of the quorum alone.
 #[cfg(feature = "openraft")]
 pub(crate) fn of_quorum(arguments: &Arguments) -> ExitCode {
