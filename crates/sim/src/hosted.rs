@@ -7,6 +7,7 @@ use milena_metadata::{BrokerId, Partition};
 use milena_partition::Transition;
 use milena_replica::{OnDamage, Replica, WaitingAcks};
 
+use crate::cleaner::Cleaner;
 use crate::control::Intent;
 use crate::leader::{SlowRead, Stream, Unanswered};
 use crate::world::{TOPIC, World};
@@ -30,6 +31,7 @@ pub(crate) struct Hosted {
     pub(crate) contact_ms: Option<i64>,
     /// Records below are known to be those that were committed.
     pub(crate) verified: i64,
+    cleaner: Cleaner,
 }
 
 impl World {
@@ -82,11 +84,12 @@ impl World {
             acks: WaitingAcks::default(),
             contact_ms: None,
             verified: 0,
+            cleaner: Cleaner::Idle,
         });
         self.oracle_derived(node, partition);
     }
 
-    /// Flushes, retention, checkpoints, time-outs and changes of the ISR.
+    /// Flushes, retention, compaction, checkpoints, time-outs and changes of the ISR.
     pub(crate) fn tick_partition(&mut self, node: usize, partition: usize) {
         let now = self.clock(node);
         let flushes = self.random.per_mille(self.plan.flush_per_mille);
@@ -105,7 +108,12 @@ impl World {
         if checkpoints {
             it.disk.checkpoints[partition] = replica.checkpointed();
         }
-        if hosted.contact_ms.is_none_or(|at| now.monotonic_ms - at > FETCH_TIMEOUT_MS) {
+        let is_silent = hosted.contact_ms.is_none_or(|at| now.monotonic_ms - at > FETCH_TIMEOUT_MS);
+        let checkpoint = |replica: &Replica| it.disk.checkpoints[partition] = replica.checkpointed();
+        if self.plan.compacts && self.random.per_mille(300) && hosted.cleaner.step(replica, now, checkpoint) {
+            self.oracle_cleaned(node, partition);
+        }
+        if is_silent {
             self.send_position(node, partition);
         }
         if self.nodes[node]

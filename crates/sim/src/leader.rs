@@ -45,7 +45,8 @@ impl World {
             return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
         };
         let acks = if request.all { Acks::All } else { Acks::Leader };
-        let batch = hosted.replica.admit(records::batch(&request, now.unix_ms), acks, now);
+        let batch =
+            hosted.replica.admit(records::batch(&request, now.unix_ms, self.plan.compacts), acks, now);
         let batch = batch.and_then(|it| it.validate(true));
         // A broker validates without the replica's lock, so newer metadata may be applied meanwhile.
         if self.nodes[node].applied < self.known_to(node) && self.random.per_mille(500) {

@@ -16,6 +16,7 @@
 //! A failing seed prints the schedule cut down to the faults that matter; the same seed gives the same run, event for
 //! event.
 
+mod cleaner;
 mod client;
 mod consensus;
 pub mod consumers;

@@ -10,7 +10,7 @@ use milena_replica::{FetchRefusal, Fetched};
 use milena_wire::ErrorCode;
 
 use crate::message::ProduceAnswer;
-use crate::records::{self, Record};
+use crate::records::{self, KEYS, Record};
 use crate::world::{TOPIC, World};
 
 /// A violated invariant.
@@ -35,6 +35,16 @@ pub(crate) struct Promised {
     latest: i64,
     /// Records acknowledged with `acks=all`.
     pub(crate) acked: u64,
+}
+
+impl Promised {
+    /// Whether a log may have `found` at `offset`: the committed record, or none if a newer one has its key.
+    pub(crate) fn allows(&self, offset: i64, found: Option<Record>, compacts: bool) -> bool {
+        self.committed.get(offset as usize).is_some_and(|it| match found {
+            Some(found) => found == *it,
+            None => compacts && self.sequences[&it.producer] >= it.sequence + KEYS,
+        })
+    }
 }
 
 impl World {
@@ -127,19 +137,19 @@ impl World {
         offset: i64,
         fetched: Result<Fetched, FetchRefusal>,
     ) {
-        let committed = &self.promised[partition].committed;
+        let promised = &self.promised[partition];
         let wrong = match &fetched {
-            Ok(fetched) => {
-                let mut records =
-                    records::decode(&fetched.records).filter(|(at, _)| *at >= offset).peekable();
-                let first = (offset < fetched.high_watermark.0).then_some(offset);
-                match records.peek().map(|(at, _)| *at) {
-                    got if got != first => Some(format!("it begins at {got:?}")),
-                    _ => records.find(|(at, record)| committed.get(*at as usize) != Some(record)).map(
-                        |(at, record)| format!("{record:?} at {at}, not {:?}", committed.get(at as usize)),
-                    ),
+            Ok(fetched) => match records::decode(&fetched.records, offset) {
+                records if records.is_empty() == (offset < fetched.high_watermark.0) => {
+                    Some(format!("it has {} offsets, below {}", records.len(), fetched.high_watermark))
                 }
-            }
+                records => (offset..)
+                    .zip(records)
+                    .find(|(at, found)| !promised.allows(*at, *found, self.plan.compacts))
+                    .map(|(at, found)| {
+                        format!("{found:?} at {at}, not {:?}", promised.committed.get(at as usize))
+                    }),
+            },
             Err(refusal) => self.replica(node, partition).map(|_| format!("{refusal:?}")),
         };
         self.stats.reads += 1;

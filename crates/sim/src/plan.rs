@@ -34,6 +34,8 @@ pub struct Plan {
     pub segment_ms: i64,
     /// Whether `flush.messages` is 1.
     pub flushes_each_batch: bool,
+    /// Whether the topic is compacted.
+    pub compacts: bool,
     /// Clocks are off by up to so many parts in a million.
     pub drift_ppm: u64,
     /// Events until the faults end.
@@ -53,7 +55,8 @@ pub enum Fault {
     PowerLoss { node: usize, down_ms: u64 },
     /// All machines die at once. Only with `flush.messages=1`, where nothing that was committed may be lost.
     Blackout { down_ms: u64 },
-    /// A bit flips in a file of a segment. A consumer reads the log, and the replica repairs it.
+    /// A bit flips in a file of a segment. A consumer reads the log, and the replica repairs it. Not with
+    /// compaction, after which the replicas have different batches.
     Damage { node: usize, partition: usize },
     /// One of the next writes or syncs fails.
     DiskError { node: usize },
@@ -100,6 +103,7 @@ impl Plan {
             flush_per_mille: [0, 20, 500][random.below(3)],
             segment_ms: [1_000, 5_000, 600_000][random.below(3)],
             flushes_each_batch: random.per_mille(100),
+            compacts: Random::new(seed, 10).per_mille(250),
             drift_ppm: [0, 100, 50_000][random.below(3)],
             replaced_per_mille: [0, 0, 0, 100][random.below(4)],
             events,
@@ -124,7 +128,7 @@ impl Plan {
         for at in plan.faults.iter().map(|(at, _)| at + 50_000).collect::<Vec<_>>() {
             if plan.flushes_each_batch && random.per_mille(300) {
                 plan.faults.push((at, Fault::Blackout { down_ms: random.range(50, 2_000) }));
-            } else if random.per_mille(200) {
+            } else if random.per_mille(200) && !plan.compacts {
                 plan.faults.push((
                     at,
                     Fault::Damage { node: random.below(nodes), partition: random.below(plan.partitions) },

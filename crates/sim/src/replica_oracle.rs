@@ -6,7 +6,8 @@ use milena_records::Offset;
 use milena_replica::{Appended, Replica};
 
 use crate::message::Produce;
-use crate::records::{Record, stored};
+use crate::oracle::Promised;
+use crate::records::{stored, stored_batches};
 use crate::world::World;
 
 impl World {
@@ -42,8 +43,9 @@ impl World {
         let Some(replica) = self.replica(node, partition) else { return };
         let Appended { base_offset, end, leader_epoch, .. } = *appended;
         let is_there = || {
-            let values = stored(replica, base_offset.0..end.0).into_iter().map(|record| record.value());
-            values.eq((0..request.count).map(|at| (request.producer, request.sequence + at)))
+            (request.sequence..).zip(stored(replica, base_offset.0..end.0)).all(|(sequence, found)| {
+                found.map_or(self.plan.compacts, |it| it.value() == (request.producer, sequence))
+            })
         };
         let wrong = if self.promised[partition].leaders.get(&leader_epoch) != Some(&node) {
             "it does not lead in that epoch"
@@ -87,6 +89,9 @@ impl World {
                 .violate(|| format!("node {node} commits unflushed records of partition {partition}"));
         }
         for (offset, record) in (known..).zip(stored(replica, known..high_watermark.0)) {
+            let Some(record) = record else {
+                return self.violate(|| format!("partition {partition} commits a gap at offset {offset}"));
+            };
             let promised = &mut self.promised[partition];
             promised.committed.push(record);
             let last = promised.sequences.insert(record.producer, record.sequence).unwrap_or(-1);
@@ -108,7 +113,7 @@ impl World {
     pub(crate) fn committed_end(&self, node: usize, partition: usize) -> Option<i64> {
         let replica = self.replica(node, partition)?;
         let verified = self.nodes[node].hosted[partition].as_ref()?.verified;
-        Some(common_end(replica, verified, replica.log_end().0, &self.promised[partition].committed))
+        Some(common_end(replica, verified, replica.log_end().0, &self.promised[partition]))
     }
 
     /// A truncation must not remove committed records. `before` is [`World::committed_end`] before it.
@@ -126,8 +131,7 @@ impl World {
         if high_watermark <= hosted.verified || hosted.replica.log().has_failed() {
             return;
         }
-        let end =
-            common_end(&hosted.replica, hosted.verified, high_watermark, &self.promised[partition].committed);
+        let end = common_end(&hosted.replica, hosted.verified, high_watermark, &self.promised[partition]);
         hosted.verified = end;
         if end < high_watermark {
             self.violate(|| {
@@ -136,23 +140,39 @@ impl World {
         }
     }
 
+    /// Compaction removes a record only for a newer one that is committed.
+    pub(crate) fn oracle_cleaned(&mut self, node: usize, partition: usize) {
+        self.stats.swaps += 1;
+        let Some(replica) = self.replica(node, partition) else { return };
+        let high_watermark = replica.high_watermark().0.min(self.committed(partition));
+        let end = common_end(replica, 0, high_watermark, &self.promised[partition]);
+        if end < high_watermark {
+            self.violate(|| format!("node {node} partition {partition} has compacted offset {end} away"));
+        }
+    }
+
     /// Expensive checks of one log: its epochs and producer state match its records.
     pub(crate) fn oracle_derived(&mut self, node: usize, partition: usize) {
         let Some(replica) = self.replica(node, partition) else { return };
         let (start, epochs) = (replica.local_start().0, replica.log().epochs());
-        let records = stored(replica, start..replica.log_end().0);
+        let batches = stored_batches(replica, start..replica.log_end().0);
+        let headers = Vec::from_iter(milena_records::batches(&batches).flatten().map(|(header, _)| header));
         let grows = epochs
             .entries()
             .windows(2)
             .all(|pair| pair[0].epoch < pair[1].epoch && pair[0].start_offset < pair[1].start_offset);
-        let wrong =
-            (start..).zip(&records).find(|(at, record)| epochs.epoch_of(Offset(*at)) != Some(record.epoch));
+        let wrong = headers.iter().find(|it| {
+            let ends = [it.base_offset.max(Offset(start)), it.last_offset()];
+            ends.iter().any(|at| epochs.epoch_of(*at) != Some(it.partition_leader_epoch))
+        });
         if !grows || wrong.is_some() {
             return self
                 .violate(|| format!("node {node} partition {partition}: epochs are wrong at {wrong:?}"));
         }
         // Producers whose records were all deleted may be known or not.
-        let last = (start..).zip(&records).map(|(at, it)| (i64::from(it.producer), (it.sequence, at)));
+        let last = headers
+            .iter()
+            .map(|it| (it.producer_id.0, (it.base_sequence + it.last_offset_delta, it.last_offset().0)));
         let known = replica.producers().into_iter().filter(|it| it.last_offset.0 >= start);
         let known = known.map(|it| (it.producer_id.0, (it.last_sequence, it.last_offset.0)));
         let (last, known): (BTreeMap<_, _>, BTreeMap<_, _>) = (last.collect(), known.collect());
@@ -169,7 +189,7 @@ impl World {
             for node in 0..self.nodes.len() {
                 let Some(replica) = self.replica(node, partition) else { continue };
                 let (end, committed) = (replica.log_end().0, self.committed(partition));
-                let common = common_end(replica, 0, end, &self.promised[partition].committed);
+                let common = common_end(replica, 0, end, &self.promised[partition]);
                 if (common, end) != (committed, committed) {
                     self.violate(|| {
                         format!("in the end node {node} has {common} of {committed} records of partition {partition}, to {end}")
@@ -187,11 +207,8 @@ impl World {
 }
 
 /// The first offset in `from..to` at which a log does not have the committed record; `to` if there is none.
-fn common_end(replica: &Replica, from: i64, to: i64, committed: &[Record]) -> i64 {
-    let from = from.max(replica.local_start().0).min(to);
-    let records = stored(replica, from..to);
-    (from..)
-        .zip(&records)
-        .find(|(at, record)| committed.get(*at as usize) != Some(record))
-        .map_or(to, |(at, _)| at)
+fn common_end(replica: &Replica, from: i64, to: i64, promised: &Promised) -> i64 {
+    let (from, compacts) = (from.max(replica.local_start().0).min(to), replica.config().compacts());
+    let mut found = (from..).zip(stored(replica, from..to));
+    found.find(|(at, record)| !promised.allows(*at, *record, compacts)).map_or(to, |(at, _)| at)
 }

@@ -17,6 +17,8 @@ pub struct Stats {
     pub elections: u64,
     /// Truncations by followers.
     pub truncations: u64,
+    /// Swaps of compacted segments.
+    pub swaps: u64,
     /// Reads by consumers.
     pub reads: u64,
     /// Sequences that a deposed leader refused although its successor would not have.
@@ -51,6 +53,7 @@ impl Stats {
         self.acked += other.acked;
         self.elections += other.elections;
         self.truncations += other.truncations;
+        self.swaps += other.swaps;
         self.reads += other.reads;
         self.deposed_refusals += other.deposed_refusals;
         self.terms += other.terms;

@@ -158,7 +158,9 @@ fn topic_config(plan: &Plan, broker: &BrokerConfig) -> TopicConfig {
     let flush_messages = if plan.flushes_each_batch { 1 } else { i64::MAX };
     let settings =
         [("segment.ms", plan.segment_ms), ("flush.messages", flush_messages), ("index.interval.bytes", 512)];
-    let overrides = settings.into_iter().map(|(name, value)| (name.into(), value.to_string())).collect();
+    let settings = settings.into_iter().map(|(name, value)| (name.into(), value.to_string()));
+    let policy = plan.compacts.then(|| ("cleanup.policy".into(), "compact,delete".into()));
+    let overrides = settings.chain(policy).collect();
     TopicConfig::validate(&overrides, broker).expect("the settings are valid");
     TopicConfig::resolve(&overrides, broker)
 }

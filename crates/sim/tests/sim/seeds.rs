@@ -40,5 +40,5 @@ fn faults_of_every_kind_take_effect() {
         stats.add(&run(&Plan::of(seed, 100_000), &Options::default()).stats);
     }
     assert!(stats.faults > 300 && stats.elections > 100 && stats.acked > 50_000, "{stats:?}");
-    assert!(stats.truncations > 20 && stats.reads > 5_000, "{stats:?}");
+    assert!(stats.truncations > 20 && stats.reads > 5_000 && stats.swaps > 20, "{stats:?}");
 }
