@@ -94,6 +94,10 @@ bugs! {
     OvertakeRefusedBatch;
     /// Compaction drops a marker while data of its transaction is left (KAFKA-8351, KAFKA-14055).
     CompactMarkerEarly;
+    /// Compaction removes a record for a newer one that is not committed.
+    CompactUncommitted;
+    /// Compaction removes a record before the backup has the newer one.
+    CompactBeforeBackup;
     /// A transaction opens without verification by the coordinator (KIP-890, KAFKA-14402).
     SkipTxnVerification;
     /// The verification of one transaction lets a batch into the next one (KAFKA-14884).

@@ -170,7 +170,8 @@ impl Replica {
     pub(crate) fn cleanable_end(&self) -> Offset {
         let cannot_wait = |end| self.is_short_of_space && self.log.outline_from(end).len() > 1;
         let awaited = self.tier().filter(|it| self.config.uploads() && !cannot_wait(it.end));
-        self.last_stable_offset().min(awaited.map_or(self.log_end(), |it| it.end))
+        let stable = if is_on(Bug::CompactUncommitted) { self.log_end() } else { self.last_stable_offset() };
+        awaited.filter(|_| !is_on(Bug::CompactBeforeBackup)).map_or(stable, |it| stable.min(it.end))
     }
 
     /// Whether a cleaning up to `end` must keep tombstones and markers, because the tier may have records that they concern.

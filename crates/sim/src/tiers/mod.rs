@@ -1,8 +1,10 @@
 //! One tiered partition on three brokers, against a faulty store. Half-way, some seeds lose the cluster and restore it.
 //!
 //! Leaders change and restart at any step of a round, brokers lose their disks and learn the metadata late. In half of
-//! the seeds elections are unclean and machines lose power; only what the tier has is then promised.
+//! the seeds elections are unclean and machines lose power; only what the tier has is then promised. Some of the
+//! others have the backup of a compacted topic instead.
 
+mod compacted;
 mod node;
 mod oracles;
 mod store;
@@ -57,6 +59,8 @@ struct World {
     tiered: BTreeMap<Offset, Bytes>,
     /// The batches below a high watermark, if elections are clean.
     acknowledged: BTreeMap<Offset, Bytes>,
+    /// The highest last stable offset of their leaders.
+    stable_end: Offset,
     /// Whether an operator deletes records, and the highest offset that was asked for.
     deleted_to: Option<Offset>,
 }
@@ -99,8 +103,17 @@ impl World {
             ("retention.ms", &["-1", "-1", "60000"]),
             ("retention.bytes", &["-1", "-1", "-1", "4000"]),
         ];
-        let settings =
-            settings.map(|(name, values)| (name.to_owned(), values[random.below(values.len())].to_owned()));
+        let compacted = [
+            ("cleanup.policy", &["compact"][..]),
+            ("milena.tier.backup", &["true"]),
+            ("segment.ms", &["2000", "10000"]),
+            ("milena.tier.max.delay.ms", &["3000", "600000"]),
+            ("delete.retention.ms", &["1000", "86400000"]),
+            ("max.compaction.lag.ms", &["5000", "9223372036854775807"]),
+        ];
+        let compacts = Random::new(seed, 2).per_mille(250);
+        let settings = if compacts { compacted } else { settings }
+            .map(|(name, values)| (name.to_owned(), values[random.below(values.len())].to_owned()));
         let all = Vec::from_iter((0..NODES as i32).map(BrokerId));
         let topic = [
             TopicCreated { id: TOPIC, name: "words".into() }.into(),
@@ -109,7 +122,7 @@ impl World {
         ];
         let mut world = Self {
             now: Now { unix_ms: 1_000_000, monotonic_ms: 0 },
-            is_unclean: random.per_mille(500),
+            is_unclean: random.per_mille(500) && !compacts,
             config: Arc::new(TopicConfig::resolve(&settings.into(), &broker_config())),
             image: new_cluster(1).with(1, &topic),
             store: Arc::new(FaultyStore::new(Random::new(seed, 1))),
@@ -117,6 +130,7 @@ impl World {
             nodes: Vec::new(),
             tiered: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
+            stable_end: Offset::ZERO,
             deleted_to: random.per_mille(300).then_some(Offset::ZERO),
             random,
         };
@@ -154,6 +168,7 @@ impl World {
             13 => self.delete_records(),
             14..24 => self.consume()?,
             24..34 => self.nodes[at].replica().begin_flush().into_iter().for_each(|it| drop(it.run())),
+            34..80 | 950.. if self.config.compacts() => self.clean(mostly_leader),
             34..80 => self.retain(at)?,
             80..160 => self.nodes[at].apply(&self.image, self.now),
             160..220 => self.offer_tier_end(at)?,
@@ -245,7 +260,10 @@ impl World {
             replica.producers().iter().find(|it| it.producer_id == id).map_or(0, |it| it.last_sequence + 1);
         let batch = BatchBuilder::new(Compression::None).producer(id, ProducerEpoch(0), sequence);
         let mut batch = if id <= COMMITTING { batch.transactional() } else { batch };
-        batch.push(self.now.unix_ms, None, Some(&self.random.bits().to_be_bytes()), &[]);
+        let value = self.random.bits().to_be_bytes();
+        let key = self.config.compacts().then_some([value[0] % 8]);
+        let is_tombstone = key.is_some() && value[1] < 50;
+        batch.push(self.now.unix_ms, key.as_ref().map(|it| &it[..]), (!is_tombstone).then_some(&value), &[]);
         let batch = batch.build().to_bytes();
         let guard = replica.verify(&BatchHeader::parse(&batch).expect("it was just built"), false, self.now);
         let valid = replica.admit(batch, Acks::All, self.now).and_then(|it| it.validate(true));
@@ -304,7 +322,9 @@ impl World {
             })?;
         self.image = empty.with(1, &created.records);
         self.nodes = (0..NODES).map(|at| self.new_node(at)).collect();
-        self.acknowledged.clear();
+        let kept = self.image.tiers().pointer(TOPIC, 0).filter(|_| self.config.compacts());
+        self.stable_end = kept.map_or(Offset::ZERO, |it| it.end);
+        self.acknowledged.split_off(&self.stable_end);
         self.check_tier()?;
         Ok(self.store.bucket().objects.keys().cloned().collect())
     }
@@ -320,6 +340,7 @@ impl World {
             self.offer_tier_end(at)?;
             self.end_transaction(at);
             self.replicate(at);
+            self.note_acknowledged();
             self.upload(at);
             self.commit_manifest()?;
         }

@@ -17,6 +17,7 @@ use milena_tier::{
 
 use super::store::{FaultyStore, pause};
 use super::{FOLDER, TOPIC};
+use crate::cleaner::Cleaner;
 use crate::exchange::Exchange;
 use crate::random::Random;
 
@@ -34,6 +35,7 @@ pub(super) struct Node {
     pub exchange: Exchange,
     /// It has lost its disk, and must catch up before a clean election.
     pub is_new: bool,
+    cleaner: Cleaner,
     schedule: Option<Schedule>,
     round: Option<(Work, Answer<'static, RoundResult>)>,
 }
@@ -68,8 +70,16 @@ impl Node {
     ) -> Self {
         let replica = Replica::tiered(id, Arc::clone(config), log, image.tiers().pointer(TOPIC, 0).cloned());
         let replica = Arc::new(Mutex::new(replica));
-        let mut node =
-            Self { id, fs, replica, exchange: Exchange::Idle, is_new: false, schedule: None, round: None };
+        let mut node = Self {
+            id,
+            fs,
+            replica,
+            exchange: Exchange::Idle,
+            is_new: false,
+            cleaner: Cleaner::Idle,
+            schedule: None,
+            round: None,
+        };
         node.apply(image, now);
         node
     }
@@ -103,6 +113,10 @@ impl Node {
         let log = log.map_err(|error| format!("broker {} does not start: {error}", self.id))?;
         *self = Self { is_new: self.is_new, ..Self::of(self.id, (fs, log), &config, image, now) };
         Ok(())
+    }
+
+    pub fn clean(&mut self, now: Now) {
+        self.cleaner.step(&mut self.replica.lock().unwrap(), now, |_| ());
     }
 
     /// Begins a round, or takes one step of it.

@@ -14,7 +14,7 @@ use super::{ABORTING, TOPIC, World};
 
 type Batches = BTreeMap<Offset, Bytes>;
 
-fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
+pub(super) fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
@@ -38,8 +38,9 @@ fn time_of(batch: &Bytes) -> i64 {
 
 impl World {
     pub(super) fn note_acknowledged(&mut self) {
-        let leader = self.nodes[self.leader()].replica();
-        if !self.is_unclean && leader.is_leader() {
+        for leader in self.nodes.iter().map(|it| it.replica()).filter(|it| !self.is_unclean && it.is_leader())
+        {
+            self.stable_end = self.stable_end.max(leader.last_stable_offset());
             let from = self.acknowledged.last_key_value().map_or(Offset::ZERO, |(last, _)| *last + 1);
             self.acknowledged.extend(local(&leader, from, leader.high_watermark()));
         }
@@ -47,6 +48,9 @@ impl World {
 
     /// The committed manifest is whole and has no gap, and no offset changes its content.
     pub(super) fn check_tier(&mut self) -> Result<(), String> {
+        if self.config.compacts() {
+            return self.check_table_in_tier();
+        }
         let pointer = self.image.tiers().pointer(TOPIC, 0);
         let end = pointer.map_or(Offset::ZERO, |it| it.end);
         ensure(self.tiered.range(end..).next().is_none(), || format!("the tier's end went back to {end}"))?;
@@ -85,6 +89,9 @@ impl World {
 
     /// A consumer reads the committed records of the leader from the start, until the store fails.
     pub(super) fn consume(&mut self) -> Result<(), String> {
+        if self.config.compacts() {
+            return self.check_table_of_leader();
+        }
         let (leader, store): (_, &dyn Store) = (self.leader(), &*self.store);
         let mut replica = self.nodes[leader].replica();
         if replica.leader_epoch() != self.partition().leader_epoch || replica.state().is_held() {
@@ -157,6 +164,9 @@ impl World {
             "the leader makes no progress".to_owned()
         })?;
         ensure(leader.last_stable_offset() == end, || "a transaction stays open".to_owned())?;
+        if self.config.compacts() {
+            return Ok(());
+        }
         let mut all = self.tiered.clone();
         all.extend(local(leader, Offset::ZERO, end));
         let last_offsets = |it: &Replica| Vec::from_iter(it.producers().iter().map(|it| it.last_offset));

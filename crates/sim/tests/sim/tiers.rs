@@ -9,6 +9,11 @@ fn nothing_is_lost_or_changed_and_nothing_is_left_in_the_store() {
     assert_eq!(Vec::from_iter(failed.take(20)), Vec::<String>::new());
 }
 
+#[test]
+fn transaction_stays_aborted_in_the_manifest_after_its_leader_has_lost_a_snapshot() {
+    assert_eq!(milena_sim::tiers::run(165), Ok(()));
+}
+
 #[cfg(feature = "bugs")]
 #[test]
 fn each_rule_that_is_taken_back_is_noticed() {
@@ -26,6 +31,8 @@ fn each_rule_that_is_taken_back_is_noticed() {
         (Bug::UploadUnstableRecords, "wrong result"),
         (Bug::DeleteObjectsBeforeCommit, "is not whole"),
         (Bug::SkipChunkChecksum, "two contents"),
+        (Bug::CompactBeforeBackup, "another table"),
+        (Bug::CompactUncommitted, "another table"),
     ];
     missed.retain(|(bug, how)| {
         let notices = |seed: &u64| {
