@@ -1,4 +1,4 @@
-//! One mirrored partition on three brokers, from its first copy through a failover to its own producers.
+//! One mirrored partition on three brokers, from its first copy through a promotion or a failover to its own producers.
 //!
 //! The product's replicas copy from a model of the source, and the product's decisions change the metadata. Leaders change
 //! and restart on both sides, brokers learn the metadata late, and responses arrive after their time.
@@ -6,6 +6,7 @@
 mod node;
 mod oracles;
 mod producers;
+mod promotion;
 mod source;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use milena_config::{BrokerConfig, Overrides, TopicConfig};
 use milena_levels::Level;
 use milena_metadata::decide::mirrors::commands::{self, Selection};
 use milena_metadata::decide::mirrors::findings::{self, Finding};
-use milena_metadata::decide::mirrors::promotion;
+use milena_metadata::decide::mirrors::promotion::fail_over;
 use milena_metadata::decide::mirrors::source::{SourceTopic, SourceTopics, follow_topics};
 use milena_metadata::decide::{Decision, features};
 use milena_metadata::mirror::{Mirror, MirrorFault, MirrorState};
@@ -32,6 +33,7 @@ use producers::Producer;
 use source::Source;
 
 const TOPIC: Uuid = Uuid([7; 16]);
+const TOPIC_NAME: &str = "words";
 const WHOLE: Selection<'static> = Selection { mirror: "old", topics: &[] };
 const NODES: usize = 3;
 /// Both clusters have given out the producer ids below this one.
@@ -50,6 +52,8 @@ struct World {
     producers: Vec<Producer>,
     /// Positions that consumers have taken, each with its leader epoch.
     positions: Vec<(Offset, LeaderEpoch)>,
+    /// The end of the offsets whose loss an operator has accepted.
+    accepted_to: i64,
 }
 
 /// Runs one seed. The error says what an oracle has found.
@@ -63,12 +67,15 @@ pub fn run(seed: u64) -> Result<(), String> {
         world.settle()?;
         world.check_copy_is_complete()?;
     }
-    world.commit(promotion::fail_over(&world.image, WHOLE, 0).expect("the mirror exists"));
+    let is_planned = !world.is_unclean && Random::new(seed, 1).per_mille(500);
+    let promised = if is_planned { world.promote()? } else { None };
+    world.commit(fail_over(&world.image, WHOLE, 0).expect("the mirror exists"));
     for _ in 0..STEPS {
         world.step_producer()?;
         world.step()?;
     }
     world.settle()?;
+    promised.map_or(Ok(()), |end| world.check_nothing_is_lost(end))?;
     world.check_promoted()
 }
 
@@ -87,6 +94,7 @@ impl World {
             nodes: Vec::new(),
             producers: (0..SHARED_IDS).map(Producer::new).collect(),
             positions: Vec::new(),
+            accepted_to: 0,
         };
         world.found_cluster();
         world
@@ -107,7 +115,7 @@ impl World {
         let created = commands::create(&self.image, &mirror, &mut || self.random.bits());
         self.commit(created.expect("the name is free"));
         let settings = BrokerConfig::new(Overrides::new()).expect("the defaults are valid");
-        let (name, leader_epochs) = ("words".to_owned(), vec![self.source.epoch]);
+        let (name, leader_epochs) = (TOPIC_NAME.to_owned(), vec![self.source.epoch]);
         let topics = vec![SourceTopic {
             name,
             id: TOPIC,

@@ -29,7 +29,7 @@ impl World {
             format!("the copy has epoch {latest}, which is not below its leader's")
         })?;
         let (start, lost) = (node.replica.log_start(), self.image.mirrors().partition(TOPIC, 0));
-        let is_noted = start <= end || lost.lost.last().is_some_and(|it| it.end >= start.0);
+        let is_noted = start <= end || start.0 <= lost.lost.last().map_or(self.accepted_to, |it| it.end);
         check(is_noted || node.replica.leader_epoch() != asked.leader_epoch, || {
             format!("the offsets {end} to {start} are skipped in silence")
         })
@@ -86,6 +86,18 @@ impl World {
             self.source.batches.iter().map(|batch| batch.header()).filter(|it| it.next_offset() > start);
         let is_same = leader.batches(start).iter().map(identity).eq(theirs.map(|it| identity(&it)));
         check(is_same, || "the copy has other batches than the source".to_owned())
+    }
+
+    /// After a planned promotion the leader has the source's batches up to `end`, and has aborted no transaction.
+    pub(super) fn check_nothing_is_lost(&self, end: Offset) -> Result<(), String> {
+        let ours = self.nodes[self.leader()].batches(Offset::ZERO);
+        let lost = self.source.batches.iter().map(|it| it.header()).find(|it| {
+            (self.source.log_start..end).contains(&it.base_offset)
+                && !ours.iter().any(|ours| identity(ours) == identity(it))
+        });
+        check(lost.is_none(), || format!("the promotion has lost {lost:?}"))?;
+        let marker = ours.iter().find(|it| it.is_control() && !self.source.written.contains(&identity(it)));
+        check(marker.is_none(), || format!("the promotion has aborted a transaction: {marker:?}"))
     }
 
     /// Every acknowledged batch is in the log once, and no transaction of the source holds consumers back.

@@ -36,6 +36,12 @@ impl Source {
         self.batches.last().map_or(Offset::ZERO, |batch| batch.header().next_offset())
     }
 
+    pub fn last_stable_offset(&self) -> Offset {
+        let own =
+            self.batches.iter().rev().map(|it| it.header()).filter(|it| it.producer_id == TRANSACTIONAL);
+        own.take_while(|it| !it.is_control()).last().map_or(self.end(), |it| it.base_offset)
+    }
+
     /// Producers with shared ids stop early, so that their last sequence numbers are a new producer's first.
     pub fn produce(&mut self, random: &mut Random) {
         let (at, mut count) = (random.below(self.sequences.len() + 2), 1);

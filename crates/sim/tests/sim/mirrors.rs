@@ -35,6 +35,8 @@ fn each_rule_that_is_taken_back_is_noticed() {
         (Bug::ReplayProducerOfSource, "was acknowledged"),
         (Bug::KeepTxnOfSourceOpen, "stays open"),
         (Bug::ReuseSkippedOffsets, "was acknowledged"),
+        (Bug::PromoteIncompleteCopy, "the promotion has"),
+        (Bug::PromoteChangedSource, "the promotion has lost"),
     ] {
         // Few seeds have a change of the leader right after a skip.
         let first = if bug == Bug::ReuseSkippedOffsets { 519 } else { 1 };
