@@ -26,6 +26,7 @@ mod disk;
 mod exchange;
 mod faults;
 mod follower;
+mod frame;
 pub mod groups;
 mod hosted;
 #[cfg(feature = "bugs")]

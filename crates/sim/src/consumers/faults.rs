@@ -1,10 +1,11 @@
 //! Faults of the group.
 
-use milena_group::{Coordinator, Event, Failure, Groups, TopicId};
+use milena_group::{Event, TopicId};
 
+use super::ConsumersWorld;
 use super::classic::ClassicSession;
 use super::client::{Consumer, Wish};
-use super::{ConsumersWorld, settings};
+use crate::frame::Framed;
 
 const MOST_CLIENTS: usize = 5;
 
@@ -28,7 +29,9 @@ impl ConsumersWorld {
             37..45 if self.happens("the log stalls") => {
                 self.log_stalls_until = now + self.random.range(0, 1_000)
             }
-            45..75 if !self.proposed.is_empty() && self.happens("proposals time out") => self.time_out(),
+            45..75 if !self.frame.proposed.is_empty() && self.happens("proposals time out") => {
+                self.time_out()
+            }
             75 if self.happens("the wall clock goes back") => self.now.unix_ms -= 3_600_000,
             _ => {}
         }
@@ -80,28 +83,9 @@ impl ConsumersWorld {
         self.catalog_due.get_or_insert(0);
     }
 
-    /// The coordinator gives its proposals up; they may still be committed.
-    fn time_out(&mut self) {
-        let given_up: Vec<_> = self.proposed.iter_mut().filter_map(|it| it.0.take()).collect();
-        if self.random.per_mille(300) {
-            self.proposed.pop_back();
-        }
-        for proposal in given_up {
-            self.step(Event::ProposalFailed { proposal, failure: Failure::Indeterminate });
-        }
-    }
-
-    /// The new coordinator has a beginning of what was proposed, and for a moment the metadata before the last change.
+    /// The new coordinator has for a moment the metadata before the last change.
     pub(super) fn fail_over(&mut self) {
-        self.proposed.iter_mut().for_each(|it| it.0 = None);
-        (0..self.random.below(self.proposed.len() + 1)).for_each(|_| self.commit_next());
-        self.proposed.clear();
-        assert!(
-            Groups::restore(self.pairs.clone()).as_ref() == Ok(&self.groups),
-            "the store differs from the state"
-        );
-        self.term += 1;
-        self.coordinator = Coordinator::new(self.term, self.now, &self.groups, settings());
+        self.replace_coordinator();
         let older = self.catalogs[self.catalogs.len().saturating_sub(2)].clone();
         self.step(Event::CatalogChanged(older.into()));
         self.catalog_due = Some(self.now.monotonic_ms + self.random.range(0, 1_500));

@@ -9,16 +9,15 @@ mod client;
 mod faults;
 mod oracle;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use milena_group::{
-    BareHeartbeat, Command, CommitOffsets, Coordinator, Effect, Event, FixedCatalog, GroupChange,
-    GroupTimings, Groups, MemberUpdate, Now, ProposalId, Reply, RequestId, Settings, TopicId,
+    BareHeartbeat, CommitOffsets, Effect, Event, FixedCatalog, GroupChange, GroupTimings, Groups,
+    MemberUpdate, Now, Reply, RequestId, Settings, TopicId,
 };
-use milena_state::Changes;
 
 use crate::Incidents;
+use crate::frame::{Frame, Framed};
 use crate::promise::broken_promise;
 use crate::random::Random;
 use client::{Answered, Consumer};
@@ -70,14 +69,8 @@ struct ConsumersWorld {
     /// Of a thousand new clients, how many are classic ones.
     classic_share: u64,
     is_cooperative: bool,
-    coordinator: Coordinator,
-    term: u64,
-    /// Proposals that are not committed; without an id once the coordinator has given them up.
-    proposed: VecDeque<(Option<ProposalId>, Command)>,
+    frame: Frame,
     log_stalls_until: u64,
-    index: u64,
-    groups: Groups,
-    pairs: BTreeMap<Bytes, Bytes>,
     /// The metadata at each moment so far.
     catalogs: Vec<FixedCatalog>,
     /// When the coordinator gets the newest.
@@ -93,7 +86,7 @@ struct ConsumersWorld {
 
 impl ConsumersWorld {
     fn new(seed: u64, incidents: Incidents) -> Self {
-        let (mut random, now, groups) = (Random::new(seed, 848), Now::default(), Groups::default());
+        let (mut random, now) = (Random::new(seed, 848), Now::default());
         let assignment_interval_ms = [0, 1_000][random.below(2)];
         let timings = GroupTimings {
             session_timeout_ms: SESSION_MS,
@@ -107,13 +100,8 @@ impl ConsumersWorld {
             classic_share: [0, 400, 700][random.below(3)],
             is_cooperative: random.per_mille(500),
             random,
-            coordinator: Coordinator::new(1, now, &groups, settings()),
-            term: 1,
-            proposed: VecDeque::new(),
+            frame: Frame::new(now, settings()),
             log_stalls_until: 0,
-            index: 0,
-            groups,
-            pairs: BTreeMap::new(),
             catalogs: vec![FixedCatalog {
                 index: 1,
                 topics: vec![(name.to_owned(), id, partitions)],
@@ -150,8 +138,8 @@ impl ConsumersWorld {
             if self.is_rough {
                 self.inject_fault();
             }
-            while self.log_stalls_until <= now && !self.proposed.is_empty() && self.random.per_mille(500) {
-                self.commit_next();
+            if self.log_stalls_until <= now {
+                self.commit_some(500);
             }
             self.check_readers();
         }
@@ -179,7 +167,7 @@ impl ConsumersWorld {
         if request.0 % 2 == 0 {
             return self.send(request, reply);
         }
-        let effects = self.decide(event);
+        let effects = self.frame.decide(self.now, event);
         let is_same = matches!(&effects[..], [Effect::Reply(_, it)] if *it == reply);
         assert!(is_same, "a member that is taken to be at rest has a pending change: {effects:?}");
         self.perform(effects);
@@ -193,7 +181,7 @@ impl ConsumersWorld {
         }
         let (member_epoch, instance_id) = (it.member_epoch, it.instance_id.as_deref());
         let bare = BareHeartbeat { group: &it.group, member_id: &it.member_id, member_epoch, instance_id };
-        let heartbeat_interval_ms = self.coordinator.renew(self.now, bare, &self.groups)?;
+        let heartbeat_interval_ms = self.frame.coordinator.renew(self.now, bare, &self.frame.groups)?;
         let member_id = it.member_id.clone();
         Some(Reply::ConsumerHeartbeat(Ok(MemberUpdate {
             member_id,
@@ -201,35 +189,6 @@ impl ConsumersWorld {
             heartbeat_interval_ms,
             assignment: None,
         })))
-    }
-
-    fn step(&mut self, event: Event) {
-        let effects = self.decide(event);
-        self.perform(effects);
-    }
-
-    fn decide(&mut self, event: Event) -> Vec<Effect> {
-        let mut effects = Vec::new();
-        self.coordinator.step(self.now, event, &self.groups, &mut effects);
-        effects
-    }
-
-    fn perform(&mut self, effects: Vec<Effect>) {
-        for effect in effects {
-            match effect {
-                Effect::Propose(id, command) => self.proposed.push_back((Some(id), command)),
-                Effect::Reply(_, Reply::CommitOffsets(it)) => {
-                    self.outcome.committed += usize::from(it.is_ok())
-                }
-                Effect::Reply(request, reply) => self.send(request, reply),
-                Effect::Report(_, GroupChange::Assigned { .. }) => self.outcome.targets += 1,
-                Effect::Report(_, GroupChange::Converted(_)) => self.outcome.conversions += 1,
-                Effect::Report(_, GroupChange::MemberExpired { member_id, cause, .. }) => {
-                    self.check_expiry(&member_id, cause)
-                }
-                Effect::Report(_, other) => unreachable!("{other:?} in a consumer group"),
-            }
-        }
     }
 
     fn send(&mut self, request: RequestId, reply: Reply) {
@@ -242,23 +201,28 @@ impl ConsumersWorld {
                 Some(Answered { arrives_at, reply, removals: client.is_member.then_some(client.removals) });
         }
     }
+}
 
-    fn commit_next(&mut self) {
-        let Some((id, command)) = self.proposed.pop_front() else { return };
-        let command = Command::decode(&command.encode()[..]).expect("own bytes decode");
-        let (before, mut changes) = (self.groups.clone(), Changes::default());
-        self.index += 1;
-        let answer = self.groups.apply(self.index, &command, &mut changes);
-        for (key, value) in changes.take() {
-            match value {
-                Some(value) => self.pairs.insert(key, value),
-                None => self.pairs.remove(&key),
-            };
+impl Framed for ConsumersWorld {
+    fn parts(&mut self) -> (&mut Frame, Now, &mut Random) {
+        (&mut self.frame, self.now, &mut self.random)
+    }
+
+    fn take(&mut self, effect: Effect) {
+        match effect {
+            Effect::Reply(_, Reply::CommitOffsets(it)) => self.outcome.committed += usize::from(it.is_ok()),
+            Effect::Reply(request, reply) => self.send(request, reply),
+            Effect::Report(_, GroupChange::Assigned { .. }) => self.outcome.targets += 1,
+            Effect::Report(_, GroupChange::Converted(_)) => self.outcome.conversions += 1,
+            Effect::Report(_, GroupChange::MemberExpired { member_id, cause, .. }) => {
+                self.check_expiry(&member_id, cause)
+            }
+            other => unreachable!("{other:?} in a consumer group"),
         }
-        self.check_entry(&before);
-        if let Some(proposal) = id {
-            self.step(Event::Committed { proposal, answer });
-        }
+    }
+
+    fn after_entry(&mut self, before: &Groups) {
+        self.check_entry(before);
     }
 }
 

@@ -11,7 +11,7 @@ use super::{ConsumersWorld, GROUP, SESSION_MS, settings};
 
 impl ConsumersWorld {
     fn described(&self, groups: &Groups) -> Option<ConsumerDescription> {
-        self.coordinator.describe_consumers(groups, GROUP)
+        self.frame.coordinator.describe_consumers(groups, GROUP)
     }
 
     /// Two clients read one partition only if one of them was removed and does not know that yet.
@@ -32,8 +32,9 @@ impl ConsumersWorld {
             Ok(update) if update.member_epoch == client.epoch => {}
             Ok(update) => {
                 assert!(update.member_epoch > client.epoch, "a member epoch falls: {id}");
-                let is_logged =
-                    self.described(&self.groups).is_none_or(|it| update.member_epoch <= it.assignment_epoch);
+                let is_logged = self
+                    .described(&self.frame.groups)
+                    .is_none_or(|it| update.member_epoch <= it.assignment_epoch);
                 assert!(is_logged, "a member is sent an epoch that is not in the log: {id}");
             }
             Err(Refusal::Busy | Refusal::CoordinatorNotAvailable | Refusal::NotCoordinator) => {}
@@ -52,12 +53,12 @@ impl ConsumersWorld {
     }
 
     pub(super) fn check_entry(&mut self, before: &Groups) {
-        let group = self.described(&self.groups);
+        let group = self.described(&self.frame.groups);
         let members: Vec<String> = match &group {
             Some(group) => group.members.iter().map(|it| it.member_id.clone()).collect(),
             None => {
-                let classic =
-                    Coordinator::new(0, self.now, &self.groups, settings()).describe(&self.groups, GROUP);
+                let classic = Coordinator::new(0, self.now, &self.frame.groups, settings())
+                    .describe(&self.frame.groups, GROUP);
                 classic.into_iter().flat_map(|it| it.members).map(|it| it.member_id).collect()
             }
         };
@@ -65,7 +66,7 @@ impl ConsumersWorld {
             let was_member = std::mem::replace(&mut client.is_member, members.contains(&client.member_id));
             client.removals += usize::from(was_member && !client.is_member);
         }
-        assert!(self.groups.offset_count(GROUP) >= before.offset_count(GROUP), "offsets are lost");
+        assert!(self.frame.groups.offset_count(GROUP) >= before.offset_count(GROUP), "offsets are lost");
         match (&group, self.described(before)) {
             (Some(group), Some(before)) => self.note_releases(group, &before),
             _ => self.released.clear(),
@@ -94,7 +95,7 @@ impl ConsumersWorld {
 
     /// As in Apache Kafka, a member may commit for any partition in its present epoch.
     fn check_commits(&self, group: &ConsumerDescription, before: &Groups) {
-        for (topic, _, partition, offset) in self.groups.offsets(GROUP) {
+        for (topic, _, partition, offset) in self.frame.groups.offsets(GROUP) {
             if before.offset(GROUP, topic, partition) != Some(offset) {
                 let (id, epoch) = (&offset.metadata, offset.leader_epoch);
                 assert!(
@@ -113,11 +114,11 @@ impl ConsumersWorld {
         let is_classic = self.clients.iter().all(|it| it.classic.is_some());
         let wanted_type = if is_classic { GroupType::Classic } else { GroupType::Consumer };
         assert!(
-            self.groups.group_type(GROUP) == Some(wanted_type),
+            self.frame.groups.group_type(GROUP) == Some(wanted_type),
             "the group does not become {wanted_type:?}"
         );
         assert!(
-            self.groups.states().eq([(GROUP, GroupState::Stable, self.clients.len())]),
+            self.frame.groups.states().eq([(GROUP, GroupState::Stable, self.clients.len())]),
             "the group does not become stable"
         );
         let subscribed = |client: &Consumer| -> PartitionSet {
@@ -134,7 +135,10 @@ impl ConsumersWorld {
         assert!(read.into_iter().eq(wanted), "not every partition is read once");
 
         let seen = |world: &Self| {
-            (world.index, world.clients.iter().map(|it| (it.epoch, it.reading.clone())).collect::<Vec<_>>())
+            (
+                world.frame.index,
+                world.clients.iter().map(|it| (it.epoch, it.reading.clone())).collect::<Vec<_>>(),
+            )
         };
         let before = seen(self);
         self.pass(SESSION_MS as u64);

@@ -1,9 +1,10 @@
 //! Faults of the group.
 
-use milena_group::{Coordinator, Event, Failure, Groups, Settings};
+use milena_group::Event;
 
 use super::thread::StreamThread;
 use super::{INPUTS, StreamsWorld};
+use crate::frame::Framed;
 
 const MOST_THREADS: usize = 7;
 const PROCESSES: usize = 3;
@@ -33,7 +34,9 @@ impl StreamsWorld {
             31..39 if self.happens("the log stalls") => {
                 self.log_stalls_until = now + self.random.range(0, 1_000)
             }
-            39..60 if !self.proposed.is_empty() && self.happens("proposals time out") => self.time_out(),
+            39..60 if !self.frame.proposed.is_empty() && self.happens("proposals time out") => {
+                self.time_out()
+            }
             _ => {}
         }
     }
@@ -70,28 +73,9 @@ impl StreamsWorld {
         self.create_topic(INPUTS[0].1, partitions);
     }
 
-    /// The coordinator gives its proposals up; they may still be committed.
-    fn time_out(&mut self) {
-        let given_up: Vec<_> = self.proposed.iter_mut().filter_map(|it| it.0.take()).collect();
-        if self.random.per_mille(300) {
-            self.proposed.pop_back();
-        }
-        for proposal in given_up {
-            self.step(Event::ProposalFailed { proposal, failure: Failure::Indeterminate });
-        }
-    }
-
-    /// The new coordinator has a beginning of what was proposed, and for a moment the metadata before the last change.
+    /// The new coordinator has for a moment the metadata before the last change.
     pub(super) fn fail_over(&mut self) {
-        self.proposed.iter_mut().for_each(|it| it.0 = None);
-        (0..self.random.below(self.proposed.len() + 1)).for_each(|_| self.commit_next());
-        self.proposed.clear();
-        assert!(
-            Groups::restore(self.pairs.clone()).as_ref() == Ok(&self.groups),
-            "the store differs from the state"
-        );
-        self.term += 1;
-        self.coordinator = Coordinator::new(self.term, self.now, &self.groups, Settings::default());
+        self.replace_coordinator();
         self.step(Event::CatalogChanged(self.older_catalog.clone().into()));
         self.catalog_due = Some(self.now.monotonic_ms + self.random.range(0, 1_500));
     }

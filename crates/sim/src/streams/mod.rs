@@ -8,16 +8,15 @@ mod faults;
 mod oracle;
 mod thread;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use milena_group::{
-    Catalog, Command, CommitOffsets, Coordinator, Effect, Event, FixedCatalog, GroupChange, Groups, Now,
-    ProposalId, Reply, RequestId, Settings, StreamsDescription, TopicId,
+    Catalog, CommitOffsets, Effect, Event, FixedCatalog, GroupChange, Groups, Now, Reply, RequestId,
+    Settings, StreamsDescription, TopicId,
 };
-use milena_state::Changes;
 
 use crate::Incidents;
+use crate::frame::{Frame, Framed};
 use crate::promise::broken_promise;
 use crate::random::Random;
 use thread::{Answer, StreamThread};
@@ -64,14 +63,8 @@ struct StreamsWorld {
     random: Random,
     now: Now,
     is_rough: bool,
-    coordinator: Coordinator,
-    term: u64,
-    /// Proposals that are not committed; without an id once the coordinator has given them up.
-    proposed: VecDeque<(Option<ProposalId>, Command)>,
+    frame: Frame,
     log_stalls_until: u64,
-    index: u64,
-    groups: Groups,
-    pairs: BTreeMap<Bytes, Bytes>,
     /// The group as the log has it.
     described: Option<StreamsDescription>,
     catalog: FixedCatalog,
@@ -90,7 +83,7 @@ struct StreamsWorld {
 
 impl StreamsWorld {
     fn new(seed: u64, incidents: Incidents) -> Self {
-        let (mut random, now, groups) = (Random::new(seed, 1071), Now::default(), Groups::default());
+        let (mut random, now) = (Random::new(seed, 1071), Now::default());
         let mut catalog = FixedCatalog::default();
         catalog.timings.session_timeout_ms = SESSION_MS;
         catalog.timings.assignment_interval_ms = [0, 1_000][random.below(2)];
@@ -100,13 +93,8 @@ impl StreamsWorld {
             random,
             now,
             is_rough: true,
-            coordinator: Coordinator::new(1, now, &groups, Settings::default()),
-            term: 1,
-            proposed: VecDeque::new(),
+            frame: Frame::new(now, Settings::default()),
             log_stalls_until: 0,
-            index: 0,
-            groups,
-            pairs: BTreeMap::new(),
             described: None,
             older_catalog: catalog.clone(),
             catalog,
@@ -141,8 +129,8 @@ impl StreamsWorld {
             if self.is_rough {
                 self.inject_fault();
             }
-            while self.log_stalls_until <= now && !self.proposed.is_empty() && self.random.per_mille(500) {
-                self.commit_next();
+            if self.log_stalls_until <= now {
+                self.commit_some(500);
             }
             self.check_open_tasks();
         }
@@ -168,27 +156,6 @@ impl StreamsWorld {
         }
         if let Some(event) = thread.act(now, request, &mut self.random) {
             self.step(event);
-        }
-    }
-
-    fn step(&mut self, event: Event) {
-        let mut effects = Vec::new();
-        self.coordinator.step(self.now, event, &self.groups, &mut effects);
-        for effect in effects {
-            match effect {
-                Effect::Propose(id, command) => self.proposed.push_back((Some(id), command)),
-                Effect::Reply(_, Reply::CommitOffsets(it)) => {
-                    self.outcome.committed += usize::from(it.is_ok())
-                }
-                Effect::Reply(request, Reply::StreamsHeartbeat(answer)) => self.send(request, answer),
-                Effect::Reply(_, other) => unreachable!("{other:?} was not asked for"),
-                Effect::Report(_, GroupChange::Assigned { .. }) => self.outcome.targets += 1,
-                Effect::Report(_, GroupChange::ShutdownRequested(_)) => self.outcome.shutdowns += 1,
-                Effect::Report(_, GroupChange::MemberExpired { member_id, cause, .. }) => {
-                    self.check_expiry(&member_id, cause)
-                }
-                Effect::Report(..) => {}
-            }
         }
     }
 
@@ -225,22 +192,28 @@ impl StreamsWorld {
         change(&mut self.catalog);
         self.catalog_due.get_or_insert(0);
     }
+}
 
-    fn commit_next(&mut self) {
-        let Some((id, command)) = self.proposed.pop_front() else { return };
-        let command = Command::decode(&command.encode()[..]).expect("own bytes decode");
-        let mut changes = Changes::default();
-        self.index += 1;
-        let answer = self.groups.apply(self.index, &command, &mut changes);
-        for (key, value) in changes.take() {
-            match value {
-                Some(value) => self.pairs.insert(key, value),
-                None => self.pairs.remove(&key),
-            };
+impl Framed for StreamsWorld {
+    fn parts(&mut self) -> (&mut Frame, Now, &mut Random) {
+        (&mut self.frame, self.now, &mut self.random)
+    }
+
+    fn take(&mut self, effect: Effect) {
+        match effect {
+            Effect::Reply(_, Reply::CommitOffsets(it)) => self.outcome.committed += usize::from(it.is_ok()),
+            Effect::Reply(request, Reply::StreamsHeartbeat(answer)) => self.send(request, answer),
+            Effect::Reply(_, other) => unreachable!("{other:?} was not asked for"),
+            Effect::Report(_, GroupChange::Assigned { .. }) => self.outcome.targets += 1,
+            Effect::Report(_, GroupChange::ShutdownRequested(_)) => self.outcome.shutdowns += 1,
+            Effect::Report(_, GroupChange::MemberExpired { member_id, cause, .. }) => {
+                self.check_expiry(&member_id, cause)
+            }
+            _ => {}
         }
+    }
+
+    fn after_entry(&mut self, _: &Groups) {
         self.check_entry();
-        if let Some(proposal) = id {
-            self.step(Event::Committed { proposal, answer });
-        }
     }
 }

@@ -49,8 +49,10 @@ impl StreamsWorld {
     }
 
     pub(super) fn check_entry(&mut self) {
-        let before =
-            std::mem::replace(&mut self.described, self.coordinator.describe_streams(&self.groups, GROUP));
+        let before = std::mem::replace(
+            &mut self.described,
+            self.frame.coordinator.describe_streams(&self.frame.groups, GROUP),
+        );
         let (Some(before), Some(after)) = (before, &self.described) else { return };
         assert!(
             before.group_epoch <= after.group_epoch && before.assignment_epoch <= after.assignment_epoch,
@@ -61,7 +63,7 @@ impl StreamsWorld {
                 [&before, after].map(|it| it.members.iter().any(|it| it.member_id == thread.member_id));
             thread.is_removed |= was_member && !is_member;
         }
-        for (_, topic, _, partition, committed) in self.groups.all_offsets() {
+        for (_, topic, _, partition, committed) in self.frame.groups.all_offsets() {
             let Some(id) = self.committers.remove(&committed.offset) else { continue };
             let subtopology = INPUTS[usize::from(topic.0[0])].0;
             let others = after.members.iter().filter(|it| it.member_id != id);
@@ -81,14 +83,14 @@ impl StreamsWorld {
         self.threads.iter_mut().for_each(|it| it.is_removed = false);
         self.check_distribution();
         self.check_endpoints();
-        let entries = self.index;
+        let entries = self.frame.index;
         self.pass(6_000);
-        assert!(self.index == entries, "a quiet group writes");
+        assert!(self.frame.index == entries, "a quiet group writes");
         // Older than what the group has stored. A state that the former coordinator has skipped would rightly count.
         self.older_catalog = FixedCatalog { timings: self.catalog.timings, ..FixedCatalog::default() };
         self.fail_over();
         self.pass(6_000);
-        assert!(self.index == entries, "a failover changes the group");
+        assert!(self.frame.index == entries, "a failover changes the group");
         self.commits = self
             .threads
             .iter()
