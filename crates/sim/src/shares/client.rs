@@ -7,6 +7,7 @@ use milena_share::Verdict;
 
 use super::leader::Delivery;
 use super::{GROUP, SharesWorld, TOPIC};
+use crate::frame::Framed;
 
 /// A heartbeat without an answer is repeated after this time.
 const RETRY_MS: u64 = 1_000;

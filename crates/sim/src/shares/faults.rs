@@ -1,9 +1,9 @@
 //! Faults of the share group.
 
-use milena_group::{ChangeShareOffsets, Coordinator, Event, Failure, RequestId, Settings};
+use milena_group::{ChangeShareOffsets, Event, RequestId};
 
-use super::log::Log;
 use super::{GROUP, SharesWorld, TOPIC};
+use crate::frame::Framed;
 
 const MOST_CLIENTS: usize = 5;
 const MOST_PARTITIONS: usize = 4;
@@ -24,11 +24,13 @@ impl SharesWorld {
             (44..47, _) if self.logs.len() < MOST_PARTITIONS && self.happens("the topic grows") => {
                 self.grow()
             }
-            (47..55, _) if self.happens("a leader is cut off") => self.logs[partition].elect(0),
-            (55..63, _) if self.happens("a leader is killed") => self.kill_leader(partition, 0),
-            (63..65, _) if self.happens("an election is unclean") => self.kill_leader(partition, 3),
+            (47..55, _) if self.happens("a leader is cut off") => self.elect(partition, true),
+            (55..63, _) if self.happens("a leader is killed") => self.kill_leader(partition, true),
+            (63..65, _) if self.happens("an election is unclean") => self.kill_leader(partition, false),
             (65..69, _) if self.happens("another broker coordinates") => self.fail_over(),
-            (69..99, _) if !self.proposed.is_empty() && self.happens("proposals time out") => self.time_out(),
+            (69..99, _) if !self.frame.proposed.is_empty() && self.happens("proposals time out") => {
+                self.time_out()
+            }
             (99, _) if self.happens("an operator stops the clients and moves the start") => {
                 self.reset(partition)
             }
@@ -41,14 +43,13 @@ impl SharesWorld {
     }
 
     fn grow(&mut self) {
-        let is_added = self.groups.share_start(GROUP, TOPIC.1, self.logs.len() as i32).is_some();
-        self.logs.push(Log { is_added, ..Log::default() });
-        self.pass_catalog();
+        let is_added = self.frame.groups.share_start(GROUP, TOPIC.1, self.logs.len() as i32).is_some();
+        self.add_partition(is_added);
     }
 
-    fn kill_leader(&mut self, partition: usize, lost_batches: usize) {
+    fn kill_leader(&mut self, partition: usize, is_clean: bool) {
         self.tenures.iter_mut().filter(|it| it.partition == partition).for_each(|it| it.has_ended = true);
-        self.logs[partition].elect(lost_batches);
+        self.elect(partition, is_clean);
     }
 
     /// The group refuses while it still has a member.
@@ -56,7 +57,7 @@ impl SharesWorld {
         while !self.clients.is_empty() {
             self.end_client(0, true);
         }
-        while !self.proposed.is_empty() {
+        while !self.frame.proposed.is_empty() {
             self.commit_next();
         }
         let altered = vec![(TOPIC.1, partition as i32, 0)];
@@ -66,21 +67,9 @@ impl SharesWorld {
         self.step(Event::ChangeShareOffsets(request, change));
     }
 
-    /// The coordinator gives its proposals up; they are still committed.
-    fn time_out(&mut self) {
-        for proposal in self.proposed.iter_mut().filter_map(|it| it.0.take()).collect::<Vec<_>>() {
-            self.step(Event::ProposalFailed { proposal, failure: Failure::Indeterminate });
-        }
-    }
-
-    /// The new coordinator has a beginning of what was proposed.
     pub(super) fn fail_over(&mut self) {
-        self.proposed.iter_mut().for_each(|it| it.0 = None);
-        (0..self.random.below(self.proposed.len() + 1)).for_each(|_| self.commit_next());
-        self.proposed.clear();
-        self.check_stores();
-        self.term += 1;
-        self.coordinator = Coordinator::new(self.term, self.now, &self.groups, Settings::default());
+        self.replace_coordinator();
+        self.check_store();
         self.pass_catalog();
     }
 }

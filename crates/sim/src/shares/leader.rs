@@ -8,7 +8,8 @@ use milena_wire::Uuid;
 
 use super::log::RecordId;
 use super::work::Work;
-use super::{GROUP, SharesWorld, TOPIC, store};
+use super::{GROUP, SharesWorld, TOPIC};
+use crate::frame::store;
 
 /// A leader repeats a command that has no answer after this time.
 const RETRY_MS: u64 = 300;
@@ -52,7 +53,7 @@ pub(super) fn id(partition: usize) -> SharePartitionId {
 impl SharesWorld {
     /// The window of the present leader, which is loaded if need be.
     pub(super) fn current_tenure(&mut self, partition: usize) -> Option<usize> {
-        let start = self.groups.share_start(GROUP, TOPIC.1, partition as i32)?;
+        let start = self.frame.groups.share_start(GROUP, TOPIC.1, partition as i32)?;
         let leader_epoch = self.logs[partition].leader_epoch();
         let is_current = |it: &Tenure| {
             (it.partition, it.leader_epoch, it.start, it.has_ended) == (partition, leader_epoch, start, false)
@@ -84,11 +85,11 @@ impl SharesWorld {
     ) -> Vec<Delivery> {
         let Some(tenure) = self.current_tenure(partition) else { return Vec::new() };
         let (Some(LeaderState { window, .. }), log) =
-            (&mut self.tenures[tenure].state, &self.logs[partition])
+            (&mut self.tenures[tenure].state, &mut self.logs[partition])
         else {
             return Vec::new();
         };
-        log.offer(window, &mut fetch, wanted, &self.limits, self.now.monotonic_ms);
+        log.replicas.offer(window, &mut fetch, wanted, &self.limits, self.now.monotonic_ms);
         let offsets = fetch.acquired().iter().flat_map(|it| it.offsets.clone());
         let record = |offset| log.records[offset as usize].expect("an offset without a record is delivered");
         let promised = Some((fetch.lock_version().unwrap_or(0), self.now.monotonic_ms + self.limits.lock_ms));
@@ -108,7 +109,7 @@ impl SharesWorld {
         let Some(mut window) = self.tenures[tenure].state.as_ref().map(|it| it.window.clone()) else {
             return false;
         };
-        self.logs[partition].offer(&mut window, &mut fetch, 1, &self.limits, self.now.monotonic_ms);
+        self.logs[partition].replicas.offer(&mut window, &mut fetch, 1, &self.limits, self.now.monotonic_ms);
         !fetch.acquired().is_empty()
     }
 
@@ -233,8 +234,8 @@ impl SharesWorld {
             }
             let (partition, mut changes) = (self.tenures[tenure].partition, Changes::default());
             let before = self.states.get(&id(partition)).cloned();
-            self.index += 1;
-            let answer = self.states.apply(self.index, &command, &mut changes);
+            self.frame.index += 1;
+            let answer = self.states.apply(self.frame.index, &command, &mut changes);
             store(&mut self.state_pairs, changes);
             self.check_stored(partition, before);
             if !(self.is_rough && self.random.per_mille(100)) {
@@ -245,7 +246,7 @@ impl SharesWorld {
 
     fn take_answer(&mut self, at: usize, command: &Command, answer: Answer) {
         let tenure = &mut self.tenures[at];
-        let log = &self.logs[tenure.partition];
+        let log = &mut self.logs[tenure.partition];
         tenure.retry_at = 0;
         match (&mut tenure.state, command.writes.first(), answer.taken_over.first()) {
             (Some(state), Some(write), _) if answer.written == [true] => state.written(write.version),
@@ -256,7 +257,8 @@ impl SharesWorld {
             {
                 let pages = self.states.pages(&id(tenure.partition));
                 let knows_locks = state.locks().is_some();
-                let state = LeaderState::with_schedule(state, pages, |epoch| Some(log.end_of_epoch(epoch)));
+                let end = state.seen_in_epoch.and_then(|epoch| log.replicas.end_of_epoch(epoch));
+                let state = LeaderState::with_schedule(state, pages, |_| end);
                 let window = &mut tenure.state.insert(state).window;
                 window.set_rules(self.rules);
                 window.allow_stored_locks(self.may_store_locks);

@@ -1,23 +1,28 @@
-//! The log of a partition, as far as a share group sees it.
+//! A partition: its replicas, and what the oracles know of its records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_share::{Acquisition, Batch, Label, Limits, Window};
+use milena_records::{BatchBuilder, Compression, Offset, RecordHeader};
+use milena_replica::Now;
+use milena_share::{KeyHash, Label};
 
 use super::SharesWorld;
+use super::leader::id;
+use super::replicas::Replicas;
 
 /// Tells records apart, also those that have the same offset before and after an unclean election.
 pub(super) type RecordId = u64;
 
-#[derive(Default)]
 pub(super) struct Log {
-    pub batches: Vec<Batch>,
-    /// By offset; `None` for markers and for what compaction has removed.
+    pub replicas: Replicas,
+    /// By offset; `None` for aborted records and markers.
     pub records: Vec<Option<RecordId>>,
+    /// Those that compaction has removed from some replica.
+    pub compacted: BTreeSet<RecordId>,
     /// Of each record, if the group has order or delays.
     pub labels: BTreeMap<i64, Label>,
     /// For each leader epoch that has ended, the offset at which the next began.
-    pub epoch_ends: Vec<i64>,
+    epoch_ends: Vec<i64>,
     /// The partition was added while the group read the topic.
     pub is_added: bool,
 }
@@ -34,61 +39,84 @@ impl Log {
     pub fn end_of_epoch(&self, epoch: i32) -> i64 {
         self.epoch_ends.get(epoch as usize).copied().unwrap_or(self.end())
     }
-
-    /// Offers its batches to the window until the fetch has `wanted` records.
-    pub fn offer(
-        &self,
-        window: &mut Window,
-        fetch: &mut Acquisition,
-        mut wanted: i64,
-        limits: &Limits,
-        now_ms: u64,
-    ) {
-        window.note_fetcher(fetch.member(), limits.lock_ms, now_ms);
-        window.advance(limits);
-        while let Some(from) = window.next_unlabelled()
-            && let Some(batch) = self.batches.iter().find(|it| from < it.offsets.end)
-        {
-            let offsets = from..batch.offsets.end;
-            window.label(offsets.clone(), self.labels.range(offsets).map(|it| *it.1).collect());
-            window.advance(limits);
-        }
-        while wanted > 0
-            && let Some(from) = window.next_offset(fetch, limits)
-            && let Some(batch) = self.batches.iter().find(|it| from < it.offsets.end)
-        {
-            wanted -= window.acquire(fetch, (from, batch), wanted, limits, now_ms);
-        }
-    }
-
-    /// Another broker leads, which lacks the last `lost` batches.
-    pub fn elect(&mut self, lost: usize) {
-        self.batches.truncate(self.batches.len().saturating_sub(lost));
-        let end = self.batches.last().map_or(0, |it| it.offsets.end);
-        self.records.truncate(end as usize);
-        self.labels.split_off(&end);
-        self.epoch_ends.push(end);
-        self.epoch_ends.iter_mut().for_each(|it| *it = end.min(*it));
-    }
 }
 
 impl SharesWorld {
+    fn clock(&self) -> Now {
+        Now { unix_ms: self.now.unix_ms, monotonic_ms: self.now.monotonic_ms as i64 }
+    }
+
+    pub(super) fn add_partition(&mut self, is_added: bool) {
+        self.logs.push(Log {
+            replicas: Replicas::new(self.compacts, self.rules.needs_labels(), self.clock()),
+            records: Vec::new(),
+            compacted: BTreeSet::new(),
+            labels: BTreeMap::new(),
+            epoch_ends: Vec::new(),
+            is_added,
+        });
+        self.pass_catalog();
+    }
+
+    /// The other broker leads. After an unclean election it lacks the last few batches.
+    pub(super) fn elect(&mut self, partition: usize, is_clean: bool) {
+        let (now, log) = (self.clock(), &mut self.logs[partition]);
+        if is_clean {
+            log.replicas.replicate(now);
+        }
+        let end = log.replicas.elect(now);
+        assert!(!is_clean || end == log.end(), "a clean election loses records");
+        log.records.truncate(end as usize);
+        log.labels.split_off(&end);
+        log.epoch_ends.push(end);
+        log.epoch_ends.iter_mut().for_each(|it| *it = end.min(*it));
+    }
+
     pub(super) fn produce(&mut self) {
         if !self.random.per_mille(200) {
             return;
         }
-        let (partition, is_deliverable) = (self.random.below(self.logs.len()), self.random.per_mille(850));
-        let gap = if self.random.per_mille(100) { self.random.below(20) } else { 0 };
-        let records: Vec<_> =
-            (0..self.random.range(1, 8)).map(|_| is_deliverable.then(|| self.number())).collect();
+        let (partition, count, now) =
+            (self.random.below(self.logs.len()), 1 + self.random.below(7), self.clock());
+        if self.random.per_mille(200) {
+            self.logs[partition].replicas.replicate(now);
+        }
+        if self.random.per_mille(150) {
+            self.logs[partition].replicas.append_aborted(count, now);
+            return self.logs[partition].records.extend(vec![None; count + 1]);
+        }
+        let mut batch = BatchBuilder::new(Compression::None);
+        (0..count).for_each(|_| self.push_record(partition, &mut batch));
+        self.logs[partition].replicas.append(batch.build().to_bytes(), now);
+    }
+
+    fn push_record(&mut self, partition: usize, batch: &mut BatchBuilder) {
+        let key = (self.random.per_mille(800) || self.compacts).then(|| [self.random.below(20) as u8]);
+        let deliver_at_ms = match self.random.below(10) {
+            0 => None,
+            1..4 => Some(self.now.unix_ms + self.random.range(0, 15_000) as i64),
+            _ => Some(0),
+        };
+        let time = deliver_at_ms.map_or("soon".to_owned(), |it| it.to_string());
+        let header = RecordHeader { key: b"milena-deliver-at", value: Some(time.as_bytes()) };
+        let headers = Vec::from_iter((deliver_at_ms != Some(0)).then_some(header));
+        batch.push(self.now.unix_ms, key.as_ref().map(|it| &it[..]), Some(&[]), &headers);
+        let (record, log) = (self.number(), &mut self.logs[partition]);
+        if self.rules.needs_labels() {
+            let (offset, key) = (log.end(), key.map(|it| KeyHash::of(&it)));
+            log.labels.insert(offset, Label { offset, key, deliver_at_ms });
+        }
+        log.records.push(Some(record));
+    }
+
+    /// A group with delays keeps its records from the cleaner, as far as its stored state tells.
+    pub(super) fn clean(&mut self) {
+        let (partition, at, now) = (self.random.below(self.logs.len()), self.random.below(2), self.clock());
+        let progress = self.states.get(&id(partition)).and_then(|it| it.progress.as_ref());
+        let kept_from = self.rules.reads_times.then(|| Offset(progress.map_or(0, |it| it.kept_from())));
         let log = &mut self.logs[partition];
-        log.records.extend(vec![None; gap]);
-        let first = log.end();
-        log.records.extend(records);
-        log.batches.push(Batch { offsets: first..log.end(), is_deliverable });
-        if is_deliverable && self.rules.needs_labels() {
-            let labels: Vec<_> = (first..log.end()).map(|it| (it, self.new_label(it))).collect();
-            self.logs[partition].labels.extend(labels);
+        for offset in log.replicas.clean(at, kept_from, now) {
+            log.compacted.extend(log.records[offset as usize]);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A share group (KIP-932) on a topic that grows.
 //!
-//! The decisions are the product's: `group` for members and start offsets, `share` for windows and their stored state.
+//! The decisions are the product's: `group` for members and start offsets, `share` for windows and their stored state,
+//! and `replica` for the logs, which some seeds compact.
 //! Commands are lost, repeated and overtaken, deposed leaders go on writing, unclean elections lose records, an operator
 //! moves the start offsets, and clients hang, crash, and acknowledge too late.
 
@@ -10,19 +11,15 @@ mod leader;
 mod log;
 mod oracle;
 mod queue;
+mod replicas;
 mod session;
 mod work;
 
-use std::collections::{BTreeMap, VecDeque};
-
-use bytes::Bytes;
-use milena_group::{
-    Coordinator, Effect, Event, FixedCatalog, GroupTimings, Groups, Now, ProposalId, Settings, TopicId,
-};
+use milena_group::{Effect, Event, FixedCatalog, GroupTimings, Now, Settings, TopicId};
 use milena_share::{Limits, QueueRules, Sessions, ShareStates};
-use milena_state::Changes;
 
 use crate::Incidents;
+use crate::frame::{Frame, Framed, Pairs};
 use crate::promise::broken_promise;
 use crate::random::Random;
 use client::Client;
@@ -57,16 +54,16 @@ pub struct SharesOutcome {
 pub fn run(seed: u64, incidents: Incidents) -> SharesOutcome {
     let mut world = SharesWorld::new(seed, incidents);
     let violation = broken_promise(|| {
-        world.pass_catalog();
+        world.add_partition(false);
         (0..2).for_each(|_| world.start_client());
         world.pass(ROUGH_MS);
         world.is_rough = false;
         world.start_client();
         // A key advances by one record for two writes, so an ordered group gets more time while it writes.
         for _ in 0..if world.rules.is_ordered { 10 } else { 2 } {
-            let index = world.index;
+            let index = world.frame.index;
             world.pass(HEALING_MS / 2);
-            if world.index == index {
+            if world.frame.index == index {
                 break;
             }
         }
@@ -81,20 +78,15 @@ struct SharesWorld {
     is_rough: bool,
     limits: Limits,
     rules: QueueRules,
+    compacts: bool,
     /// Otherwise the cluster is below the level for that.
     may_store_locks: bool,
-    coordinator: Coordinator,
-    term: u64,
-    /// Commands for `coordination`; without an id once the coordinator has given them up.
-    proposed: VecDeque<(Option<ProposalId>, milena_group::Command)>,
-    groups: Groups,
-    group_pairs: Pairs,
+    /// Its index counts the entries of both logs.
+    frame: Frame,
     /// Commands on their way to `share`, in no order.
     on_the_way: Vec<Proposal>,
     states: ShareStates,
     state_pairs: Pairs,
-    /// Entries of both logs.
-    index: u64,
     logs: Vec<Log>,
     /// Every window that a leader has had; its index is its name.
     tenures: Vec<Tenure>,
@@ -107,12 +99,10 @@ struct SharesWorld {
     outcome: SharesOutcome,
 }
 
-/// What a store holds.
-type Pairs = BTreeMap<Bytes, Bytes>;
-
 impl SharesWorld {
     fn new(seed: u64, incidents: Incidents) -> Self {
-        let (mut random, now, groups) = (Random::new(seed, 932), Now::default(), Groups::default());
+        let (mut random, now) =
+            (Random::new(seed, 932), Now { unix_ms: 1_800_000_000_000, ..Now::default() });
         let limits = Limits {
             deliveries: random.range(2, 6) as i16,
             window: [10, 100][random.below(2)],
@@ -126,17 +116,13 @@ impl SharesWorld {
             is_rough: true,
             limits,
             rules: queue::rules(seed),
+            compacts: Random::new(seed, 58).per_mille(400),
             may_store_locks: !seed.is_multiple_of(3),
-            coordinator: Coordinator::new(1, now, &groups, Settings::default()),
-            term: 1,
-            proposed: VecDeque::new(),
-            groups,
-            group_pairs: Pairs::new(),
+            frame: Frame::new(now, Settings::default()),
             on_the_way: Vec::new(),
             states: ShareStates::default(),
             state_pairs: Pairs::new(),
-            index: 0,
-            logs: vec![Log::default()],
+            logs: Vec::new(),
             tenures: Vec::new(),
             sessions: Sessions::default(),
             clients: Vec::new(),
@@ -156,15 +142,14 @@ impl SharesWorld {
             self.step(Event::Tick);
             if self.is_rough {
                 self.produce();
+                self.clean();
                 self.inject_fault();
             }
             (0..self.clients.len()).for_each(|at| self.run_client(at));
             (0..self.tenures.len()).for_each(|at| self.run_tenure(at));
             self.check_retention();
             self.deliver_proposals();
-            while !self.proposed.is_empty() && self.random.per_mille(600) {
-                self.commit_next();
-            }
+            self.commit_some(600);
         }
     }
 
@@ -183,37 +168,16 @@ impl SharesWorld {
         };
         self.step(Event::CatalogChanged(catalog.into()));
     }
-
-    fn step(&mut self, event: Event) {
-        let mut effects = Vec::new();
-        self.coordinator.step(self.now, event, &self.groups, &mut effects);
-        for effect in effects {
-            match effect {
-                Effect::Propose(id, command) => self.proposed.push_back((Some(id), command)),
-                Effect::Reply(request, reply) => self.answer_client(request, reply),
-                Effect::Report(..) => {}
-            }
-        }
-    }
-
-    fn commit_next(&mut self) {
-        let Some((id, command)) = self.proposed.pop_front() else { return };
-        let command = milena_group::Command::decode(&command.encode()[..]).expect("own bytes decode");
-        let mut changes = Changes::default();
-        self.index += 1;
-        let answer = self.groups.apply(self.index, &command, &mut changes);
-        store(&mut self.group_pairs, changes);
-        if let Some(proposal) = id {
-            self.step(Event::Committed { proposal, answer });
-        }
-    }
 }
 
-fn store(pairs: &mut Pairs, mut changes: Changes) {
-    for (key, value) in changes.take() {
-        match value {
-            Some(value) => pairs.insert(key, value),
-            None => pairs.remove(&key),
-        };
+impl Framed for SharesWorld {
+    fn parts(&mut self) -> (&mut Frame, Now, &mut Random) {
+        (&mut self.frame, self.now, &mut self.random)
+    }
+
+    fn take(&mut self, effect: Effect) {
+        if let Effect::Reply(request, reply) = effect {
+            self.answer_client(request, reply);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_group::{Groups, HeartbeatRefused, MemberUpdate, Refusal, ShareStart, StartFrom};
+use milena_group::{HeartbeatRefused, MemberUpdate, Refusal, ShareStart, StartFrom};
 use milena_share::message::PartitionState;
 use milena_share::{KeyHash, ShareStates, Verdict};
 use milena_state::Replicated;
@@ -123,9 +123,11 @@ impl SharesWorld {
     pub(super) fn check_heartbeat(&self, answer: &Result<MemberUpdate, HeartbeatRefused>, heard_at: u64) {
         match answer.as_ref().map_err(|it| it.refusal) {
             Ok(update) => {
-                let stored = self.groups.describe_share_group(GROUP).map_or(0, |it| it.assignment_epoch);
+                let stored =
+                    self.frame.groups.describe_share_group(GROUP).map_or(0, |it| it.assignment_epoch);
                 assert!(update.member_epoch <= stored, "a member is sent an epoch that is not in the log");
-                let has_start = |(topic, index): &_| self.groups.share_start(GROUP, *topic, *index).is_some();
+                let has_start =
+                    |(topic, index): &_| self.frame.groups.share_start(GROUP, *topic, *index).is_some();
                 assert!(
                     update.assignment.iter().flatten().all(has_start),
                     "a member gets a partition without a start"
@@ -142,19 +144,16 @@ impl SharesWorld {
         }
     }
 
-    pub(super) fn check_stores(&self) {
+    pub(super) fn check_store(&self) {
         let mut states = ShareStates::default();
         states.replay_stored(self.state_pairs.clone()).expect("own bytes decode");
-        let groups = Groups::restore(self.group_pairs.clone());
-        assert!(
-            states == self.states && groups.as_ref() == Ok(&self.groups),
-            "the store differs from the state"
-        );
+        assert!(states == self.states, "the store differs from the state");
     }
 
     pub(super) fn check_rest(&mut self) {
         (0..self.logs.len()).for_each(|partition| self.check_records(partition));
-        let (group, index) = (self.groups.describe_share_group(GROUP).expect("it has members"), self.index);
+        let (group, index) =
+            (self.frame.groups.describe_share_group(GROUP).expect("it has members"), self.frame.index);
         assert_eq!(group.members.len(), self.clients.len(), "members and clients differ");
         for client in &self.clients {
             let member = group
@@ -170,13 +169,16 @@ impl SharesWorld {
         }
         self.fail_over();
         self.pass(2 * SESSION_MS as u64);
-        assert_eq!(self.index, index, "heartbeats, empty fetches or a failover write something");
+        assert_eq!(self.frame.index, index, "heartbeats, empty fetches or a failover write something");
     }
 
     /// Every record from the group's start on was settled by a member, or has used up its deliveries.
     fn check_records(&self, partition: usize) {
-        let start =
-            self.groups.share_start(GROUP, TOPIC.1, partition as i32).expect("the group reads the topic");
+        let start = self
+            .frame
+            .groups
+            .share_start(GROUP, TOPIC.1, partition as i32)
+            .expect("the group reads the topic");
         let log = &self.logs[partition];
         let reached = self.states.get(&id(partition)).map(start_offset);
         assert!(
@@ -186,7 +188,7 @@ impl SharesWorld {
         assert_eq!(reached, Some(log.end()), "the group does not reach the end of partition {partition}");
     }
 
-    /// Whether the record is older than the group, was settled by a member, or was given up.
+    /// Whether the record is older than the group, was settled by a member, was given up, or was compacted away.
     pub(super) fn is_done(&self, partition: usize, start: ShareStart, record: RecordId) -> bool {
         let (ledger, owed) = (&self.ledger, (start.state_epoch, record));
         let is_latest = start.from == StartFrom::Setting && !self.logs[partition].is_added;
@@ -194,7 +196,10 @@ impl SharesWorld {
             true => ledger.dead_letters.contains(&owed),
             false => ledger.deliveries.get(&owed).map_or(0, Vec::len) >= self.limits.deliveries as usize,
         };
-        (is_latest && record <= ledger.latest[&partition]) || ledger.settled.contains(&owed) || is_given_up
+        (is_latest && record <= ledger.latest[&partition])
+            || ledger.settled.contains(&owed)
+            || is_given_up
+            || self.logs[partition].compacted.contains(&record)
     }
 }
 

@@ -1,6 +1,6 @@
-//! Order by key, pauses and delays: the rules of a seed, the labels of its records, and what must hold for them.
+//! Order by key, pauses and delays: the rules of a seed, and what must hold for them.
 
-use milena_share::{Full, KeyHash, Label, QueueRules};
+use milena_share::{Full, QueueRules};
 
 use super::SharesWorld;
 use super::leader::{Delivery, id};
@@ -21,16 +21,6 @@ pub(super) fn rules(seed: u64) -> QueueRules {
 }
 
 impl SharesWorld {
-    pub(super) fn new_label(&mut self, offset: i64) -> Label {
-        let key = self.random.per_mille(800).then(|| KeyHash::of(&[self.random.below(20) as u8]));
-        let deliver_at_ms = match self.random.below(10) {
-            0 => None,
-            1..4 => Some(self.now.unix_ms + self.random.range(0, 15_000) as i64),
-            _ => Some(0),
-        };
-        Label { offset, key, deliver_at_ms }
-    }
-
     pub(super) fn check_queue(&self, delivery: &Delivery) {
         let (tenure, offset, now_ms) = (&self.tenures[delivery.tenure], delivery.offset, self.now.unix_ms);
         let (log, state_epoch) = (&self.logs[tenure.partition], tenure.start.state_epoch);

@@ -68,7 +68,13 @@ impl SharesWorld {
         {
             // The oracle of deliveries also sees those that are never sent, so the window must know the key.
             let mut fetch = Acquisition::new(member.into(), true);
-            self.logs[partition].offer(&mut state.window, &mut fetch, 0, &self.limits, self.now.monotonic_ms);
+            self.logs[partition].replicas.offer(
+                &mut state.window,
+                &mut fetch,
+                0,
+                &self.limits,
+                self.now.monotonic_ms,
+            );
             self.ledger.locks.insert((at, delivery.offset), (member.to_owned(), delivery.work.until_ms));
             delivery.tenure = at;
         }

@@ -122,6 +122,7 @@ fn the_simulation_of_share_groups_notices_each_rule_that_is_taken_back() {
         Bug::RenewLockWithoutWrite,
         Bug::KeepStoredLocksLong,
         Bug::IgnoreUnknownLocks,
+        Bug::PassLockedRecordWithoutKey,
         Bug::KeepBlockedRecordsInWindow,
         Bug::ExpireDelayedRecords,
     ];

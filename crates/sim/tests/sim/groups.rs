@@ -94,3 +94,10 @@ fn share_groups_lose_no_record_and_repeat_no_accepted_one() {
     );
     assert_eq!(shares::run(5, Incidents::default()), shares::run(5, Incidents::default()));
 }
+
+#[test]
+fn key_keeps_its_order_when_the_next_leader_has_compacted_a_locked_record_away() {
+    for seed in [124, 346] {
+        assert_eq!(shares::run(seed, Incidents::default()).violation, None, "seed={seed}");
+    }
+}
