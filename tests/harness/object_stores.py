@@ -52,6 +52,8 @@ class FaultyS3(http.server.ThreadingHTTPServer):
         self.delay_s = 0.0
         # Variants of S3: Object Lock needs a checksum with each write, and some servers refuse DeleteObjects.
         self.needs_checksums, self.bulk_refusal = False, 0
+        # What a listing adds to each size.
+        self.size_error = 0
         self.archived: set[str] = set()
         self.refusal_body = b"<Error><Code>Refused</Code></Error>"
 
@@ -145,7 +147,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         else:
             rest = "<LastModified>2026-01-01T00:00:00Z</LastModified>"
             sizes = {it: len(self.server.objects.get(it, b"")) for it in keys[:PAGE_KEYS]}
-            text = "".join(f"<Contents><Key>{it}</Key><Size>{sizes[it]}</Size>{rest}</Contents>" for it in sizes)
+            text = "".join(
+                f"<Contents><Key>{it}</Key><Size>{sizes[it] + self.server.size_error}</Size>{rest}</Contents>"
+                for it in sizes
+            )
             if len(keys) > PAGE_KEYS:
                 text += f"<NextContinuationToken>{keys[PAGE_KEYS - 1]}</NextContinuationToken>"
         return 200, f"<ListBucketResult>{text}</ListBucketResult>".encode()

@@ -3,6 +3,7 @@
 
 import json
 import shutil
+import time
 
 import pytest
 from harness import apache_moves, mirrors, tiers
@@ -144,6 +145,25 @@ def test_topic_that_was_deleted_before_the_cluster_was_lost_comes_back(site, is_
         if not is_earlier:
             milena(new, "topic", "restore", "t")
         assert read(new, "t") == [(0, "a")]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("refuses_deletions", [False, True])
+def test_idle_broker_writes_no_more_backups(tmp_path, refuses_deletions):
+    with FaultyS3() as store, Broker(tmp_path, tiers.EAGER | tiers.BACKUP | store.settings) as node:
+        create(node, "t")
+        write(node, "t", "a")
+        backed_up(node)
+        if refuses_deletions:
+            store.refusals, newest = {"delete": 403}, store.names("/backups/")[-1]
+            store.objects |= {f"{newest.rsplit('/', 1)[0]}/{it:014}-0": store.objects[newest] for it in range(70)}
+            create(node, "another")
+        else:
+            store.size_error = 1
+        time.sleep(3)
+        before = store.names("/backups/")
+        time.sleep(3)
+        assert store.names("/backups/") == before
 
 
 @pytest.mark.full

@@ -95,10 +95,10 @@ impl TierManager {
         let backup = self.backup().await.ok_or("too few voters answer")?;
         let (store, now_ms) = (&self.downloads.store, clock::unix_ms());
         let of_schemas = self.back_up_schemas(store_id).await;
-        let last = self.downloads.observed().written.take();
-        let written = backup.renew((store, store_id), last, now_ms, milena_random::word()).await;
-        self.downloads.observed().written = Some(written.map_err(|it| it.to_string())?);
-        of_schemas
+        let mut last = self.downloads.observed().written.take();
+        let renewed = backup.renew((store, store_id), &mut last, now_ms, milena_random::word()).await;
+        self.downloads.observed().written = last;
+        renewed.map_err(|it| it.to_string()).and(of_schemas)
     }
 
     async fn backup(self: &Arc<Self>) -> Option<Backup> {

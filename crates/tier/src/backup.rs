@@ -110,26 +110,27 @@ impl Backup {
         time_ms: i64,
         random: u64,
     ) -> Result<(), TierError> {
-        self.renew((store, store_id), None, time_ms, random).await.map(drop)
+        self.renew((store, store_id), &mut None, time_ms, random).await
     }
 
-    /// The same, unless `last` has the same content, is recent, and is still the newest in the store.
+    /// The same, unless `last` has the same content, is recent, and is still the newest in the store. It sets `last`
+    /// also if a deletion fails, or a store that refuses those would be filled with backups.
     pub async fn renew(
         &self,
         (store, store_id): (&dyn Store, Uuid),
-        last: Option<Written>,
+        last: &mut Option<Written>,
         time_ms: i64,
         random: u64,
-    ) -> Result<Written, TierError> {
+    ) -> Result<(), TierError> {
         let folder = keys::backups(store_id);
         let (all, checksum) = (newest_first(store, &folder).await?, checksum(&[self.0.encode_to_vec()]));
-        let is_current = |it: &Written| {
-            it.checksum == checksum
-                && (0..REFRESH_MS).contains(&(time_ms - it.time_ms))
-                && all.first() == Some(&it.object)
-        };
-        if let Some(last) = last.filter(is_current) {
-            return Ok(last);
+        if let Some((last, (key, size))) = last.as_ref().zip(all.first())
+            && (last.checksum, &last.object.0) == (checksum, key)
+            && (0..REFRESH_MS).contains(&(time_ms - last.time_ms))
+            // Not every store lists the size that was written.
+            && (last.object.1 == *size || Self::read(store, key).await?.is_some())
+        {
+            return Ok(());
         }
         // The order of the names holds even after a coordinator whose clock was ahead.
         let order = all
@@ -139,11 +140,12 @@ impl Backup {
         let bytes = seal(&stored::Backup { time_ms, ..self.0.clone() });
         let object = (format!("{folder}/{order:014}-{random:016x}"), Some(bytes.len() as u64));
         store.put(object.0.clone(), vec![bytes]).await?;
+        *last = Some(Written { object, time_ms, checksum });
         let old = self.unneeded(store, all.into_iter().skip(KEPT - 2).map(|it| it.0).collect()).await?;
         if !old.is_empty() {
             store.delete(old).await?;
         }
-        Ok(Written { object, time_ms, checksum })
+        Ok(())
     }
 
     /// Those of the `oldest` backups that are deleted. The first of them stays. So does the newest one whose groups have all
