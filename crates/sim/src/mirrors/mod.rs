@@ -67,7 +67,7 @@ pub fn run(seed: u64) -> Result<(), String> {
         world.settle()?;
         world.check_copy_is_complete()?;
     }
-    let is_planned = !world.is_unclean && Random::new(seed, 1).per_mille(500);
+    let is_planned = !world.is_unclean && seed.is_multiple_of(4);
     let promised = if is_planned { world.promote()? } else { None };
     world.commit(fail_over(&world.image, WHOLE, 0).expect("the mirror exists"));
     for _ in 0..STEPS {
