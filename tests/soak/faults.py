@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 
 from harness import damage
 from model import Broken
-from sites import Failed, Node, Site, confirm, insist, new_namespace, offers, shell, start
+from sites import SKIPPED, Failed, Node, Site, confirm, insist, new_namespace, offers, shell, start
 
 # `cluster health` must know of a broker that has been out of service for so many seconds.
 NOTICED_AFTER = 8
@@ -20,7 +20,7 @@ ALL: dict[str, tuple[Callable, Callable[[set[str]], object]]] = {}
 
 
 def fault(is_possible: Callable[[set[str]], object] = lambda _: True) -> Callable:
-    def add(function: Callable[[Site, Node, random.Random], Iterator[None]]) -> None:
+    def add(function: Callable[[Site, Node, random.Random], Iterator[object]]) -> None:
         ALL[function.__name__] = (contextlib.contextmanager(function), is_possible)
 
     return add
@@ -113,15 +113,17 @@ def damaged_file(site, node, draw):
     files = [it for it in files if it.parent.name not in spared and it.name != "meta.properties"]
     suffix = draw.choice([".log", ".log", ".index", ".timeindex", ""])
     files = sorted(it for it in files if it.suffix == suffix or not suffix)
+    outcome = SKIPPED
     if files:
         path, how = draw.choice(files), draw.choice(list(damage.DAMAGES))
         print(f"    {how} {path.relative_to(node.data)}, after {halt.__name__ if halt else 'no stop'}")
         # Retention may be first.
         with contextlib.suppress(FileNotFoundError):
             damage.DAMAGES[how](path)
+            outcome = None
     if halt:
         node.start()
-    yield
+    yield outcome
     if offers("cluster verify"):
         insist("damage is repaired", lambda: site.run("cluster", "verify"))
 

@@ -20,11 +20,11 @@ from confluent_kafka.admin import (
 )
 from harness import mirrors
 from model import Ledger
-from sites import Failed, Site, confirm, expect, insist, offers, shell, start
+from sites import SKIPPED, Failed, Site, confirm, expect, insist, offers, shell, start
 from world import World
 
 # By name, the step and whether a run with some features can have it.
-Table = dict[str, tuple[Callable[[World, random.Random], None], Callable[[set[str]], object]]]
+Table = dict[str, tuple[Callable[[World, random.Random], object], Callable[[set[str]], object]]]
 BESIDE_A_FAULT: Table = {}
 ALONE: Table = {}
 
@@ -69,20 +69,23 @@ def create_topic_again(world, draw):
 @operator(BESIDE_A_FAULT)
 def add_partition(world, draw):
     ledger = draw.choice(world.written())
-    if ledger.partitions < 5:
-        more = NewPartitions(ledger.name, ledger.partitions + 1)
-        world.change(lambda it: it.create_partitions([more]), KafkaError.INVALID_PARTITIONS)
-        world.stop_clients(lambda it: it.ledger is ledger)
-        ledger.partitions += 1
+    if ledger.partitions == 5:
+        return SKIPPED
+    more = NewPartitions(ledger.name, ledger.partitions + 1)
+    world.change(lambda it: it.create_partitions([more]), KafkaError.INVALID_PARTITIONS)
+    world.stop_clients(lambda it: it.ledger is ledger)
+    ledger.partitions += 1
 
 
 @operator(BESIDE_A_FAULT)
 def delete_records(world, draw):
     ledger, partition = world.ledgers["clicks"], draw.randrange(2)
-    if offsets := [it.offset for it in ledger.promised() if it.partition == partition and it.offset is not None]:
-        end = draw.choice(offsets)
-        world.change(lambda it: it.delete_records([TopicPartition("clicks", partition, end)]))
-        ledger.erase(partition, end)
+    offsets = [it.offset for it in ledger.promised() if it.partition == partition and it.offset is not None]
+    if not offsets:
+        return SKIPPED
+    end = draw.choice(offsets)
+    world.change(lambda it: it.delete_records([TopicPartition("clicks", partition, end)]))
+    ledger.erase(partition, end)
 
 
 def assign(site: Site, topic: str, replicas: dict[int, list[int]]) -> None:
@@ -288,7 +291,7 @@ def return_to_snapshot(world, draw):
 def recover(world, draw):
     """Two voters are lost while the cluster rests, so the last one has everything."""
     if not offers("cluster recover"):
-        return
+        return SKIPPED
     site, last = world.site, draw.choice(list(world.site.brokers.values()))
     world.stop_clients()
     time.sleep(2)

@@ -27,6 +27,8 @@ from model import Broken
 PATIENCE = 90
 GUEST_PORT = 9094
 LAST_RELEASE = CACHE / f"release-{releases.LAST}/milena"
+# What a fault yields, or an operator's step returns, if it has found nothing to do.
+SKIPPED = object()
 
 
 class Failed(Exception):
