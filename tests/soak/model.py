@@ -6,6 +6,9 @@ import math
 from collections.abc import Iterable
 from typing import NamedTuple
 
+# A run has shown too little if a topic has got fewer records. An undisturbed writer sends eight to ten a second.
+LEAST_RECORDS, LEAST_PER_SECOND = 20, 1
+
 
 class Broken(Exception):
     """A rule does not hold."""
@@ -139,6 +142,16 @@ class Work:
 
     def skipped(self) -> list[Sent]:
         return [it for it in self.ledger.promised() if it.id not in self.done]
+
+
+def judge_activity(ledgers: Iterable[Ledger], seconds: float) -> None:
+    """`ledgers` are all lives of the topics with a writer. A record counts even if it was erased or lost later."""
+    counts: collections.Counter[str] = collections.Counter()
+    for ledger in ledgers:
+        counts[ledger.name] += sum(it.promised_at < math.inf for it in ledger.records())
+    for name, count in counts.items():
+        if count < max(LEAST_RECORDS, LEAST_PER_SECOND * seconds):
+            raise Broken("enough happens in a run", f"{name} got {count} records in {seconds:.0f} s")
 
 
 def judge_results(inputs: Ledger, results: Iterable[int], repeatable_until: float) -> list[Sent]:

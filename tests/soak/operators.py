@@ -62,6 +62,7 @@ def change_default(world, draw):
 def create_topic_again(world, draw):
     world.stop_clients(lambda it: it.ledger.name == "clicks")
     world.change(lambda it: it.delete_topics(["clicks"]), KafkaError.UNKNOWN_TOPIC_OR_PART)
+    world.deleted.append(world.ledgers["clicks"])
     world.ledgers["clicks"] = Ledger("clicks", world.ledgers["clicks"].settings)
     world.create(world.ledgers["clicks"])
 

@@ -14,8 +14,6 @@ from model import Broken, Ledger, Read, Work, judge_results
 from sites import GUEST_PORT, Site, expect, insist, start
 
 HOUR_MS = "3600000"
-# A run has shown too little if a topic has fewer records that must be there.
-LEAST_RECORDS = 20
 
 
 class World:
@@ -25,6 +23,7 @@ class World:
         self.standby = Site(directory / "west", 10, features) if "standby" in features else None
         self.mirror = "first"
         self.ledgers = {it.name: it for it in self.topics()}
+        self.deleted: list[Ledger] = []
         self.reading = Work(self.ledgers["orders"])
         self.tasks = Work(self.ledgers["tasks"], "upgrade" not in features) if "queue" in features else None
         # By id, the name of its field and when it was registered.
@@ -210,13 +209,6 @@ class World:
 
     def finish_work(self) -> None:
         """Stops the writers, and waits until the groups have done all."""
-
-        def enough_is_written() -> None:
-            for ledger in self.written():
-                expect(len(ledger.promised()) >= LEAST_RECORDS, f"{ledger.name} has {len(ledger.promised())} records")
-
-        self.start_clients()
-        insist("enough happens in a run", enough_is_written, 30)
         self.stop_clients(lambda it: isinstance(it, clients.Writer))
         self.judge()
 
