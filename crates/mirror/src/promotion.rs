@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use milena_bugs::{Bug, is_on};
-use milena_reports::words::some_of;
+use milena_reports::words::listed;
 
 use crate::QuietWatch;
 
@@ -203,6 +203,6 @@ impl Promotion {
     /// Names the partitions that are meant, given their ends; `None` if there are none.
     fn named<'a>(&'a self, is_meant: impl Fn(&'a (String, i32), i64) -> bool) -> Option<String> {
         let meant = self.ends.iter().filter(|(place, end)| is_meant(place, **end));
-        Some(some_of(meant.map(|((topic, index), _)| format!("{topic}-{index}")))).filter(|it| !it.is_empty())
+        listed(meant.map(|((topic, index), _)| format!("{topic}-{index}")))
     }
 }

@@ -15,6 +15,11 @@ pub fn some_of<T: Display>(names: impl IntoIterator<Item = T>) -> String {
     }
 }
 
+/// The same; `None` if there are no names.
+pub fn listed<T: Display>(names: impl IntoIterator<Item = T>) -> Option<String> {
+    Some(some_of(names)).filter(|names| !names.is_empty())
+}
+
 /// `1 record`, `2 records`.
 pub fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })

@@ -2,10 +2,10 @@
 
 use milena_metadata::decide::mirrors::acls::{concerned, follow_acls};
 use milena_metadata::mirror::Mirror;
+use milena_reports::words::listed;
 use milena_security::{Permission, ResourceType};
 
 use super::Supervisor;
-use super::promotion::listed;
 use crate::error::MirrorError;
 use crate::source::Source;
 

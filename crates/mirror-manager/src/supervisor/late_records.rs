@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use milena_metadata::Image;
 use milena_metadata::decide::mirrors::promotion::{SourceEnds, note_ends, remark};
 use milena_metadata::mirror::{Mirror, MirrorState, MirroredTopic};
+use milena_reports::words::listed;
 use tracing::debug;
 
 use super::Supervisor;
-use super::promotion::listed;
 use crate::error::MirrorError;
 use crate::source::{Bound, Layout};
 

@@ -8,7 +8,7 @@ use milena_metadata::decide::mirrors::commands::Changed;
 use milena_metadata::decide::mirrors::promotion::{SourceEnds, abandon, finish, promoting};
 use milena_metadata::mirror::{Mirror, MirrorState};
 use milena_mirror::{CopyState, Ends, Next, Promotion, Report, Task};
-use milena_reports::words::some_of;
+use milena_reports::words::listed;
 use milena_server_common::clock;
 use tokio::time::Instant;
 
@@ -243,9 +243,4 @@ impl Supervisor<'_> {
 
 fn is_promoting(state: MirrorState) -> bool {
     matches!(state, MirrorState::Promoting { .. })
-}
-
-/// The first names and the number of the others; `None` if there are none.
-pub(super) fn listed(names: impl Iterator<Item = String>) -> Option<String> {
-    Some(some_of(names)).filter(|names| !names.is_empty())
 }
