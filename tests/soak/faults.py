@@ -45,6 +45,14 @@ def kill(site, node, draw):
     node.start()
 
 
+@fault(lambda has: "power" in has)
+def lost_power(site, node, draw):
+    node.kill()
+    node.drop_unsynced()
+    yield from out_of_service(site)
+    node.start()
+
+
 @fault()
 def stop(site, node, draw):
     node.stop()

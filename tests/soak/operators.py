@@ -157,6 +157,15 @@ def kill_all(world, draw):
     start(world.site.brokers.values())
 
 
+@operator(ALONE, lambda has: has >= {"power", "flushing"})
+def lose_power_everywhere(world, draw):
+    """Every topic of such a run flushes each record, so nothing may be lost."""
+    world.site.kill()
+    for node in world.site.brokers.values():
+        node.drop_unsynced()
+    start(world.site.brokers.values())
+
+
 @operator(ALONE, lambda has: "balancer" in has)
 def drain(world, draw):
     """The broker without a vote, so that the voters stay the same."""
@@ -280,6 +289,7 @@ def return_to_snapshot(world, draw):
     for id, node in site.brokers.items():
         node.empty()
         shell("cp", "-a", f"{snapshots[id]}/.", node.data)
+        shell("sync", "--file-system", node.data)
         shutil.rmtree(snapshots[id])
     start(site.brokers.values())
     if offers("tier take-over"):

@@ -29,6 +29,11 @@ FEATURES = {
     # The brokers run with libfaketime, which makes them slow.
     "clocks": 0.4,
 }
+# Each of these has a draw of its own, so that seeds without it keep their steps.
+RARE_FEATURES = {
+    # The disks are images of ext4, and losses of power replace some faults.
+    "power": 0.2,
+}
 
 
 class Step(NamedTuple):
@@ -44,27 +49,33 @@ class Step(NamedTuple):
 
 def features(seed: int) -> set[str]:
     draw = random.Random(f"features {seed}")
-    return {name for name, share in FEATURES.items() if draw.random() < share}
+    rare = {name for name, share in RARE_FEATURES.items() if random.Random(f"{name} in {seed}").random() < share}
+    return rare | {name for name, share in FEATURES.items() if draw.random() < share}
 
 
 def steps(seed: int) -> Iterator[Step]:
     """Without end. A step is the same whichever others are left out."""
     draw, has = random.Random(f"steps {seed}"), features(seed)
     all_faults, beside, alone = (
-        [name for name, (_, is_possible) in table.items() if is_possible(has)]
+        [name for name, (_, is_possible) in table.items() if is_possible(has - {"power"})]
         for table in (faults.ALL, operators.BESIDE_A_FAULT, operators.ALONE)
     )
+    power = random.Random(f"losses of power {seed}")
     for number in itertools.count(1):
         if draw.random() < 0.25:
             fault, operator = None, draw.choice(alone)
         else:
             fault, operator = draw.choice(all_faults), draw.choice(beside) if draw.random() < 0.7 else None
+            if "power" in has and power.random() < 0.4:
+                is_everywhere = "flushing" in has and power.random() < 0.4
+                fault, operator = (None, "lose_power_everywhere") if is_everywhere else ("lost_power", operator)
         yield Step(number, fault, operator, draw.getrandbits(32))
 
 
 def possible_pairs() -> dict[str, list[str]]:
     """By fault and operator's step, the features that a run can have with it."""
+    names = [*FEATURES, *RARE_FEATURES]
     return {
-        name: [it for it in FEATURES if any(is_possible({it, other}) for other in FEATURES)]
+        name: [it for it in names if any(is_possible({it, *others}) for others in itertools.product(names, names))]
         for name, (_, is_possible) in (faults.ALL | operators.BESIDE_A_FAULT | operators.ALONE).items()
     }

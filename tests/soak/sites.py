@@ -8,6 +8,7 @@ import pathlib
 import random
 import shutil
 import subprocess
+import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterable
@@ -26,6 +27,7 @@ from model import Broken
 # What the cluster gets to heal, and an operator to finish a step while one broker is sick.
 PATIENCE = 90
 GUEST_PORT = 9094
+DISK_SIZE = "256m"
 LAST_RELEASE = CACHE / f"release-{releases.LAST}/milena"
 # What a fault yields, or an operator's step returns, if it has found nothing to do.
 SKIPPED = object()
@@ -78,12 +80,18 @@ def new_namespace() -> Namespace:
 
 
 class Node(NamespacedBroker):
-    def __init__(self, directory: pathlib.Path, id: int, number: int, hub: Namespace) -> None:
+    def __init__(self, directory: pathlib.Path, id: int, number: int, hub: Namespace, has_image: bool = False) -> None:
         super().__init__(directory)
         self.id, self.number, self.host, self.address = id, number, host(number), f"{host(number)}:9092"
         self.clock = directory / "clock"
         self.data.mkdir()
-        shell("mount", "-t", "tmpfs", "-o", "size=256m", "none", self.data)
+        if has_image:
+            self.image = pathlib.Path(tempfile.mkdtemp(dir="/dev/shm")) / "image"
+            self.image.touch()
+            shell("mkfs.ext4", "-q", "-b", 4096, "-m", 0, self.image, DISK_SIZE)
+            self.mount_image()
+        else:
+            shell("mount", "-t", "tmpfs", "-o", f"size={DISK_SIZE}", "none", self.data)
         self.namespace = new_namespace()
         self.namespace.plug_into(hub, number)
 
@@ -102,6 +110,15 @@ class Node(NamespacedBroker):
 
     def iptables(self, words: str) -> None:
         shell(*self.namespace.prefix, "iptables", *words.split())
+
+    def mount_image(self) -> None:
+        shell("mount", "-o", "loop,errors=remount-ro", self.image, self.data)
+
+    def drop_unsynced(self) -> None:
+        """As the drill `power-loss-one`: an aborted ext4 drops dirty pages and its running journal transaction."""
+        shell("mount", "-o", "remount,abort", self.data)
+        shell("umount", self.data)
+        self.mount_image()
 
     def empty(self) -> None:
         for it in self.dirs:
@@ -123,7 +140,9 @@ class Site(Cluster):
         self.directory, self.store = directory, directory / "store/objects"
         self.sick: Node | None = None
         ids = range(1, 5 if "balancer" in features else 4)
-        self.brokers = {id: Node(directory / f"broker-{id}", id, first + id, Namespace()) for id in ids}
+        self.brokers = {
+            id: Node(directory / f"broker-{id}", id, first + id, Namespace(), "power" in features) for id in ids
+        }
         self.store.parent.mkdir()
         shell("mount", "-t", "tmpfs", "none", self.store.parent)
         for node in self.brokers.values():
@@ -154,6 +173,8 @@ class Site(Cluster):
             settings |= {"milena.tier.store": f"file://{self.store}", "milena.tier.max.delay.ms": "2000"}
         if "backup" in features:
             settings["milena.tier.backup"] = "true"
+        if features >= {"power", "flushing"}:
+            settings["log.flush.interval.messages"] = "1"
         if "balancer" in features:
             settings |= {f"milena.balance.{it}.ms": "3000" for it in ("interval", "settle", "traffic.after")}
         if "acls" in features:
