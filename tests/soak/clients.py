@@ -1,9 +1,10 @@
-"""The applications of a run: librdkafka in threads, which tell the model what they were promised."""
+"""The applications of a run: librdkafka and Kafka Streams, in threads that tell the model what they were promised."""
 
 import contextlib
 import itertools
 import json
 import random
+import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -19,6 +20,7 @@ from confluent_kafka import (
     ShareConsumer,
     TopicPartition,
 )
+from harness.programs import STREAMS_VERSIONS, Program, streams_java
 from model import Broken, Ledger, Read, Sent, Work
 from sites import PATIENCE, Failed, Site, expect
 
@@ -242,6 +244,33 @@ class Job(Reader):
             producer.commit_transaction(10)
 
         return handle
+
+
+class Tally(Client):
+    """Kafka Streams in a streams group. It numbers the records of each key in the topic `counts`, exactly once."""
+
+    SETTINGS = (
+        "group.protocol=streams",
+        "processing.guarantee=exactly_once_v2",
+        "commit.interval.ms=500",
+        "repartition.purge.interval.ms=5000",
+        "request.timeout.ms=5000",
+        "topic.segment.ms=4000",
+    )
+
+    def session(self) -> None:
+        folder = self.site.directory
+        words = ["Tally", self.site.bootstrap, "tally", folder / "tally", self.ledger.name, "counts", *self.SETTINGS]
+        # On a busy machine the many threads of the brokers would stretch its start beyond a minute.
+        java = ["nice", "-n", "-5", *streams_java(STREAMS_VERSIONS[-1], "96m")]
+        program = Program(folder, "tally", [*java, *words]).start()
+        before = self.progress
+        while program.alive() and not self.stopped.wait(0.5):
+            self.progress = before + program.said().count("counted\n")
+            self.last_error = f"see {program.log}"
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            program.stop(5)
+        program.kill()
 
 
 class Worker(Client):

@@ -164,3 +164,15 @@ def judge_results(inputs: Ledger, results: Iterable[int], repeatable_until: floa
         if count > 1 and sent.sent_at > repeatable_until:
             raise Broken("a job counts exactly once", f"{sent} has {count} results")
     return [it for it in inputs.promised() if it.id not in counts]
+
+
+def judge_counts(inputs: Ledger, counts: Iterable[Read], repeatable_until: float) -> None:
+    """The values of each key go 1, 2, 3. After work that may be repeated, they go on from any number."""
+    last: dict[str, int] = {}
+    for read in counts:
+        if inputs.sent[read.id].sent_at > repeatable_until:
+            count = int(read.value)
+            before = last.get(read.key, 0 if repeatable_until == -math.inf else count - 1)
+            if count != before + 1:
+                raise Broken("a job keeps its state", f"{read} follows the count {before}")
+            last[read.key] = count

@@ -230,7 +230,8 @@ def fail_over(world, draw):
 
     since = lose_site(world, draw, is_copied)
     world.site, world.standby = world.standby, world.site
-    is_consistent = "job" in world.features and draw.random() < 0.5 and offers("mirror failover", "--consistent")
+    has_job = bool(world.features & {"job", "streams"})
+    is_consistent = has_job and draw.random() < 0.5 and offers("mirror failover", "--consistent")
     flags = ["--consistent"] * is_consistent
     world.site.do("mirror", "failover", world.mirror, *flags)
     world.site.wait_healthy()

@@ -33,6 +33,8 @@ FEATURES = {
 RARE_FEATURES = {
     # The disks are images of ext4, and losses of power replace some faults.
     "power": 0.2,
+    # Kafka Streams in a streams group. Its JVM costs much CPU time.
+    "streams": 0.12,
 }
 
 

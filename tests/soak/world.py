@@ -10,10 +10,12 @@ import clients
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from harness.share_sessions import settings_fields
-from model import Broken, Ledger, Read, Work, judge_results
+from model import Broken, Ledger, Read, Work, judge_counts, judge_results
 from sites import GUEST_PORT, Site, expect, insist, start
 
 HOUR_MS = "3600000"
+# The topics that jobs write.
+OUTPUTS = ("results", "counts")
 
 
 class World:
@@ -40,6 +42,7 @@ class World:
             "clicks": (True, {"retention.ms": "30000"} if "retention" in self.features else {}),
             "tasks": ("queue" in self.features, {"retention.ms": "20000"} if "retention" in self.features else {}),
             "typed": ("schemas" in self.features, {}),
+            "counts": ("streams" in self.features, {}),
         }
         return [Ledger(name, self.usual_settings(own)) for name, (is_used, own) in wanted.items() if is_used]
 
@@ -107,13 +110,15 @@ class World:
                 writer = clients.TransactionalWriter if "transactions" in self.features else clients.Writer
                 readers = [clients.Reader, *([clients.Job] if "job" in self.features else [])]
                 protocol = "consumer" if "consumer-protocol" in self.features else "classic"
-                return [writer(site, ledger, seed), *(it(site, self.reading, seed, protocol) for it in readers)]
+                members = [it(site, self.reading, seed, protocol) for it in readers]
+                streams = [clients.Tally(site, ledger, seed)] if "streams" in self.features else []
+                return [writer(site, ledger, seed), *members, *streams]
             case "tasks":
                 workers = [clients.Worker(site, self.tasks, seed + it) for it in range(3)]
                 return [clients.TaskWriter(site, ledger, seed), *workers]
             case "typed":
                 return [clients.SchemaWriter(site, ledger, seed, self.schemas)]
-            case "results":
+            case name if name in OUTPUTS:
                 return []
         return [clients.Writer(site, ledger, seed)]
 
@@ -164,7 +169,7 @@ class World:
             self.tasks.last_of_key.clear()
 
     def written(self) -> list[Ledger]:
-        return [it for it in self.ledgers.values() if it.name != "results"]
+        return [it for it in self.ledgers.values() if it.name not in OUTPUTS]
 
     def judge(self) -> None:
         """Compares the cluster with the model. The writers are stopped."""
@@ -216,10 +221,12 @@ class World:
             self.raise_failures()
             for work in filter(None, (self.reading, self.tasks)):
                 expect(not work.skipped(), f"the group of {work.ledger.name} lacks {work.skipped()[:3]}")
-            if "job" in self.features:
-                results = (it.id for it in clients.read_all(self.site, "results"))
-                left = judge_results(self.ledgers["orders"], results, self.repeatable_until)
-                expect(not left, f"the job has no results for {left[:3]}")
+            for topic in filter(self.ledgers.get, OUTPUTS):
+                found = clients.read_all(self.site, topic)
+                left = judge_results(self.ledgers["orders"], (it.id for it in found), self.repeatable_until)
+                expect(not left, f"there are no {topic} for {left[:3]}")
+                if topic == "counts":
+                    judge_counts(self.ledgers["orders"], found, self.repeatable_until)
 
         insist("no job is skipped", nothing_is_left)
         self.stop_clients()
