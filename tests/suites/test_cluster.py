@@ -115,6 +115,7 @@ def test_records_are_on_all_replicas(cluster):
 
 
 @pytest.mark.parametrize("driver", drivers())
+@pytest.mark.full(unless="java")
 def test_kill_of_the_leader_loses_nothing(cluster, driver):
     topic = f"killed-{driver.name}"
     cluster.create(topic, 3, min_insync_replicas=2)
@@ -137,6 +138,7 @@ def test_kill_of_the_leader_loses_nothing(cluster, driver):
         load.kill()
 
 
+@pytest.mark.full
 def test_rolling_restart_fails_no_request(cluster):
     cluster.create("rolled", 3, min_insync_replicas=2)
     load = Load(BY_NAME["confluent-kafka"], cluster, "rolled", 3)
@@ -439,6 +441,7 @@ def test_brokers_find_each_other_at_any_address_of_a_name(tmp_path):
         cluster.create("found", 3)
 
 
+@pytest.mark.full
 def test_a_follower_that_was_away_catches_up(cluster):
     cluster.create("away", 1)
     leader = cluster.leader("away")
@@ -874,6 +877,7 @@ def test_a_coordinator_that_stops_takes_nobody_back_who_has_left(cluster):
     cluster.brokers[old].start()
 
 
+@pytest.mark.full
 def test_group_goes_on_when_its_coordinator_dies(cluster):
     """Real consumers: everything is read, and what is committed never goes back."""
     cluster.create("shared", 4, min_insync_replicas=2)
