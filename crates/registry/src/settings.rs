@@ -15,6 +15,7 @@ use crate::{Code, Refusal, Registry, subject};
 pub(crate) const LEVEL: &str = "compatibilityLevel";
 pub(crate) const READWRITE: &str = "READWRITE";
 pub(crate) const IMPORT: &str = "IMPORT";
+const READONLY_OVERRIDE: &str = "READONLY_OVERRIDE";
 
 /// The broker's settings for the registry.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -128,8 +129,9 @@ impl Registry {
     }
 
     pub(crate) fn check_writable(&self, scope: &str) -> Result<(), Refusal> {
+        let is_overridden = nearest_first(&self.modes, scope).any(|it| &**it == READONLY_OVERRIDE);
         match self.mode(scope) {
-            READWRITE | IMPORT => Ok(()),
+            READWRITE | IMPORT if !is_overridden => Ok(()),
             _ => Err(Code::NotPermitted.because(format!("Subject {scope} is in read-only mode"))),
         }
     }
@@ -143,7 +145,7 @@ impl Registry {
 
 pub(crate) fn checked_mode(name: &str) -> Result<String, Refusal> {
     let valid = Some(name.to_uppercase())
-        .filter(|it| [READWRITE, "READONLY", "READONLY_OVERRIDE", IMPORT].contains(&&**it));
+        .filter(|it| [READWRITE, "READONLY", READONLY_OVERRIDE, IMPORT].contains(&&**it));
     valid.ok_or_else(|| {
         Code::InvalidMode.because("Invalid mode. Valid values are READWRITE, READONLY and IMPORT.")
     })

@@ -66,6 +66,18 @@ fn request() -> impl Strategy<Value = RegistryRequest> {
     })
 }
 
+#[test]
+fn readonly_override_also_protects_a_subject_with_its_own_mode() {
+    for (mode, versions) in [("READONLY", 1), ("READONLY_OVERRIDE", 0)] {
+        let (registry, _) = after(&[
+            RegistryRequest::new("PUT", "/mode/a", r#"{"mode":"READWRITE"}"#),
+            RegistryRequest::new("PUT", "/mode", &json!({ "mode": mode }).to_string()),
+            RegistryRequest::new("POST", "/subjects/a/versions", r#"{"schema":"\"int\""}"#),
+        ]);
+        assert_eq!(registry.all().count(), versions, "{mode}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
