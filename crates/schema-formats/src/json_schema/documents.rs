@@ -13,9 +13,16 @@ use crate::tree::Json;
 const DEFAULT_BASE: &str = "milena://schema/";
 /// Longest address. Each `$id` is resolved against the one around it, and holds a copy of it.
 const MAX_ADDRESS_BYTES: usize = 2048;
+/// Most dynamic anchors of a resource, and on a path through resources.
+const MAX_DYNAMIC_ANCHORS: usize = 32;
+/// The name under which a `$recursiveAnchor` is a dynamic anchor.
+const RECURSIVE: &str = "";
 
 /// The identity of a value: equal values in different places can mean different things.
 pub(super) type Identity = *const Json;
+
+/// For each dynamic anchor that the root lacks, the first resource with it on the path to a subschema.
+pub(super) type DynamicScope<'a> = BTreeMap<&'a str, Identity>;
 
 /// A value in a document.
 #[derive(Clone, Copy)]
@@ -38,8 +45,17 @@ pub(super) struct Documents<'a> {
     addresses: BTreeMap<Identity, Rc<Url>>,
     /// By resource and name.
     anchors: BTreeMap<(Identity, &'a str), Place<'a>>,
+    dynamic_anchors: BTreeMap<(Identity, &'a str), Place<'a>>,
+    /// The resource around each resource.
+    outer: BTreeMap<Identity, &'a Json>,
     /// The members of all objects: a linear search through thousands of definitions for each `$ref` is too slow.
     members: BTreeMap<(Identity, &'a str), &'a Json>,
+}
+
+impl Place<'_> {
+    pub fn is_resource(self) -> bool {
+        std::ptr::eq(self.json, self.resource)
+    }
 }
 
 impl<'a> Documents<'a> {
@@ -49,8 +65,9 @@ impl<'a> Documents<'a> {
             Place { json, draft, document: json, resource: json, is_referenced }
         };
         let root = document(root, Draft::Seven, false);
-        let (resources, addresses, anchors, members) = Default::default();
-        let mut documents = Self { root, weight: 0, resources, addresses, anchors, members };
+        let (resources, addresses, anchors, dynamic_anchors, outer, members) = Default::default();
+        let mut documents =
+            Self { root, weight: 0, resources, addresses, anchors, dynamic_anchors, outer, members };
         documents.add(root, default_base())?;
         let base = documents.address(root);
         for (name, json) in references {
@@ -75,10 +92,7 @@ impl<'a> Documents<'a> {
 
     fn resolve_strictly(&self, from: Place<'a>, reference: &str) -> Option<Place<'a>> {
         let (address, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let Some(resource) = self.resource(from, address) else {
-            // The meta-schemas are not bundled. They accept any value here.
-            return Draft::named(address).map(|_| Place { json: &Json::Bool(true), ..from });
-        };
+        let resource = self.resource(from, address)?;
         let fragment = percent_encoding::percent_decode_str(fragment).decode_utf8_lossy();
         let by_pointer = match fragment.strip_prefix('/') {
             // Confluent's registry also finds `#/$defs/a` among the `definitions`.
@@ -90,17 +104,49 @@ impl<'a> Documents<'a> {
         by_pointer.or_else(|| self.anchor(resource, &fragment))
     }
 
-    /// The target of a dynamic reference that [`Documents::resolve`] has led to `target`. Only the schema itself can
-    /// override it, not a reference between the two.
-    pub fn overridden(&self, target: Place<'a>) -> Place<'a> {
+    /// Before 2019-09 a `$ref` hides the `$id` beside it. `None` if there is no such `$id`, or the reference needs it.
+    pub fn resolve_without_own_id(&self, from: Place<'a>, reference: &str) -> Option<Place<'a>> {
+        let resource = self.outer.get(&(from.json as Identity)).filter(|_| from.draft < Draft::Modern)?;
+        self.resolve_strictly(Place { resource, ..from }, reference)
+    }
+
+    /// The target of a dynamic reference that [`Documents::resolve`] has led to `target`, whose anchor is `name`.
+    pub fn overridden(&self, target: Place<'a>, name: &str, scope: &DynamicScope<'a>) -> Place<'a> {
+        let within = |resource: Identity| self.dynamic_anchors.get(&(resource, name)).copied();
+        within(self.root.json).or_else(|| within(*scope.get(name)?)).unwrap_or(target)
+    }
+
+    /// The name by which a dynamic reference to this value can be overridden.
+    pub fn dynamic_anchor(&self, place: Place<'a>) -> Option<&'a str> {
         let is_recursive =
-            |it: Place<'a>| self.member(it.json, "$recursiveAnchor") == Some(&Json::Bool(true));
-        let name = |it: Place<'a>| self.member(it.json, "$dynamicAnchor").and_then(Json::as_str);
-        match name(target).and_then(|it| self.anchor(self.root, it)) {
-            Some(outer) if name(outer) == name(target) => outer,
-            _ if is_recursive(target) && is_recursive(self.root) => self.root,
-            _ => target,
+            place.is_resource() && self.member(place.json, "$recursiveAnchor") == Some(&Json::Bool(true));
+        self.member(place.json, "$dynamicAnchor").and_then(Json::as_str).or(is_recursive.then_some(RECURSIVE))
+    }
+
+    /// The scope after a step between two subschemas; `None` if it stays the same.
+    pub fn enter(
+        &self,
+        scope: &DynamicScope<'a>,
+        from: Place<'a>,
+        to: Place<'a>,
+    ) -> Result<Option<DynamicScope<'a>>, String> {
+        let (root, resource) = (self.root.json as Identity, to.resource as Identity);
+        if resource == root || std::ptr::eq(resource, from.resource) {
+            return Ok(None);
         }
+        let anchors = self.dynamic_anchors.range((resource, RECURSIVE)..).take_while(|it| it.0.0 == resource);
+        let mut wider = scope.clone();
+        for (count, (&(_, name), _)) in (1..).zip(anchors) {
+            if !self.dynamic_anchors.contains_key(&(root, name)) {
+                wider.entry(name).or_insert(resource);
+            }
+            if wider.len().max(count) > MAX_DYNAMIC_ANCHORS {
+                return Err(format!(
+                    "more than {MAX_DYNAMIC_ANCHORS} dynamic anchors apply; use `$anchor` and `$ref`"
+                ));
+            }
+        }
+        Ok((wider.len() > scope.len()).then_some(wider))
     }
 
     fn resource(&self, from: Place<'a>, address: &str) -> Option<Place<'a>> {
@@ -142,6 +188,9 @@ impl<'a> Documents<'a> {
             for (key, value) in place.json.as_object().unwrap_or_default() {
                 self.members.insert((place.json, key), value);
             }
+            if let Some(name) = self.dynamic_anchor(place) {
+                self.dynamic_anchors.insert((place.resource, name), place);
+            }
             pending.extend(place.json.children().map(|json| Place { json, ..place }));
         }
         Ok(())
@@ -157,6 +206,7 @@ impl<'a> Documents<'a> {
         if !address.is_empty()
             && let Some(address) = joined(&outer, address).filter(|it| *it != *outer)
         {
+            self.outer.insert(place.json, place.resource);
             place.resource = place.json;
             self.add_resource(place, address)?;
         }

@@ -3,6 +3,7 @@
 //! Versions and subjects repeat their patterns, so all schemas of the process share the compiled ones.
 
 mod characters;
+mod deviations;
 mod engines;
 mod syntax;
 
@@ -36,6 +37,8 @@ enum Fault {
     Unsupported,
     TooLarge,
     TooSlow,
+    /// Its answer could be wrong, for this reason.
+    Deviates(&'static str),
 }
 
 /// Matches the patterns for one value or comparison.
@@ -53,6 +56,9 @@ pub(super) fn is_valid(pattern: &str) -> bool {
 pub(super) fn check_all<'a>(patterns: impl IntoIterator<Item = &'a str>) -> Result<(), Invalid> {
     let mut bytes = 0;
     for pattern in patterns {
+        if let Some(why) = syntax::translate(pattern, "").ok().and_then(|it| it.deviations.found()) {
+            return Err(Fault::Deviates(why).refusal(pattern));
+        }
         bytes += Matcher::default().with_engines(pattern, |it| Ok(it.first_bytes))?;
         if bytes > SCHEMA_BYTES {
             return Err(Invalid(format!("its patterns take more than {SCHEMA_BYTES} bytes")));
@@ -110,6 +116,7 @@ impl Fault {
             Self::Unsupported => {
                 "has an unknown class, flag or group, or nests them in a way that is not supported"
             }
+            Self::Deviates(why) => why,
             Self::TooLarge => "is too large",
             Self::TooSlow => {
                 "takes too many steps; anchor it with ^, and avoid repetitions within repetitions"

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Fault;
 use super::characters::{ALL, Characters, Rest, WORD};
+use super::deviations::{Deviations, Position};
 
 /// About the memory of a compiled anchor or Unicode class, and of any other part.
 pub(super) const CLASS_BYTES: usize = 8 << 10;
@@ -24,6 +25,7 @@ pub(super) struct Translated {
     pub scans: bool,
     /// Most groups within one repetition. Backtracking keeps their positions for each round.
     pub repeated_groups: usize,
+    pub deviations: Deviations,
 }
 
 /// What holds until the end of a group.
@@ -63,8 +65,10 @@ impl<'a> Translator<'a> {
     fn alternatives(&mut self, mut scope: Scope<'a>) -> Result<(), Fault> {
         // The position and the memory before what a repetition would repeat.
         let mut last = None;
+        // Where this alternative begins, and the fewest characters after an earlier one.
+        let (mut start, mut fewest) = (self.out.deviations.at, None);
         while !self.rest.0.is_empty() && !self.rest.0.starts_with(')') {
-            let here = (self.out.text.len(), self.out.bytes);
+            let here = (self.out.text.len(), self.out.bytes, self.out.deviations.at);
             if let Some(bounds) = self.bounds() {
                 self.repeat(
                     last.take().ok_or(if here.0 == 0 { Fault::Malformed } else { Fault::Unsupported })?,
@@ -73,6 +77,11 @@ impl<'a> Translator<'a> {
                 )?;
             } else if self.rest.take("|") {
                 self.write(&[scope.probe, "|"]);
+                let deviations = &mut self.out.deviations;
+                deviations.end_alternative(start, true, scope.is_behind);
+                let characters = std::mem::replace(&mut deviations.at.characters, start.characters);
+                deviations.at.choices += 1;
+                (start, fewest) = (deviations.at, Some(characters.min(fewest.unwrap_or(usize::MAX))));
                 last = None;
             } else if let Some(flags) =
                 self.rest.between("(?", b')', |it| scope.set(it).filter(|it| !it.is_empty()))
@@ -87,6 +96,9 @@ impl<'a> Translator<'a> {
                 return Err(Fault::TooLarge);
             }
         }
+        let deviations = &mut self.out.deviations;
+        deviations.end_alternative(start, fewest.is_some(), scope.is_behind);
+        deviations.at.characters = deviations.at.characters.min(fewest.unwrap_or(usize::MAX));
         self.write(&[scope.probe]);
         Ok(())
     }
@@ -108,7 +120,7 @@ impl<'a> Translator<'a> {
             '.' => r"[^\x0A\x0D\x{2028}\x{2029}]".to_owned(),
             sign => Characters::One(sign.into()).text(),
         };
-        self.write(&[&class, scope.probe]);
+        self.character(&class, scope);
         Ok(())
     }
 
@@ -127,12 +139,12 @@ impl<'a> Translator<'a> {
                 while !self.rest.take(r"\E")
                     && let Ok(sign) = self.rest.character()
                 {
-                    self.write(&[&Characters::One(sign.into()).text(), scope.probe]);
+                    self.character(&Characters::One(sign.into()).text(), scope);
                 }
             }
             None => {
                 let class = self.rest.escape()?.text();
-                self.write(&[&class, scope.probe]);
+                self.character(&class, scope);
             }
         }
         Ok(())
@@ -144,6 +156,8 @@ impl<'a> Translator<'a> {
             return Err(Fault::TooLarge);
         }
         let (mut captured, mut closing) = (None, ")");
+        let start = self.out.deviations.at;
+        let asserts = ["?=", "?!", "?>", "?<=", "?<!"].iter().any(|it| self.rest.0.starts_with(it));
         if self.rest.take("?=") {
             // ECMA-262 never backtracks into it.
             self.write(&["(?=(?>"]);
@@ -159,6 +173,7 @@ impl<'a> Translator<'a> {
         } else {
             captured = Some((self.groups.len(), self.out.bytes, self.references));
             self.groups.push(None);
+            self.out.deviations.open_group();
             let name = ["?<", "?P<"].into_iter().find_map(|open| self.rest.between(open, b'>', Some));
             self.names.extend(name.map(|it| (it, self.groups.len())));
             self.write(&["("]);
@@ -166,6 +181,9 @@ impl<'a> Translator<'a> {
         self.alternatives(scope)?;
         self.rest.character()?;
         self.write(&[closing]);
+        if asserts {
+            self.out.deviations.end_assertion(start);
+        }
         if let Some((at, bytes, references)) = captured {
             self.groups[at] =
                 Some(Group { bytes: self.out.bytes - bytes, has_reference: self.references > references });
@@ -179,7 +197,11 @@ impl<'a> Translator<'a> {
             return self.names.get(name).map(|it| Some(*it)).ok_or(Fault::Unsupported);
         }
         let (digits, rest) = self.rest.0.split_at(self.rest.0.bytes().take_while(u8::is_ascii_digit).count());
-        let number = digits.parse().ok().filter(|it| !digits.starts_with('0') && *it <= self.groups.len());
+        let number = digits.parse().ok().filter(|_| !digits.starts_with('0'));
+        if let Some(later) = number.filter(|it| *it > self.groups.len()) {
+            self.out.deviations.reference(later);
+            return Ok(None);
+        }
         Ok(number.inspect(|_| self.rest.0 = rest))
     }
 
@@ -191,6 +213,7 @@ impl<'a> Translator<'a> {
             }
             self.write(&[&format!(r"(?({number})\{number}|{})", scope.probe)]);
             self.references += 1;
+            self.out.deviations.reference(number);
             self.out.bytes += group.bytes;
             self.out.scans = true;
         }
@@ -213,13 +236,14 @@ impl<'a> Translator<'a> {
 
     fn repeat(
         &mut self,
-        (start, bytes): (usize, usize),
+        (start, bytes, position): (usize, usize, Position),
         (least, most): (u32, Option<u32>),
         scope: Scope<'a>,
     ) -> Result<(), Fault> {
         if most.is_some_and(|it| it < least) {
             return Err(Fault::Malformed);
         }
+        self.out.deviations.repeat(position, least, most);
         if scope.is_behind {
             // There the library writes it out.
             self.out.bytes += 8 * CLASS_BYTES + (self.out.bytes - bytes) * most.unwrap_or(least) as usize;
@@ -251,7 +275,13 @@ impl<'a> Translator<'a> {
         self.rest.0.len() < before.len()
     }
 
+    fn character(&mut self, class: &str, scope: Scope<'a>) {
+        self.out.deviations.at.characters += 1;
+        self.write(&[class, scope.probe]);
+    }
+
     fn anchor(&mut self, text: &str, scope: Scope<'a>) {
+        self.out.deviations.at.assertions += 1;
         self.write(&[text, scope.probe]);
         self.out.bytes += CLASS_BYTES;
     }

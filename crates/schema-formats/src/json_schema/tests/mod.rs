@@ -2,7 +2,9 @@
 
 mod compatibility;
 mod limits;
+mod patterns;
 mod properties;
+mod references;
 mod texts;
 mod values;
 
