@@ -76,7 +76,8 @@ pub struct Page {
     /// Each from the record before; the first from the base offset.
     #[prost(int64, repeated, tag = "2")]
     pub offset_deltas: ::prost::alloc::vec::Vec<i64>,
-    /// Milliseconds, each from the record before; the first from 1970. The time -1 says that a record waits only for its key.
+    /// Milliseconds, each from the record before; the first from 1970. A negative time says that a record waits for its key;
+    /// its own time is -1 minus that.
     #[prost(sint64, repeated, tag = "3")]
     pub time_deltas: ::prost::alloc::vec::Vec<i64>,
     /// FNV-1a of each key, or 0 for none. Empty if no record has a key.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use milena_bugs::{Bug, is_on};
 
-use super::schedule::{Delayed, PARKED};
+use super::schedule::Delayed;
 use crate::Label;
 use crate::window::{Limits, Run, State, Window};
 
@@ -63,11 +63,16 @@ impl Window {
     fn admit_due(&mut self, limits: &Limits) {
         while self.capacity(limits) > -limits.window
             && let Some(queue) = self.queue.as_mut().filter(|it| it.schedule.may_change())
-            && let Some(record) = queue.schedule.next_due(queue.due_until_ms())
+            && let Some(record) = queue.schedule.next_due(queue.due_until_ms()).map(Delayed::unparked)
         {
             let offsets = record.offset..record.offset + 1;
             self.version += 1;
             queue.schedule.remove(offsets.clone(), self.version);
+            // It was parked before the group switched delays on.
+            if record.due_ms > queue.due_until_ms() {
+                queue.schedule.insert(record, self.version);
+                continue;
+            }
             // The records of a key leave one by one, or they would take the room of other keys.
             if let Some(key) = record.key {
                 queue.schedule.set_first_behind(key, true);
@@ -122,10 +127,9 @@ impl Window {
         );
         let queue = self.queue_mut();
         if record.due_ms <= queue.due_until_ms() && queue.schedule.follows_parked(&record) {
-            record.due_ms = PARKED;
+            record = record.parked(queue.now_ms);
         }
-        let is_full =
-            if record.due_ms == PARKED { queue.room_to_park() == 0 } else { queue.is_schedule_full() };
+        let is_full = if record.is_parked() { queue.room_to_park() == 0 } else { queue.is_schedule_full() };
         match is_undelivered && queue.must_delay(&record) {
             true if !queue.schedule.may_change() || (is_new && is_full) => return false,
             true => {
@@ -151,7 +155,7 @@ impl Window {
     fn hold_key(&mut self, record: &Delayed) {
         let queue = self.queue_mut();
         if let Some(key) = record.key.filter(|_| queue.rules.is_ordered) {
-            queue.keys.insert(record.offset, key);
+            queue.keys.insert(record.offset, key, record.due_ms);
             self.block(record.offset..record.offset + 1);
         }
     }

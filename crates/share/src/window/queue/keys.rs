@@ -20,8 +20,8 @@ pub struct BlockingKey {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Keys {
-    /// The unfinished records.
-    by_offset: BTreeMap<i64, KeyHash>,
+    /// The unfinished records, with their times.
+    by_offset: BTreeMap<i64, (KeyHash, i64)>,
     /// The same, and those of `unstored`.
     by_key: BTreeSet<(KeyHash, i64)>,
     /// Finished records, each with the version of the window that must be stored before its key is free.
@@ -29,15 +29,15 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub fn insert(&mut self, offset: i64, key: KeyHash) {
-        self.by_offset.insert(offset, key);
+    pub fn insert(&mut self, offset: i64, key: KeyHash, due_ms: i64) {
+        self.by_offset.insert(offset, (key, due_ms));
         self.by_key.insert((key, offset));
     }
 
-    /// For a record that is not the first of its key.
-    pub fn remove(&mut self, offset: i64, key: KeyHash) {
-        self.by_offset.remove(&offset);
+    /// For a record that is not the first of its key. Returns its time.
+    pub fn remove(&mut self, offset: i64, key: KeyHash) -> i64 {
         self.by_key.remove(&(key, offset));
+        self.by_offset.remove(&offset).map_or(0, |it| it.1)
     }
 
     /// In ascending order.
@@ -47,12 +47,12 @@ impl Keys {
 
     /// Those of the offsets whose record is not the first of its key.
     pub fn blocked(&self, offsets: Range<i64>) -> Vec<i64> {
-        let blocked = self.by_offset.range(offsets).filter(|(at, key)| self.first(**key) != Some(**at));
+        let blocked = self.by_offset.range(offsets).filter(|(at, (key, _))| self.first(*key) != Some(**at));
         blocked.map(|it| *it.0).collect()
     }
 
     pub fn finished(&mut self, offsets: Range<i64>, version: u64) {
-        while let Some((&offset, &key)) = self.by_offset.range(offsets.clone()).next() {
+        while let Some((&offset, &(key, _))) = self.by_offset.range(offsets.clone()).next() {
             self.by_offset.remove(&offset);
             self.unstored.push_back((version, key, offset));
         }

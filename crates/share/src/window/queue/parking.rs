@@ -3,7 +3,7 @@
 
 use milena_bugs::{Bug, is_on};
 
-use super::schedule::{Delayed, PARKED};
+use super::schedule::Delayed;
 use crate::KeyHash;
 use crate::window::{Limits, State, Window};
 
@@ -55,10 +55,9 @@ impl Window {
             }
             for &(key, offset) in chunk {
                 let (version, queue) = (self.version + 1, self.queue_mut());
-                queue.keys.remove(offset, key);
-                queue
-                    .schedule
-                    .insert(Delayed { offset, due_ms: PARKED, key: Some(key), is_behind: true }, version);
+                let due_ms = queue.keys.remove(offset, key);
+                let record = Delayed { offset, due_ms, key: Some(key), is_behind: true };
+                queue.schedule.insert(record.parked(queue.now_ms), version);
                 self.update(offset..offset + 1, |state| *state = State::Finished);
             }
             self.queue_mut().follow_key(chunk[0].0);

@@ -13,12 +13,11 @@ use crate::message::Page;
 const PAGE_RECORDS: usize = 128;
 /// With this many pages waiting to be stored, no record enters or leaves. It keeps a write below a MiB.
 const MAX_CHANGED_PAGES: usize = 256;
-/// The time of a parked record, which waits only for its key.
-pub(super) const PARKED: i64 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Delayed {
     pub offset: i64,
+    /// Negative for a parked record, which waits only for its key. Its own time is then -1 minus this one.
     pub due_ms: i64,
     pub key: Option<KeyHash>,
     /// An earlier record of its key is delayed too, or was and is still unfinished, so it is not due whatever its time.
@@ -40,11 +39,26 @@ pub(super) struct Schedule {
     parked: usize,
 }
 
+impl Delayed {
+    /// Keeps a time that is yet to come, because the group may switch delays on.
+    pub fn parked(self, now_ms: i64) -> Self {
+        Self { due_ms: if self.due_ms > now_ms { -1 - self.due_ms } else { -1 }, ..self }
+    }
+
+    pub fn unparked(self) -> Self {
+        Self { due_ms: if self.is_parked() { -1 - self.due_ms } else { self.due_ms }, ..self }
+    }
+
+    pub fn is_parked(&self) -> bool {
+        self.due_ms < 0
+    }
+}
+
 impl Schedule {
     pub fn from_pages(pages: impl IntoIterator<Item = Page>) -> Self {
         let mut schedule = Self::default();
         pages.into_iter().for_each(|page| schedule.put(page.base_offset, decode(&page)));
-        schedule.parked = schedule.pages.values().flatten().filter(|it| it.due_ms == PARKED).count();
+        schedule.parked = schedule.pages.values().flatten().filter(|it| it.is_parked()).count();
         schedule
     }
 
@@ -73,7 +87,7 @@ impl Schedule {
         let Some((keys, key)) = self.by_key.as_ref().zip(record.key) else { return false };
         keys.range((key, i64::MIN)..(key, record.offset)).next_back().is_some_and(|(_, offset)| {
             let page = &self.pages[&self.base_for(*offset)];
-            page[page.partition_point(|it| it.offset < *offset)].due_ms == PARKED
+            page[page.partition_point(|it| it.offset < *offset)].is_parked()
         })
     }
 
@@ -119,7 +133,7 @@ impl Schedule {
         if let Some(key) = record.key.filter(|_| !record.is_behind) {
             self.set_first_behind(key, true);
         }
-        self.parked += usize::from(record.due_ms == PARKED);
+        self.parked += usize::from(record.is_parked());
         if let (Some(keys), Some(key)) = (&mut self.by_key, record.key) {
             keys.insert((key, record.offset));
         }
@@ -160,7 +174,7 @@ impl Schedule {
         for base in touched.map(|it| *it.0).collect::<Vec<_>>() {
             let mut page = self.take(base, version);
             for record in page.extract_if(.., |it| is_removed(it)) {
-                self.parked -= usize::from(record.due_ms == PARKED);
+                self.parked -= usize::from(record.is_parked());
                 if let (Some(keys), Some(key)) = (&mut self.by_key, record.key) {
                     keys.remove(&(key, record.offset));
                     freed.insert(key);

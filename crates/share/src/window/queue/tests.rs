@@ -211,3 +211,29 @@ fn records_behind_a_delayed_one_keep_their_own_times_when_it_no_longer_holds_the
         assert_eq!((lab.fetch_at(69), lab.fetch_at(70)), (vec![], vec![2]));
     }
 }
+
+#[test]
+fn parked_records_get_their_delays_when_these_are_switched_on() {
+    for (reads_times, fails_over) in [(true, false), (true, true), (false, true)] {
+        // The first of the two is parked from the window, the second from the log.
+        let mut records = [("a", 0); 30];
+        (records[3].1, records[20].1) = (500, 900);
+        let mut lab = Lab::new(QueueRules { reads_times: false, ..ORDERED }, &records);
+        assert_eq!(lab.fetch(), [0]);
+        assert_eq!(lab.leader.window.waiting(), Waiting { blocked: 29, paused: 0, delayed: 0 });
+        lab.rules.reads_times = reads_times;
+        lab.leader.window.set_rules(lab.rules);
+        if fails_over {
+            lab.fail_over();
+            assert_eq!(lab.fetch(), [0]);
+        }
+        for (offset, (_, due_ms)) in (0..).zip(records).skip(1) {
+            lab.acknowledge(offset - 1..offset, Accept);
+            if reads_times && due_ms > 0 {
+                assert_eq!(lab.fetch_at(due_ms - 1), NONE, "offset {offset}");
+                lab.now_ms = due_ms;
+            }
+            assert_eq!(lab.fetch(), [offset]);
+        }
+    }
+}
