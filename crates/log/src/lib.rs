@@ -32,6 +32,7 @@ mod log;
 mod log_dir;
 mod meta_properties;
 mod names;
+mod offset_sums;
 mod open;
 mod prefix;
 mod presence;

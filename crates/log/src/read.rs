@@ -1,5 +1,6 @@
 //! Reading whole batches from an offset on: one positioned read for a consumer that goes on where it was.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -10,6 +11,7 @@ use crate::error::{Damage, Error, ReadError};
 use crate::fs::{File, read_exact_at, read_up_to};
 use crate::log::Log;
 use crate::names::{self, LOG};
+use crate::offset_sums::{OffsetSum, PartialSums, SumAt};
 use crate::scan::{Found, Scanner, base_offset_in, check_batch};
 
 /// Batches of one segment, as they are stored.
@@ -93,6 +95,8 @@ impl Hints {
 
 /// The smallest page of the page cache.
 const PAGE_BYTES: u64 = 4096;
+/// Most bytes beside its own that a read from the page cache walks to confirm offsets.
+const QUICK_WALK_BYTES: u64 = 1 << 20;
 
 /// A prepared read. It no longer needs the log and may run on any thread.
 #[derive(Debug)]
@@ -105,6 +109,8 @@ pub struct ReadPlan {
     segment_end: Offset,
     start: Start,
     end: u64,
+    offset_sum: OffsetSum,
+    partial_sums: Arc<PartialSums>,
     from: Offset,
     upper: Offset,
     max_bytes: usize,
@@ -203,6 +209,8 @@ impl Log {
             segment_end: self.segment_end(at),
             start,
             end: segment.size,
+            offset_sum: segment.offset_sum,
+            partial_sums: Arc::clone(&segment.partial_sums),
             from,
             upper,
             max_bytes,
@@ -233,8 +241,34 @@ impl ReadPlan {
     /// Reads. Empty if the segment holds nothing from the offset on; `next_offset` then says up to where the
     /// segment was found empty.
     pub fn run(self) -> Result<Slice, Error> {
+        self.run_within(u64::MAX).map(|it| it.expect("no walk is that long"))
+    }
+
+    /// The same, or `None` if it would probably wait for the disk.
+    pub fn run_cached(self) -> Result<Option<Slice>, Error> {
+        if self.is_cached() { self.run_within(QUICK_WALK_BYTES) } else { Ok(None) }
+    }
+
+    fn run_within(&self, walk_bytes: u64) -> Result<Option<Slice>, Error> {
+        let (slice, near_gap) = self.read()?;
+        let whole = SumAt { position: self.end, sum: self.offset_sum };
+        if let Some(sums @ [from, to]) = near_gap.and_then(|it| self.partial_sums.around(&it, whole)) {
+            if to.position - from.position - slice.bytes.len() as u64 > walk_bytes {
+                return Ok(None);
+            }
+            let has_moved = self.partial_sums.has_moved(&*self.file, self.segment..self.segment_end, sums);
+            if has_moved.map_err(|error| self.failed(error))? {
+                return Err(self.damaged(from.position, OffsetSum::mismatch()));
+            }
+        }
+        Ok(Some(slice))
+    }
+
+    /// The batches, and the positions whose offsets must be confirmed because they lie beside a gap.
+    fn read(&self) -> Result<(Slice, Option<Range<u64>>), Error> {
         let Some((start @ BatchStart { position, .. }, first_size)) = self.locate()? else {
-            return Ok(Slice::empty(self.from.max(self.upper)));
+            let is_gap = self.end > 0 && self.from < self.upper.min(self.segment_end);
+            return Ok((Slice::empty(self.from.max(self.upper)), is_gap.then(|| self.end - 1..self.end)));
         };
         let want = match (self.at_least_one, first_size) {
             (true, Some(size)) => self.max_bytes.max(size),
@@ -279,6 +313,10 @@ impl ReadPlan {
             let start = BatchStart { position: scanner.position(), least: scanner.expected() };
             match next(&mut scanner, false)? {
                 Some(header) if header.last_offset() < self.from => skipped = Some(start),
+                // The index has confirmed its offset.
+                Some(header) if entry == Some((header.last_offset(), start.position)) => {
+                    break (BatchStart { least: header.base_offset, ..start }, Some(header));
+                }
                 first => break (start, first),
             }
         };
@@ -307,9 +345,9 @@ impl ReadPlan {
     }
 
     /// Cuts the bytes after the last whole batch that may be seen, and remembers where that is.
-    fn trim(&self, mut bytes: Vec<u8>, start: BatchStart) -> Result<Slice, Error> {
+    fn trim(&self, mut bytes: Vec<u8>, start: BatchStart) -> Result<(Slice, Option<Range<u64>>), Error> {
         let mut slice = Slice::empty(self.from);
-        let (mut len, mut next) = (0, start);
+        let (mut len, mut next, mut has_gap) = (0, start, false);
         loop {
             // Batches from the upper bound on are not verified in vain.
             if len > 0 && next.least >= self.upper {
@@ -325,6 +363,7 @@ impl ReadPlan {
             if end > self.max_bytes && !(len == 0 && self.at_least_one) {
                 break;
             }
+            has_gap |= header.base_offset > next.least;
             next = BatchStart { position: start.position + end as u64, least: header.next_offset() };
             if len == 0 {
                 slice.base_offset = header.base_offset;
@@ -333,8 +372,9 @@ impl ReadPlan {
             len = end;
         }
         if len == 0 {
-            return Ok(Slice::empty(self.from));
+            return Ok((Slice::empty(self.from), None));
         }
+        has_gap |= self.base_offset_at(next.position, &bytes[len..]).unwrap_or(self.segment_end) > next.least;
         let mut hints = self.hints.lock().expect("no panic while the lock is held");
         if hints.generation == self.generation {
             let hint = |offset, start| Hint { offset, segment: self.segment, start };
@@ -343,7 +383,14 @@ impl ReadPlan {
         drop(hints);
         bytes.truncate(len);
         slice.bytes = Bytes::from(bytes);
-        Ok(slice)
+        // The batch before may have moved below the offset that was asked for.
+        Ok((slice, has_gap.then(|| start.position.saturating_sub(1)..next.position)))
+    }
+
+    /// The base offset of the batch at `position`, of which `bytes` have been read.
+    fn base_offset_at(&self, position: u64, bytes: &[u8]) -> Option<Offset> {
+        let read = || base_offset_in(&read_exact_at(&*self.file, position, BatchHeader::SIZE).ok()?);
+        (position < self.end).then(|| base_offset_in(bytes).or_else(read))?
     }
 
     /// The verified batch with which `bytes` begin; `None` if they hold only a part of it, unless it `must_be_whole`.
@@ -362,8 +409,7 @@ impl ReadPlan {
             let len = if must_be_whole { start.position + bytes.len() as u64 } else { self.end };
             return if end > len { Err(Damage::Short { len, missing: end - len }) } else { Ok(None) };
         };
-        let read = || base_offset_in(&read_exact_at(&*self.file, end, BatchHeader::SIZE).ok()?);
-        let following = || (end < self.end).then(|| base_offset_in(rest).or_else(read))?;
+        let following = || self.base_offset_at(end, rest);
         check_batch(&header, batch, start.least..self.segment_end, following).map(|()| Some(header))
     }
 

@@ -15,9 +15,10 @@ use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
 use crate::names::LOG;
+use crate::offset_sums::OffsetSum;
 use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
 use crate::replay::{ReplayEvent, newest_snapshot};
-use crate::scan::{Found, OffsetSum, Scanner};
+use crate::scan::{Found, Scanner};
 use crate::segment::{Place, Segment, TimestampOffset};
 use crate::summary::Summary;
 

@@ -42,29 +42,6 @@ pub(crate) fn check_batch(
     }
 }
 
-/// A checksum of the offsets of a segment's batches. Nothing else shows a damaged offset within a gap of compaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct OffsetSum(pub u32);
-
-impl OffsetSum {
-    /// Known sums are odd.
-    pub const UNKNOWN: Self = Self(0);
-    pub const EMPTY: Self = Self(1);
-
-    pub fn add(&mut self, last_offset: Offset) {
-        if *self != Self::UNKNOWN {
-            self.0 = self.0.wrapping_add((last_offset.0 as u32) << 1);
-        }
-    }
-
-    pub fn check(self, found: Self) -> Result<(), Damage> {
-        match self == Self::UNKNOWN || self == found {
-            true => Ok(()),
-            false => Err(Damage::Header("the offset of a batch has changed".to_owned())),
-        }
-    }
-}
-
 /// The base offset of the batch with which `bytes` begin.
 pub(crate) fn base_offset_in(bytes: &[u8]) -> Option<Offset> {
     BatchHeader::parse(bytes).ok().map(|header| header.base_offset)

@@ -14,7 +14,8 @@ use crate::entries::{Entries, Entry, IndexEntry, TimeEntry};
 use crate::error::{Damage, Error};
 use crate::fs::{File, Open, read_exact_at};
 use crate::names::{self, DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX};
-use crate::scan::{Batches, OffsetSum, Scanner};
+use crate::offset_sums::{OffsetSum, PartialSums};
+use crate::scan::{Batches, Scanner};
 use crate::storage::Storage;
 
 /// A record time and the offset it belongs to.
@@ -91,6 +92,7 @@ pub(crate) struct Segment {
     /// Whether the producers were learnt from its headers although a checksum had failed.
     pub is_suspected: bool,
     pub offset_sum: OffsetSum,
+    pub partial_sums: Arc<PartialSums>,
     /// The `.log` file was there when the log was opened, so it may have a second name.
     pub may_be_linked: bool,
     /// The same for the index files, until they are first written.
@@ -136,6 +138,7 @@ impl Segment {
             is_incomplete: false,
             is_suspected: false,
             offset_sum: OffsetSum::EMPTY,
+            partial_sums: Arc::default(),
             may_be_linked: false,
             indexes_may_be_linked: false,
             since_index_entry: 0,

@@ -20,8 +20,9 @@ use crate::error::{Damage, Error};
 use crate::fs::{Open, read_exact_at};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
+use crate::offset_sums::OffsetSum;
 use crate::open::{DamagePolicy, OpenOptions};
-use crate::scan::{OffsetSum, base_offset_in, crc32c};
+use crate::scan::{base_offset_in, crc32c};
 use crate::scrub::OtherReplicas;
 use crate::segment::{Place, TimestampOffset};
 

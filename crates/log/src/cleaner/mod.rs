@@ -30,7 +30,7 @@ use crate::entries::Entries;
 use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::names::{self, LOG};
-use crate::scan::OffsetSum;
+use crate::offset_sums::OffsetSum;
 use crate::segment::Place;
 use crate::storage::Storage;
 

@@ -11,7 +11,8 @@ use milena_records::{BatchHeader, Offset};
 use crate::cleaner::{CleaningError, Pace, View, log_path};
 use crate::error::{Damage, Error};
 use crate::fs::{File, Open, read_up_to};
-use crate::scan::{OffsetSum, base_offset_in, check_batch};
+use crate::offset_sums::OffsetSum;
+use crate::scan::{base_offset_in, check_batch};
 use crate::storage::Storage;
 
 /// The batches of a segment from its start.

@@ -19,7 +19,7 @@ use crate::error::{Damage, Error};
 use crate::fs::Open;
 use crate::log::Log;
 use crate::names::{INDEX, LOG, TIME_INDEX, TXN_INDEX};
-use crate::scan::OffsetSum;
+use crate::offset_sums::OffsetSum;
 use crate::segment::Place;
 use crate::storage::Storage;
 use reader::DiskReader;

@@ -15,7 +15,7 @@ use super::{Finding, SegmentCheck};
 use crate::aborted::read_control;
 use crate::cleaner::{CleanedGroup, CleanedSegment, CleaningError, Pace, remove_leftovers};
 use crate::error::Error;
-
+use crate::offset_sums::OffsetSum;
 use crate::segment::Segment;
 
 impl SegmentCheck {
@@ -38,8 +38,10 @@ impl SegmentCheck {
         let mut reader = DiskReader::new(self, pace);
         let (mut least, mut fetched, mut was_fetched) =
             (self.offsets.start, VecDeque::<(BatchHeader, Bytes)>::new(), false);
+        // A wrong sum does not say which batch has moved.
+        let is_trusted = |position| position != finding.position && finding.damage != OffsetSum::mismatch();
         while new.size() < self.size {
-            let mut batch = reader.batch(new.size(), least)?.ok().filter(|_| new.size() != finding.position);
+            let mut batch = reader.batch(new.size(), least)?.ok().filter(|_| is_trusted(new.size()));
             // The other replica must confirm a gap after one of its batches.
             was_fetched = batch.as_ref().is_none_or(|(it, _)| was_fetched && it.base_offset > least);
             if was_fetched {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use milena_log::fs::FileSystem;
-use milena_log::{DamagePolicy, LastShutdown, Log, OpenOptions};
+use milena_log::{DamagePolicy, LastShutdown, Log, LogConfig, OpenOptions};
 use milena_records::{Offset, StoredBatch};
 
 use crate::support::*;
@@ -152,22 +152,47 @@ fn removed_file_of_epochs_fails_no_flush() {
 }
 
 #[test]
-fn offset_that_moves_within_a_gap_is_found() {
-    for is_damaged in [false, true] {
-        let rig = Rig::new(small());
+fn offset_that_moves_within_a_gap_misleads_no_read_and_is_repaired() {
+    let bases = [0, 8, 17, 20, 36, 47];
+    let batches = bases.map(|at| batch(at, 3, 12_000, 0));
+    let first_from = |at: i64| bases.partition_point(|base| base + 2 < at);
+    let (segment, size) = (Path::new(DIR).join(format!("{:020}.log", 0)), batches[0].total_size());
+    for case in 0..bases.len() * 8 {
+        let (nth, bit, was_read) = (case / 8, 1 << (case % 4), case % 8 < 4);
+        let rig = Rig::new(LogConfig::default());
         let mut log = rig.create().unwrap();
-        log.append(&[0, 16, END - 3].map(|at| batch(at, 3, 10, 0)), 0).unwrap();
+        log.append(&batches, 0).unwrap();
+        log.roll(0).unwrap();
+        log.append(&[batch(END - 3, 3, 1, 0)], 0).unwrap();
         log.close(&[]).unwrap();
-        if is_damaged {
-            rig.fs.flip(
-                &Path::new(DIR).join(format!("{:020}.log", 0)),
-                batch(0, 3, 10, 0).total_size() + 7,
-                4,
-            );
+        let mut log = open(&rig);
+        if was_read {
+            assert!(content(&log, 1).starts_with(&bytes_of(&batches)));
         }
-        let check = open(&rig).check_segment(Offset::ZERO).unwrap().unwrap();
-        let found = check.verify(&mut |_| true).unwrap();
-        assert_eq!(found.map(|it| it.offsets), is_damaged.then(|| check.offsets()));
+        rig.fs.edit(&segment, |bytes| bytes[nth * size + 7] ^= bit);
+        for at in bases.into_iter().flat_map(|base| [base, base + 2]) {
+            if let Ok(read) = log.read(Offset(at), 1, Offset(END), true) {
+                assert!(read.bytes == batches[first_from(at)].to_bytes(), "case {case}, offset {at}");
+            }
+        }
+        let check = log.check_segment(Offset::ZERO).unwrap().unwrap();
+        let finding = check.verify(&mut |_| true).unwrap().unwrap();
+        let mut fetch = |at: Offset| Some(bytes_of(&batches[first_from(at.0)..]).into());
+        let new = check.rebuild(&finding, &mut fetch, &mut |_| true).unwrap();
+        assert!(new.is_some_and(|it| log.swap(it, 0).unwrap()), "case {case}");
+        assert!(content(&log, 1).starts_with(&bytes_of(&batches)), "case {case}");
+    }
+}
+
+#[test]
+fn only_the_first_read_of_a_segment_with_gaps_walks_all_of_it() {
+    for step in [1, 2] {
+        let mut log = Rig::new(LogConfig::default()).create().unwrap();
+        log.append(&[0, 1, 2, 3, 4].map(|nth| batch(nth * step, 1, 300_000, 0)), 0).unwrap();
+        let plan = |nth| log.plan_read(Offset(nth * step), 1, Offset(END), true).unwrap();
+        assert_eq!(plan(2).run_cached().unwrap().is_some(), step == 1);
+        plan(0).run().unwrap();
+        assert!((0..5).all(|nth| plan(nth).run_cached().unwrap().is_some()));
     }
 }
 

@@ -164,10 +164,9 @@ impl FetchRead {
     /// Returns whether the result is complete.
     fn try_run(&mut self, plan: FetchPlan) -> Result<bool, Error> {
         match plan {
-            FetchPlan::Batches(plan) if !self.source.admits(&plan) => Ok(false),
             FetchPlan::Batches(plan) => {
                 let beyond = plan.beyond();
-                let slice = plan.run()?;
+                let Some(slice) = self.source.run(plan)? else { return Ok(false) };
                 if let Some(next) = beyond.filter(|next| slice.is_gap_up_to(*next)) {
                     self.at = next;
                     return Ok(false);

@@ -79,11 +79,8 @@ impl Read for FollowerRead {
     }
 
     fn run(&mut self, (plan, response): Self::Plan) -> Option<Response> {
-        if !self.source.admits(&plan) {
-            return None;
-        }
         let beyond = plan.beyond();
-        let slice = plan.run().map_err(|error| self.error = Some(error)).ok()?;
+        let slice = self.source.run(plan).map_err(|error| self.error = Some(error)).ok()??;
         if let Some(next) = beyond.filter(|next| slice.is_gap_up_to(*next)) {
             self.at = next;
             return None;

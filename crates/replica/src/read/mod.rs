@@ -7,7 +7,7 @@ mod header;
 mod offsets;
 mod record_time;
 
-use milena_log::{Error, ReadError, ReadPlan};
+use milena_log::{Error, ReadError, ReadPlan, Slice};
 use milena_partition::EpochRefusal;
 use milena_records::Offset;
 use milena_wire::ErrorCode;
@@ -85,14 +85,14 @@ impl Source {
         }
     }
 
-    /// Whether the plan may run on this thread. If not, the read must be planned again: a wait for the disk would hold
-    /// up all other clients of the thread.
-    fn admits(&mut self, plan: &ReadPlan) -> bool {
-        let admits = *self == Self::Disk || plan.is_cached();
-        if !admits {
+    /// `None` if the read must be planned again for another thread: a wait for the disk would hold up all other clients
+    /// of this one.
+    fn run(&mut self, plan: ReadPlan) -> Result<Option<Slice>, Error> {
+        let slice = if *self == Self::Disk { Some(plan.run()?) } else { plan.run_cached()? };
+        if slice.is_none() {
             *self = Self::Disk;
         }
-        admits
+        Ok(slice)
     }
 }
 
