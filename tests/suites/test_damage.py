@@ -268,18 +268,30 @@ def test_other_damaged_epoch_on_each_replica_heals_after_all_have_crashed(tmp_pa
         assert batches(cluster.brokers[SICK], 0).startswith(sound)
 
 
-@pytest.mark.full(unless="follows-stopped-1")
-@pytest.mark.parametrize("case", ["follows-stopped-1", "follows-killed-1", "leads-stopped-1", "leads-killed-0"])
-def test_compacted_segment_that_is_lost_with_its_summary_is_copied_again(tmp_path, case):
-    role, state, nth = case.split("-")
-    with Cluster(tmp_path, SETTINGS | {"log.cleaner.backoff.ms": "100"}) as cluster:
-        cluster.create("t", assignment=[[1, 2, 3]], cleanup_policy="compact", **SMALL_SEGMENTS)
+@pytest.mark.full(unless="alone-stopped-1-compact")
+@pytest.mark.parametrize(
+    "case",
+    [
+        *("follows-stopped-1-compact", "follows-killed-1-compact", "follows-stopped-1-delete"),
+        *("leads-stopped-1-compact", "leads-killed-0-compact"),
+        *("alone-stopped-1-compact", "alone-killed-0-compact", "alone-killed-1-delete"),
+    ],
+)
+def test_segment_that_is_lost_with_its_summary_is_copied_again(tmp_path, case):
+    role, state, nth, policy = case.split("-")
+    settings = SETTINGS | {"log.cleaner.backoff.ms": "100", "min.insync.replicas": "1" if role == "alone" else "2"}
+    with Cluster(tmp_path, settings) as cluster:
+        replicas = [1, 2] if role == "alone" else [1, 2, 3]
+        cluster.create("t", assignment=[replicas], cleanup_policy=policy, **SMALL_SEGMENTS)
         sick, producer = cluster.brokers[SICK], Producer({"bootstrap.servers": cluster.bootstrap})
         records = [(offset, b"%d" % offset) for offset in range(80)]
-        for _, value in records:
+        for offset, value in records:
+            if role == "alone" and offset == 75:
+                cluster.brokers[2].stop()
             producer.produce("t", value, value)
             assert producer.flush(30) == 0
-        until((sick.data / "cleaner-offset-checkpoint").exists, 30, lambda: "not compacted")
+        if policy == "compact":
+            until((sick.data / "cleaner-offset-checkpoint").exists, 30, lambda: "not compacted")
         if role == "leads":
             cluster.brokers[3].stop()
             cluster.brokers[2].stop()

@@ -182,8 +182,9 @@ impl Log {
             return Ok(None);
         }
         let first = self.segment_of(from);
-        let found = (first..self.segments.len()).find(|at| self.segments[*at].aborted.len() > 0);
-        let Some(at) = found else { return Ok(None) };
+        let found = self.segments[first..].iter().position(|it| it.aborted.len() > 0 || it.is_lost());
+        let Some(at) = found.map(|nth| first + nth) else { return Ok(None) };
+        self.check_not_lost(at)?;
         let (segment, place) = (&self.segments[at], self.place());
         let path = place.path(segment.base_offset, TXN_INDEX);
         let file = segment.aborted_file(place).map_err(Error::io("open", &path))?;

@@ -30,6 +30,7 @@ pub mod fs;
 mod linked;
 mod log;
 mod log_dir;
+mod lost;
 mod meta_properties;
 mod names;
 mod offset_sums;

@@ -24,7 +24,7 @@ use crate::recovery::Recovery;
 use crate::replay::ReplayEvent;
 use crate::segment::Place;
 use crate::storage::Storage;
-use crate::summary::{OUTDATED_SUMMARY, SUMMARY, Summary};
+use crate::summary::{OUTDATED_SUMMARY, SUMMARY, SegmentSummary, Summary};
 
 /// What the owner knows before a log is opened.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub struct OpenReport {
     pub batches_walked: u64,
     /// Bytes of batches whose checksum was computed.
     pub bytes_verified: u64,
-    /// Whether the log has been compacted, and has lost the list of its segments in a way that no crash explains.
+    /// Whether the list of its segments is missing. The owner then calls [`Log::mark_lost`].
     pub lacks_summary: bool,
 }
 
@@ -143,16 +143,17 @@ impl Log {
             cleaner::finish_swaps(storage, dir)?;
             files = Files::list(storage, dir)?;
         }
-        let summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
+        let mut summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
         let has_no_summary = storage.keeps_summaries()
             && summary.segments.is_empty()
             && !files.has_outdated_summary
             // Summaries are not flushed.
             && options.shutdown != LastShutdown::Unclean;
-        if has_no_summary {
-            files.check_beginning(dir, options, epochs.as_ref())?;
-        }
+        let lost_beginning = files.lost_beginning(options, epochs.as_ref()).filter(|_| has_no_summary);
+        summary
+            .segments
+            .extend(lost_beginning.map(|base| (base, SegmentSummary::lost(base, options.now_ms))));
         let mut log = Self {
             storage: Arc::clone(storage),
             dir: dir.into(),
@@ -182,10 +183,9 @@ impl Log {
             log.epochs_changed |= log.epochs.truncate_from_end(options.recovery_point);
         }
         let lacks_summary = has_no_summary
-            && options.cleaned_to > Offset::ZERO
+            && (files.logs.len() > 1 || lost_beginning.is_some())
             // An imported or upgraded directory has no summaries yet.
-            && checkpoint::is_summed(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()))
-            && files.logs.values().any(|it| it.len > 0);
+            && checkpoint::is_summed(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()));
         let recovery = Recovery {
             log,
             options,
@@ -229,28 +229,16 @@ impl Files {
             && !self.time_indexes.contains_key(&base)
     }
 
-    /// Refuses a log whose first segments were lost with its summary: its followers would delete theirs too. The
+    /// Where the log began, if its first segments were lost with its summary: its followers would delete theirs too. The
     /// checkpoint and the epochs both begin earlier then.
-    fn check_beginning(
-        &self,
-        dir: &Path,
-        options: &OpenOptions,
-        epochs: Option<&EpochCache>,
-    ) -> Result<(), Error> {
+    fn lost_beginning(&self, options: &OpenOptions, epochs: Option<&EpochCache>) -> Option<Offset> {
         let is_explained = options.may_begin_later
-            // Retention may have run just before the cluster reached the level for summaries.
-            || (!self.deleted.is_empty() && options.shutdown != LastShutdown::Clean)
+            // Retention may have run just before the cluster reached the level for summaries. A compacted log has got
+            // one at that moment.
+            || (!options.may_have_gaps && !self.deleted.is_empty() && options.shutdown != LastShutdown::Clean)
             || options.damage == DamagePolicy::CutThere;
-        let start =
-            epochs.and_then(|it| it.entries().first()).map(|it| it.start_offset.max(options.log_start));
-        match start.zip(self.logs.keys().next()) {
-            Some((from, &to)) if from < to && !is_explained => Err(Error::Damaged {
-                path: names::file(dir, from, LOG),
-                position: 0,
-                damage: Damage::Gap { from, to },
-            }),
-            _ => Ok(()),
-        }
+        let start = epochs?.entries().first()?.start_offset.max(options.log_start);
+        (start < *self.logs.keys().next()? && !is_explained).then_some(start)
     }
 
     fn list(storage: &Storage, dir: &Path) -> Result<Self, Error> {

@@ -188,6 +188,7 @@ impl Log {
             return Err(ReadError::OutOfRange { requested: from, start, end });
         }
         let at = self.segment_of(from);
+        self.check_not_lost(at)?;
         let segment = &self.segments[at];
         let place = self.place();
         let (generation, hint) = {

@@ -121,7 +121,7 @@ impl Recovery<'_> {
                         damage,
                     });
                 }
-                (segment.size, segment.newest, segment.is_incomplete) = (known.size, known.newest, true);
+                segment.mark_incomplete(known);
             }
             self.log.segments.push(segment);
         }
@@ -402,6 +402,7 @@ impl Recovery<'_> {
         let has_rebuilt = !self.report.indexes_rebuilt.is_empty();
         // A single segment needs none before its next snapshot, and a start with many logs would wait for the files.
         if (log.summarized_to <= Offset::ZERO || has_rebuilt)
+            && !self.report.lacks_summary
             && (log.segments.len() > 1 || log.active().aborted.len() > 0)
         {
             log.summarize();

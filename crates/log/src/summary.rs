@@ -16,14 +16,13 @@ use milena_partition::{EpochCache, EpochEntry};
 use milena_records::{LeaderEpoch, Offset};
 
 use crate::checkpoint::{self, Durability};
-use crate::error::{Damage, Error};
+use crate::error::Error;
 use crate::fs::{Open, read_exact_at};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
 use crate::offset_sums::OffsetSum;
 use crate::open::{DamagePolicy, OpenOptions};
-use crate::scan::{base_offset_in, crc32c};
-use crate::scrub::OtherReplicas;
+use crate::scan::crc32c;
 use crate::segment::{Place, TimestampOffset};
 
 pub(crate) const SUMMARY: &str = "segment-summary";
@@ -157,29 +156,6 @@ impl Log {
         if self.summarized_to <= Offset::ZERO {
             self.summarize();
         }
-    }
-
-    /// Offsets before a segment, from `log_start` on, for which another replica has a batch. Without a summary, a
-    /// segment may be lost there.
-    pub fn gap_filled_by(
-        &self,
-        log_start: Offset,
-        others: &OtherReplicas<'_>,
-    ) -> Result<Option<Damage>, Error> {
-        let mut gaps = vec![(log_start, self.segments[0].base_offset)];
-        for (segment, next) in self.segments.iter().zip(&self.segments[1..]) {
-            let (mut from, to) = (segment.base_offset, next.base_offset);
-            let start = segment.floor_position(self.place(), to + -1)?;
-            segment.batches(self.place())?.find(start, segment.size, |header, _| {
-                from = header.next_offset();
-                Ok(None::<()>)
-            })?;
-            gaps.push((from, to));
-        }
-        let is_filled = |&(from, to): &(Offset, Offset)| {
-            from < to && others(from).iter().filter_map(|it| base_offset_in(it)).any(|it| it < to)
-        };
-        Ok(gaps.into_iter().find(is_filled).map(|(from, to)| Damage::Gap { from, to }))
     }
 
     /// Notes that the log was opened in spite of a damaged batch at `offset`, and that later ones were not verified.

@@ -28,9 +28,9 @@ impl Replica {
         self.suspects.remove(&offset);
     }
 
-    /// See [`milena_log::Log::begin_summary`]. Only a compacted log cannot do without one.
+    /// See [`milena_log::Log::begin_summary`]. An uncompacted log of one segment can do without one.
     pub fn begin_summary(&mut self) {
-        if self.config.compacts() {
+        if self.config.compacts() || self.log.outline_from(Offset::ZERO).len() > 1 {
             self.log.begin_summary();
         }
     }

@@ -1,6 +1,7 @@
 //! Opens or creates the log of a replica, and decides what is safe after a crash or with a damaged log.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use milena_metadata::decide::brokers::Kept;
 use milena_metadata::decide::longest_log;
 use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition};
 use milena_partition::Producers;
-use milena_records::Offset;
+use milena_records::{BatchHeader, Offset};
 use tracing::warn;
 
 /// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
@@ -189,7 +190,7 @@ impl RecoveredLog {
             warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk");
             opened = open(&options);
         }
-        let (log, report, mut producers) = match opened {
+        let (mut log, report, mut producers) = match opened {
             Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }) if may_repair => {
                 let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..options })?;
                 opened.0.suspect_from(offset);
@@ -197,23 +198,30 @@ impl RecoveredLog {
             }
             opened => opened?,
         };
-        let damaged = |damage| Err(Error::Damaged { path: dir.into(), position: 0, damage });
         // A shortened last segment looks like an unfinished write, and the followers would truncate their copies to it.
         if log.log_end() < high_watermark
             && shutdown != LastShutdown::Unclean
             && damage == DamagePolicy::Refuse
         {
-            return damaged(Damage::Gap { from: log.log_end(), to: high_watermark });
+            let damage = Damage::Gap { from: log.log_end(), to: high_watermark };
+            return Err(Error::Damaged { path: dir.into(), position: 0, damage });
         }
-        if report.lacks_summary && config.compacts() {
-            let cause = "without segment-summary, a lost segment looks like a compacted one";
-            if on_damage == OnDamage::SetAside {
-                return damaged(Damage::Text(cause.into()));
-            }
-            if may_repair && let Some(gap) = log.gap_filled_by(log_start, others)? {
-                return damaged(gap);
-            }
-            warn!(dir = %dir.display(), cause, event = "disk", "a log has lost a file; check the disk");
+        if report.lacks_summary {
+            let was_compacted = config.compacts() || cleaned_to > Offset::ZERO;
+            let is_lost = |gap: Range<Offset>| {
+                let cause = "without segment-summary, a lost segment looks like a compacted one";
+                warn!(dir = %dir.display(), ?gap, cause, event = "disk", "a log has lost a file; check the disk");
+                match on_damage {
+                    OnDamage::Cut => false,
+                    OnDamage::SetAside => true,
+                    OnDamage::Repair { .. } => may_have_batch(others, gap),
+                    OnDamage::Refuse | OnDamage::CutUnflushed => !was_compacted,
+                }
+            };
+            log.mark_lost(is_lost, unix_ms)?;
+        }
+        if on_damage == OnDamage::SetAside {
+            log.check_none_lost()?;
         }
         restore_recent_batches(&log, &mut producers, unix_ms);
         if let Some(torn) = report.torn_tail {
@@ -221,6 +229,13 @@ impl RecoveredLog {
         }
         Ok(Self { log, producers, high_watermark, log_start })
     }
+}
+
+/// Whether another replica has a batch within `gap`, or none can be asked.
+fn may_have_batch(others: &OtherReplicas<'_>, gap: Range<Offset>) -> bool {
+    let answers = others(gap.start);
+    answers.is_empty()
+        || answers.iter().any(|it| BatchHeader::parse(it).is_ok_and(|it| it.base_offset < gap.end))
 }
 
 /// Since which registration of its broker a data directory has lost nothing that was acknowledged.

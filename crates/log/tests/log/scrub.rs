@@ -98,8 +98,24 @@ fn missing_segment_is_no_gap() {
 }
 
 #[test]
+fn segment_that_is_lost_with_the_summary_stays_lost_after_a_restart() {
+    let (rig, _, segment) = closed();
+    rig.fs.remove_file(&segment).unwrap();
+    rig.fs.remove_file(&Path::new(DIR).join("segment-summary")).unwrap();
+    let mut log = open(&rig);
+    log.mark_lost(|_| true, 0).unwrap();
+    for log in [log, open(&rig)] {
+        assert!(!misleads(&log));
+        assert!([0, END - 3].iter().all(|at| log.read(Offset(*at), 1, Offset(END), true).is_ok()));
+        // The markers of earlier transactions may be lost too.
+        let unknown = log.aborted_transactions(Offset(0), Offset(3)).unwrap_err().damaged_segment();
+        assert_eq!(log.suspected_segments().collect::<Vec<_>>(), [unknown.unwrap()]);
+    }
+}
+
+#[test]
 fn first_segment_that_is_lost_with_the_summary_does_not_move_the_log_start() {
-    for (log_start, opens) in [(0, false), (END, true)] {
+    for (log_start, is_whole) in [(0, false), (END, true)] {
         let (rig, ..) = closed();
         for name in ["00000000000000000000.log", "segment-summary"] {
             rig.fs.remove_file(&Path::new(DIR).join(name)).unwrap();
@@ -109,10 +125,10 @@ fn first_segment_that_is_lost_with_the_summary_does_not_move_the_log_start() {
             log_start: Offset(log_start),
             ..options(LastShutdown::Clean, END)
         };
-        assert_eq!(
-            Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).is_ok(),
-            opens
-        );
+        let (log, _) =
+            Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap();
+        let read = log.read(Offset(log_start), 1, Offset(END), true);
+        assert_eq!((log.log_start().0, read.is_ok()), (log_start, is_whole));
     }
 }
 
