@@ -268,6 +268,26 @@ def test_other_damaged_epoch_on_each_replica_heals_after_all_have_crashed(tmp_pa
         assert batches(cluster.brokers[SICK], 0).startswith(sound)
 
 
+@pytest.mark.full
+def test_damaged_epoch_at_the_end_of_a_log_heals_after_all_have_crashed(tmp_path):
+    cases = list(itertools.product(([1, 2, 3], [2, 1, 3]), (-2, -3), (1, 2, 64)))
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t", assignment=[replicas for replicas, _, _ in cases])
+        wanted = fill(cluster.bootstrap, "t", len(cases))
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        for broker in cluster.brokers.values():
+            broker.freeze()
+        for broker in cluster.brokers.values():
+            broker.kill()
+        for partition, (_, nth, epoch) in enumerate(cases):
+            segment = min(cluster.brokers[SICK].data.glob(f"t-{partition}/*.log"))
+            content = bytearray(segment.read_bytes())
+            content[starts_of(content)[nth] + 15] ^= epoch
+            segment.write_bytes(content)
+        cluster.make_whole()
+        assert_healed(cluster, wanted)
+
+
 @pytest.mark.full(unless="alone-stopped-1-compact")
 @pytest.mark.parametrize(
     "case",

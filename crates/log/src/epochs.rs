@@ -63,6 +63,13 @@ pub(crate) struct Rise {
     lower: Option<(BatchHeader, Offset)>,
 }
 
+impl Rise {
+    /// The offset of the only batch that contradicts it. The epoch of either batch may be damaged.
+    pub fn doubtful(&self) -> Option<Offset> {
+        self.lower.map(|(header, _)| header.base_offset)
+    }
+}
+
 /// As [`recover`], but takes a rise back when the next two batches contradict it: no checksum covers the epoch of a
 /// batch. The scrubber then finds that batch, because the file disagrees with it.
 pub(crate) fn recover_checked(

@@ -47,6 +47,8 @@ pub struct OpenOptions {
     pub may_have_gaps: bool,
     /// Whether the files may begin after the log start offset, as in a tiered topic.
     pub may_begin_later: bool,
+    /// Whether it counts as damage that the last two batches contradict each other's leader epochs.
+    pub refuses_doubtful_epoch: bool,
     /// The wall clock.
     pub now_ms: i64,
 }
@@ -63,6 +65,7 @@ impl OpenOptions {
             cleaned_to: Offset::ZERO,
             may_have_gaps: true,
             may_begin_later: true,
+            refuses_doubtful_epoch: false,
             now_ms,
         }
     }

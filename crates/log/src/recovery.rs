@@ -189,6 +189,12 @@ impl Recovery<'_> {
             at += 1;
         }
         self.log.log_end = expected;
+        if let Some(offset) = self.rise.as_ref().and_then(epochs::Rise::doubtful)
+            && self.options.refuses_doubtful_epoch
+        {
+            let damage = Damage::Header(format!("the leader epoch falls at offset {offset}"));
+            return Err(self.damaged(self.log.segment_of(offset), 0, damage));
+        }
         Ok(())
     }
 

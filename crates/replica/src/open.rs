@@ -177,17 +177,18 @@ impl RecoveredLog {
             Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), options, &mut replay)
                 .map(|(log, report)| (log, report, producers))
         };
-        let (mut opened, may_repair) = (open(&options), matches!(on_damage, OnDamage::Repair { .. }));
+        let may_repair = matches!(on_damage, OnDamage::Repair { .. });
+        let mut opened = open(&OpenOptions { refuses_doubtful_epoch: may_repair, ..options });
         let mut repaired = BTreeSet::new();
         while let Err(cause @ Error::Damaged { path, .. }) = &opened
             && may_repair
             && repaired.insert(path.clone())
-            && storage
-                .repair_unopened(path, others)
-                .inspect_err(|error| warn!(%error, "repair failed"))
-                .unwrap_or(false)
         {
-            warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk");
+            match storage.repair_unopened(path, others) {
+                Ok(true) => warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk"),
+                Ok(false) => {}
+                Err(error) => warn!(%error, "repair failed"),
+            }
             opened = open(&options);
         }
         let (mut log, report, mut producers) = match opened {

@@ -19,6 +19,14 @@ pub type OtherReplicas<'a> = dyn Fn(Offset) -> Vec<Bytes> + 'a;
 /// A batch begins with its offset, length and leader epoch, which no other batch of the partition has.
 const IDENTITY_BYTES: usize = 16;
 
+/// Where a batch lies in the segment at `base`, and the least offset that it may have.
+#[derive(Clone, Copy)]
+struct BatchPlace {
+    base: Offset,
+    position: u64,
+    least: Offset,
+}
+
 impl Storage {
     /// The first run of sound batches from offset `from` on, in the files of `dir`.
     pub fn read_unopened(&self, dir: &Path, from: Offset) -> io::Result<Bytes> {
@@ -61,35 +69,53 @@ impl Storage {
     pub fn repair_unopened(&self, path: &Path, others: &OtherReplicas<'_>) -> io::Result<bool> {
         let name = path.file_name().and_then(|it| names::parse(it.to_str()?));
         let Some((dir, (base, LOG))) = path.parent().zip(name) else { return Ok(false) };
-        let mut has_written = false;
-        for &base in self.bases_up_to(dir, base)?.iter().rev().take(2) {
-            let path = names::file(dir, base, LOG);
-            let file = self.fs.open(&path, Open::Existing)?;
+        let (mut has_written, mut previous) = (false, None);
+        let bases = self.bases_up_to(dir, base)?;
+        for &base in &bases[bases.len().saturating_sub(2)..] {
+            let file = self.fs.open(&names::file(dir, base, LOG), Open::Existing)?;
             let mut scanner = Scanner::new(&*file, 0, file.len()?, base);
             loop {
-                let (position, least) = (scanner.position(), scanner.expected());
+                let here = BatchPlace { base, position: scanner.position(), least: scanner.expected() };
                 match scanner.next(|_, _| true)? {
                     Found::End => break,
                     Found::Batch { header, .. }
-                        if header.base_offset == least || !scanner.has_risen(false)? =>
+                        if header.base_offset == here.least || !scanner.has_risen(false)? =>
                     {
-                        continue;
+                        let epoch = header.partition_leader_epoch;
+                        if let Some((before, _)) = previous.replace((here, epoch)).filter(|it| it.1 > epoch) {
+                            has_written |= self.overwrite(dir, before, others)?.is_some()
+                                || self.overwrite(dir, here, others)?.is_some();
+                        }
                     }
-                    _ => {}
+                    _ => {
+                        let Some(next) = self.overwrite(dir, here, others)? else { break };
+                        scanner.seek(next.position, next.least);
+                        has_written = true;
+                    }
                 }
-                let found = others(least).iter().find_map(|it| replacement(&*file, position, least, it));
-                let Some((bytes, next)) = found else { break };
-                if self.fs.is_linked(&path)? {
-                    replace_by_copy(&*self.fs, &path, u64::MAX)?;
-                }
-                let own = self.fs.open(&path, Open::Existing)?;
-                write_all_at(&*own, &mut [IoSlice::new(&bytes)], position)?;
-                own.sync()?;
-                scanner.seek(position + bytes.len() as u64, next);
-                has_written = true;
             }
         }
         Ok(has_written)
+    }
+
+    /// Writes the batches of another replica at a place, if they belong there and differ. Returns the place after them.
+    fn overwrite(
+        &self,
+        dir: &Path,
+        at: BatchPlace,
+        others: &OtherReplicas<'_>,
+    ) -> io::Result<Option<BatchPlace>> {
+        let path = names::file(dir, at.base, LOG);
+        let file = self.fs.open(&path, Open::Existing)?;
+        let found = others(at.least).iter().find_map(|it| replacement(&*file, at.position, at.least, it));
+        let Some((bytes, least)) = found else { return Ok(None) };
+        if self.fs.is_linked(&path)? {
+            replace_by_copy(&*self.fs, &path, u64::MAX)?;
+        }
+        let own = self.fs.open(&path, Open::Existing)?;
+        write_all_at(&*own, &mut [IoSlice::new(&bytes)], at.position)?;
+        own.sync()?;
+        Ok(Some(BatchPlace { position: at.position + bytes.len() as u64, least, ..at }))
     }
 
     /// The base offsets of the segments that begin at `last` or before it, ascending.
