@@ -32,6 +32,21 @@ impl Replica {
         }
     }
 
+    /// Runs a read as far as the page cache serves it. After `None`, [`Replica::read`] completes it.
+    pub(crate) fn read_cached<R: Read>(&self, read: &mut R) -> Option<R::Output> {
+        loop {
+            match self.plan(read) {
+                Step::Done(output) => return Some(output),
+                Step::Scan(_) => return None,
+                Step::Read(plan) => {
+                    if let Some(output) = read.run(plan) {
+                        return Some(output);
+                    }
+                }
+            }
+        }
+    }
+
     /// Runs a read of this broker's own files on the calling thread.
     pub fn read_local<R: Read>(&self, mut read: R) -> R::Output {
         loop {

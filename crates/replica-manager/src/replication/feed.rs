@@ -16,9 +16,10 @@ use milena_replica::{Follower, FollowerRead, Position, PositionResult, Response}
 use milena_server_common::latencies::RequestTimes;
 use milena_server_common::task;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;
 
+use super::disk_read::{DISK_READS, DiskRead};
 use super::messages::{decode_position, encode_response};
 use super::response_size::ResponseSize;
 use super::{IsrQueue, PartitionKey, ReplicationQuota, Side};
@@ -75,6 +76,7 @@ impl Leader for Feeder {
             held: Vec::new(),
             held_until: None,
             size: ResponseSize::default(),
+            disk_reads: Arc::new(Semaphore::new(DISK_READS)),
         };
         self.runtime.spawn(task::critical("replication to a follower", stream.run(positions, outgoing)));
         timed(batches, Arc::clone(&self.partitions))
@@ -127,6 +129,7 @@ struct FollowerStream {
     held: Vec<usize>,
     held_until: Option<Instant>,
     size: ResponseSize,
+    disk_reads: Arc<Semaphore>,
 }
 
 /// One partition of a stream.
@@ -142,6 +145,27 @@ struct Slot {
     noticed: bool,
     /// Whether the slot waits for the quota.
     held: bool,
+    /// The read that will answer `asked`.
+    disk_read: Option<DiskRead>,
+}
+
+impl Slot {
+    /// The response to the follower's position. After `None` the slot is woken when the disk has been read.
+    fn read(&mut self, max_bytes: usize, disk_reads: &Arc<Semaphore>) -> Option<Response> {
+        if let Some(read) = &mut self.disk_read {
+            let response = read.response()?;
+            self.disk_read = None;
+            // The partition may have changed during the read.
+            self.subscription.wake();
+            return Some(response);
+        }
+        let mut read = FollowerRead::new(self.asked?, max_bytes);
+        let response = self.replica.read_cached(&mut read);
+        if response.is_none() {
+            self.disk_read = Some(DiskRead::begin(read, &self.replica, &self.subscription, disk_reads));
+        }
+        response
+    }
 }
 
 impl FollowerStream {
@@ -179,7 +203,7 @@ impl FollowerStream {
                     let Ok(permit) = permit else { break };
                     let began = Instant::now();
                     let due = work_since.take().unwrap_or(began);
-                    let batches = self.collect().await;
+                    let batches = self.collect();
                     if !batches.partitions.is_empty() {
                         let now = Instant::now();
                         let (remote, request_queue, local) = (due - idle_since, began - due, now - began);
@@ -212,6 +236,7 @@ impl FollowerStream {
             return self.refused.push(encode_response(message, Response::unknown_topic(&position)));
         };
         let slot = self.slots[at].as_mut().expect("slots of known keys are filled");
+        slot.disk_read = None;
         if let Some((at, bytes)) = slot.answered.take() {
             let delay = at.elapsed();
             self.size.confirmed(bytes, delay);
@@ -255,6 +280,7 @@ impl FollowerStream {
             answered: None,
             noticed: false,
             held: false,
+            disk_read: None,
         });
         match self.slots.get_mut(at) {
             Some(free) => *free = slot,
@@ -279,14 +305,14 @@ impl FollowerStream {
     }
 
     /// Builds one message: refusals, batches of partitions in the order in which they became ready, and due notices.
-    async fn collect(&mut self) -> Batches {
+    fn collect(&mut self) -> Batches {
         let mut partitions = std::mem::take(&mut self.refused);
         let mut bytes = 0;
         let mut looked_at = 0;
         while looked_at < self.queue.len() && bytes < MESSAGE_BYTES {
             let at = self.queue[looked_at];
             looked_at += 1;
-            if let Some(answer) = self.look_at(at).await {
+            if let Some(answer) = self.look_at(at) {
                 bytes += answer.records.len();
                 partitions.push(answer);
             }
@@ -295,14 +321,14 @@ impl FollowerStream {
         if self.notices_due.is_some_and(|due| due <= Instant::now()) {
             self.notices_due = None;
             for at in std::mem::take(&mut self.notices) {
-                partitions.extend(self.notice(at).await);
+                partitions.extend(self.notice(at));
             }
         }
         Batches { partitions }
     }
 
     /// The response for a partition's follower, if it waits for one and there is something to send.
-    async fn look_at(&mut self, at: usize) -> Option<PartitionBatches> {
+    fn look_at(&mut self, at: usize) -> Option<PartitionBatches> {
         let slot = self.slots[at].as_mut()?;
         slot.subscription.rearm();
         let asked = slot.asked?;
@@ -318,14 +344,15 @@ impl FollowerStream {
             let now = Instant::now();
             let wait = quota.wait(now);
             if !wait.is_zero() {
-                slot.held = true;
+                // Its permit must not wait for the quota. The batches are in the page cache by then.
+                (slot.held, slot.disk_read) = (true, None);
                 self.held.push(at);
                 self.held_until.get_or_insert(now + wait);
                 return None;
             }
             most = quota.piece(most);
         }
-        let response = slot.replica.read(FollowerRead::new(asked, most)).await;
+        let response = slot.read(most, &self.disk_reads)?;
         if let Some(quota) = quota {
             quota.spend(response.bytes(), Instant::now());
         }
@@ -354,14 +381,14 @@ impl FollowerStream {
     }
 
     /// A newer high watermark or log start offset, unless the follower got it with batches in the meantime.
-    async fn notice(&mut self, at: usize) -> Option<PartitionBatches> {
+    fn notice(&mut self, at: usize) -> Option<PartitionBatches> {
         let slot = self.slots[at].as_mut()?;
         // A replica that waits for the quota gets the new offsets with its next batches.
         if !std::mem::take(&mut slot.noticed) || slot.held {
             return None;
         }
+        let response = slot.read(self.size.bytes(), &self.disk_reads)?;
         let asked = slot.asked.as_mut()?;
-        let response = slot.replica.read(FollowerRead::new(*asked, self.size.bytes())).await;
         (asked.high_watermark, asked.log_start) = (response.high_watermark, response.log_start);
         if response.ends_position() {
             slot.asked = None;

@@ -4,6 +4,7 @@
 //! `milena-replica` decides, behind the lock of each [`crate::replica::Replica`]. This module has the
 //! streams that carry positions and batches, their tasks, and the resulting changes of ISRs.
 
+mod disk_read;
 mod feed;
 mod fetcher;
 mod fetchers;

@@ -285,6 +285,26 @@ async fn a_batch_is_acknowledged_when_all_in_sync_replicas_have_it() {
     assert_eq!(cluster.node(2).ends(), (Offset(50), Offset(50)));
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_follower_gets_batches_that_have_left_the_page_cache() {
+    let mut cluster = TestCluster::new(2, 1).await;
+    cluster.kill(1).await;
+    cluster.elect(0, &[0]);
+    let end = (0..30).map(|_| cluster.node(0).write(batch(&[&"x".repeat(100_000)]))).max().unwrap();
+    let segment = std::fs::File::open(cluster.dirs[0].path().join(format!("words-0/{:020}.log", 0))).unwrap();
+    segment.sync_all().unwrap();
+    rustix::fs::fadvise(&segment, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    cluster.restart(1).await;
+    let copied = async {
+        while cluster.node(1).replica.log_end() < end {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, copied).await.unwrap();
+    assert_eq!(cluster.node(1).log(), cluster.node(0).log());
+}
+
 #[tokio::test]
 async fn a_new_leaders_log_replaces_what_only_the_old_one_had() {
     let mut cluster = TestCluster::new(3, 2).await;
