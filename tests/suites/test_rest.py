@@ -129,6 +129,18 @@ def test_events_follow_the_topic_into_a_new_partition(node, api, topic, path):
     assert json.loads(event[6:]).items() >= {"value": "a\n\nid: b", "cursor": f"{topic}~0.0~1.0~2.1"}.items()
 
 
+def test_cursor_with_its_topic_id_skips_nothing_in_a_topic_that_was_created_anew(node, api, topic, path):
+    mirrors.write(node, topic, "old")
+    with api.open("GET", f"{path}?follow=false") as stream:
+        cursor, topic_id = json.loads(stream.readline())["cursor"], stream.headers["Milena-Topic-Id"]
+    query = f"follow=false&from={cursor}&topic_id={topic_id}"
+    assert read(api, path, query) == []
+    milena(node, "topic", "delete", topic)
+    mirrors.create(node, topic, 2)
+    mirrors.write(node, topic, "a", "b")
+    assert api.code("GET", f"{path}?{query}") == 410
+
+
 def test_readers_that_stall_are_limited_in_number_and_memory(tmp_path):
     with with_apis(Broker(tmp_path, {"milena.rest.max.readers": "3"})) as node:
         api, path = Api(node, "rest"), "/topics/t/records?from=start"

@@ -22,12 +22,14 @@ const EVENTS: &str = "text/event-stream";
 
 /// Everything that can fail is tried before the status is sent.
 pub(crate) async fn stream(proxy: &Proxy, request: &Request, topic: &str) -> Answer {
-    request.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode"])?;
+    request.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode", "topic_id"])?;
     let (permit, session) = (proxy.admit_reader()?, proxy.sessions.open(request).await?);
     let (range, has_events) =
         (Range::of(&session.client, request, topic).await?, request.header("accept").contains(EVENTS));
     range.check_readable(&session.client).await?;
     let mut answer = response(200, if has_events { EVENTS } else { LINES }, "");
+    let topic_id = HeaderValue::try_from(range.topic_id.to_string()).expect("an id is printed as ASCII");
+    answer.headers_mut().insert("milena-topic-id", topic_id);
     // Proxies must neither keep nor gather it.
     for (name, value) in [("cache-control", "no-store"), ("x-accel-buffering", "no")] {
         answer.headers_mut().insert(name, HeaderValue::from_static(value));

@@ -4,8 +4,8 @@ use milena_admin::group_offsets;
 use milena_admin::offset_spec::OffsetSpec;
 use milena_client::OffsetSpec::{Earliest, Latest, Timestamp};
 use milena_client::{Client, Error, Target};
-use milena_wire::ErrorCode;
 use milena_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use milena_wire::{ErrorCode, Uuid};
 
 use crate::cursor::{Cursor, Offsets};
 use crate::problem::{Answer, Problem};
@@ -15,6 +15,7 @@ use crate::request::Request;
 const FETCH_BY_NAME: i16 = 12;
 
 pub(super) struct Range {
+    pub topic_id: Uuid,
     pub cursor: Cursor,
     /// `None` if the stream follows the topic.
     pub ends: Option<Offsets>,
@@ -43,6 +44,13 @@ impl Range {
             .collect::<Option<Vec<i32>>>()
             .ok_or_else(|| Problem::new(400, "write partition=0 or partition=0,2"))?;
         let count = check_partitions(client, topic, chosen.iter().copied()).await?;
+        let topic_id = client.topic(topic, false).await?.id;
+        if request.parameter::<String>("topic_id")?.is_some_and(|it| it != topic_id.to_string()) {
+            return Err(Problem::new(
+                410,
+                format!("the topic has the id {topic_id} now; read it from its start"),
+            ));
+        }
         let partitions = Vec::from_iter((0..count).filter(|it| chosen.is_empty() || chosen.contains(it)));
         let (starts, ends) = (
             client.offsets(topic, &partitions, Earliest, true).await?,
@@ -56,6 +64,7 @@ impl Range {
         };
         let cursor = Cursor { topic: topic.to_owned(), next: bounds.first(request, ends.is_some()).await? };
         Ok(Self {
+            topic_id,
             cursor,
             left: request.parameter("limit")?.unwrap_or(u64::MAX),
             grows: chosen.is_empty() && ends.is_none(),

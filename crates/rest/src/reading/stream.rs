@@ -44,14 +44,13 @@ impl Stream<'_> {
 
     async fn read(&mut self) -> Answer<()> {
         let (mut consumer, mut checked_at) = (self.consumer(), Instant::now());
-        let id = self.session.client.topic(&self.range.cursor.topic, false).await?.id;
         if self.has_events {
             self.heartbeat();
         }
         while !self.range.is_done() {
             self.flush().await;
             let (batches, is_due) = (consumer.poll(POLL).await?, checked_at.elapsed() >= HEARTBEAT);
-            let count = self.partition_count(id, is_due).await?;
+            let count = self.partition_count(is_due).await?;
             for batch in &batches {
                 self.take(batch).await?;
             }
@@ -72,13 +71,13 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Fails if the topic is no longer the one with this id.
-    async fn partition_count(&self, id: milena_wire::Uuid, asks: bool) -> Answer<usize> {
+    /// Fails if the topic is no longer the one in which the stream began.
+    async fn partition_count(&self, asks: bool) -> Answer<usize> {
         let (client, name) = (&self.session.client, &self.range.cursor.topic);
         if asks {
             client.forget_topic(name);
         }
-        let topic = Some(client.topic(name, false).await?).filter(|it| it.id == id);
+        let topic = Some(client.topic(name, false).await?).filter(|it| it.id == self.range.topic_id);
         Ok(topic.ok_or_else(|| Problem::new(410, "the topic was deleted and created anew"))?.partitions.len())
     }
 
