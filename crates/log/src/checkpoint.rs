@@ -85,9 +85,9 @@ pub(crate) fn read_summed(fs: &dyn FileSystem, path: &Path) -> Result<String, Er
     }
 }
 
-/// Whether a checksum of `path` was kept.
-pub(crate) fn is_summed(fs: &dyn FileSystem, path: &Path) -> bool {
-    fs.stat(&path.with_extension(SUMS)).is_ok()
+/// Whether `path` was written without a checksum.
+pub(crate) fn lacks_sum(fs: &dyn FileSystem, path: &Path) -> bool {
+    fs.stat(path).is_ok() && fs.stat(&path.with_extension(SUMS)).is_err()
 }
 
 const SUMS: &str = "crc";

@@ -188,7 +188,7 @@ impl Log {
         let lacks_summary = has_no_summary
             && (files.logs.len() > 1 || lost_beginning.is_some())
             // An imported or upgraded directory has no summaries yet.
-            && checkpoint::is_summed(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()));
+            && !checkpoint::lacks_sum(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()));
         let recovery = Recovery {
             log,
             options,
