@@ -253,7 +253,7 @@ def test_other_damaged_batches_on_each_replica_heal_after_all_have_crashed(tmp_p
 @pytest.mark.full
 def test_other_damaged_epoch_on_each_replica_heals_after_all_have_crashed(tmp_path):
     with Cluster(tmp_path, SETTINGS) as cluster:
-        cluster.create("t", 1)
+        cluster.create("t", assignment=[[1, 2, 3]])
         wanted = fill(cluster.bootstrap, "t", 1)
         brokers = cluster.brokers.values()
         until(lambda: len({batches(it, 0) for it in brokers}) == 1, 30, lambda: "a marker is missing")
