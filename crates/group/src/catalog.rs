@@ -4,6 +4,8 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use milena_levels::Ability;
+
 use crate::GroupType;
 use crate::settings::{GroupTimings, StreamsSettings};
 use crate::topic::TopicId;
@@ -26,6 +28,10 @@ pub trait Catalog: Send + Sync {
     fn timings(&self, group: &str, group_type: GroupType) -> GroupTimings;
     /// The further settings of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
+    /// Whether the cluster's level allows this.
+    fn allows(&self, _ability: Ability) -> bool {
+        true
+    }
 }
 
 /// A topic of a [`Catalog`].

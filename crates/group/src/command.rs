@@ -26,6 +26,7 @@ impl Command {
     pub fn ability(&self) -> Option<Ability> {
         match &self.0 {
             Kind::ChangeConsumerGroup(it) => Some(rules_of(&it.header.unwrap_or_default()).ability()),
+            Kind::ChangeShareOffsets(it) if !it.topics.is_empty() => Some(Ability::ShareLocks),
             Kind::ChangeShareOffsets(_) | Kind::FormShareQuorum(_) => Some(Ability::ShareGroups),
             Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
             Kind::CopyOffsets(_) | Kind::ReleaseCopies(_) => Some(Ability::Mirrors),

@@ -92,6 +92,10 @@ impl Catalog for ImageCatalog {
         )
     }
 
+    fn allows(&self, ability: milena_levels::Ability) -> bool {
+        self.image.level().allows(ability)
+    }
+
     fn permissions_version(&self) -> u64 {
         self.acl_changes
     }

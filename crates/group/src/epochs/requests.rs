@@ -286,7 +286,8 @@ impl Step<'_> {
     }
 
     fn propose_decisions(&mut self, group: &mut LiveEpochGroup) {
-        let Some(decisions) = group.next.take() else { return };
+        let Some(mut decisions) = group.next.take() else { return };
+        self.groups.leave_out_added_partitions(&group.id, &mut decisions.subscribed);
         group.state.header.time_ms = self.now.unix_ms;
         let command = match decisions.classic.clone() {
             Some(record) => Kind::ConvertToClassic(stored::ConvertToClassic {

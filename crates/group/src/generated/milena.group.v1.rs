@@ -260,7 +260,7 @@ pub struct ShareTopic {
     /// 0 until a member has subscribed.
     #[prost(uint64, tag = "1")]
     pub state_epoch: u64,
-    /// The topic's partitions at that time. Later ones are read from their beginning.
+    /// The topic's partitions when the group got its first start; 0 if unknown. Later ones are read from their beginning.
     #[prost(int32, tag = "2")]
     pub first_partitions: i32,
     /// Sorted by partition.
@@ -619,6 +619,9 @@ pub struct ChangeShareOffsets {
     pub altered: ::prost::alloc::vec::Vec<StartOffset>,
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub deleted_topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The partitions that the altered topics have now. Level 10.
+    #[prost(message, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<SubscribedTopic>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConvertToClassic {

@@ -34,7 +34,7 @@ pub struct ShareStart {
 pub enum StartFrom {
     /// By `share.auto.offset.reset`.
     Setting,
-    /// At the log start: the partition was added while the group read the topic, and `latest` would skip its first records.
+    /// At the log start: the partition was added after the group got its start, and `latest` would skip its first records.
     Beginning,
     /// An operator has chosen it.
     Offset(i64),
@@ -49,6 +49,11 @@ impl stored::ShareTopic {
         let is_added = partition >= self.first_partitions && !is_on(Bug::StartAddedPartitionAtLatest);
         let from = if is_added { StartFrom::Beginning } else { StartFrom::Setting };
         (self.state_epoch > 0).then_some(ShareStart { state_epoch: self.state_epoch, from })
+    }
+
+    /// The partitions that are known to be older than the group's first start. Copied offsets come without their count.
+    pub(crate) fn known_partitions(&self) -> Option<i32> {
+        Some(self.first_partitions).filter(|it| *it > 0).or(self.chosen.last().map(|it| it.partition + 1))
     }
 
     pub(crate) fn choose(&mut self, start: stored::ChosenStart) {

@@ -88,6 +88,7 @@ impl ChangeShareOffsets {
             creates_group: self.creates_group,
             altered: self.altered.into_iter().map(start).collect(),
             deleted_topic_ids: self.deleted.into_iter().map(TopicId::to_stored).collect(),
+            topics: Vec::new(),
         }
     }
 }

@@ -1,10 +1,12 @@
 //! The start offsets of share groups, and the formation of the Raft group `share`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use milena_levels::Ability;
 use milena_state::Changes;
 use prost::Message;
 
+use crate::assign::SubscribedTopics;
 use crate::coordinator::step::{PendingRequest, ProposalOwner, Step};
 use crate::event::RequestId;
 use crate::groups::kinds::Membership;
@@ -73,6 +75,15 @@ impl Groups {
         }
     }
 
+    /// Leaves out the partitions that were added since the group got offsets, so that it reads them from their beginning.
+    pub(crate) fn leave_out_added_partitions(&self, group: &str, subscribed: &mut SubscribedTopics) {
+        let Some(group) = self.entries.get(group).and_then(StoredGroup::share_group) else { return };
+        for (topic, partitions) in subscribed {
+            let known = group.topics.get(topic).and_then(stored::ShareTopic::known_partitions);
+            *partitions = known.unwrap_or(i32::MAX).min(*partitions);
+        }
+    }
+
     pub(crate) fn form_share_quorum(
         &mut self,
         command: &stored::ShareQuorum,
@@ -107,6 +118,12 @@ impl Groups {
             return Err(Refusal::NonEmptyGroup);
         }
         let mut altered = BTreeMap::new();
+        for it in &command.topics {
+            let Some(topic_id) = TopicId::from_stored(&it.topic_id) else { continue };
+            let mut topic = group.topics.get(&topic_id).cloned().unwrap_or_default();
+            topic.first_partitions = topic.known_partitions().unwrap_or(it.partitions);
+            altered.insert(topic_id, topic);
+        }
         for it in &command.altered {
             let Some(topic_id) = TopicId::from_stored(&it.topic_id) else { continue };
             let topic = altered
@@ -188,8 +205,16 @@ impl Step<'_> {
             () if change.group.is_empty() => self.refuse(request, Refusal::InvalidGroupId),
             () if is_classic => self.refuse(request, Refusal::GroupIdNotFound),
             () => {
-                let command = Kind::ChangeShareOffsets(change.into_stored(self.now.unix_ms));
-                self.propose(ProposalOwner::ShareOffsets(request), command);
+                let (catalog, ids) =
+                    (&self.term.catalog, BTreeSet::from_iter(change.altered.iter().map(|it| it.0)));
+                let mut command = change.into_stored(self.now.unix_ms);
+                if catalog.allows(Ability::ShareLocks) {
+                    command.topics.extend(ids.into_iter().filter_map(|id| {
+                        let partitions = catalog.topic(catalog.topic_name(id)?)?.partitions;
+                        Some(stored::SubscribedTopic { topic_id: id.to_stored(), partitions })
+                    }));
+                }
+                self.propose(ProposalOwner::ShareOffsets(request), Kind::ChangeShareOffsets(command));
             }
         }
     }

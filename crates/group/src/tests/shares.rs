@@ -111,6 +111,31 @@ fn members_share_partitions_and_only_changes_are_written() {
 }
 
 #[test]
+fn partition_added_between_a_reset_and_the_first_member_is_read_from_its_beginning() {
+    use StartFrom::*;
+    for resets_again in [false, true] {
+        let mut group = Shares::new(2);
+        group.change(&[(0, 7)], &[]);
+        group.grow(4);
+        if resets_again {
+            group.change(&[(3, 0)], &[]);
+        }
+        group.beat("a", 0).unwrap();
+        assert_eq!(group.starts().map(|it| it.unwrap().1), [Offset(7), Setting, Beginning]);
+    }
+}
+
+#[test]
+fn offsets_without_a_count_of_partitions_let_later_ones_start_at_their_beginning() {
+    use StartFrom::*;
+    let mut group = Shares::new(0);
+    group.change(&[(1, 7)], &[]);
+    group.grow(3);
+    group.beat("a", 0).unwrap();
+    assert_eq!(group.starts().map(|it| it.unwrap().1), [Setting, Offset(7), Beginning]);
+}
+
+#[test]
 fn start_is_chosen_once_and_each_change_has_a_higher_state_epoch() {
     use StartFrom::*;
     let mut group = Shares::new(2);
