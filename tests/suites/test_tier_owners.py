@@ -157,6 +157,37 @@ def test_copy_does_not_adopt_the_later_records_of_its_original_unasked(tmp_path,
             assert "t-0 from offset 1 on" in milena(copy, "tier", "adopt", "--yes", code=1).stderr
 
 
+@pytest.mark.full
+def test_adoption_takes_no_offset_or_epoch_for_the_same_record(tmp_path, store, settings):
+    settings |= {"milena.tier.deleted.topic.ms": "3600000"}
+    differing = ["deleted", "kept", "purged", "unlisted"]
+    with Broker(tmp_path / "original", settings) as original:
+        for topic in (*differing, "same"):
+            create(original, topic)
+            write(original, topic, f"first of {topic}")
+        wait_backed_up(original)
+        old = store / status(original)["store_id"]
+        original.stop()
+        copy = Broker(tmp_path / "copy", settings)
+        shutil.copytree(original.data, copy.data, dirs_exist_ok=True)
+        original.start()
+        with copy:
+            wait_problem(copy, "is a copy")
+            for topic in differing:
+                write(copy, topic, "b", "c")
+            milena(copy, "tier", "take-over", "--yes")
+            for topic in differing:
+                write(original, topic, "d")
+            for node in (original, copy):
+                wait_backed_up(node)
+            original.stop()
+            milena(copy, "topic", "delete", "deleted")
+            assert mirrors.delete_records(copy, "purged", 3) == mirrors.delete_records(copy, "same", 1) == 0
+            shutil.rmtree(next(it for it in old.glob("*/0") if holds(it, "first of unlisted")) / "m")
+            named = ", ".join(f"{it}-0 from offset 1 on" for it in differing)
+            assert f": {named};" in milena(copy, "tier", "adopt", "--yes", code=1).stderr
+
+
 @pytest.mark.parametrize(
     "lost", ["**/*", *(pytest.param(it, marks=pytest.mark.full) for it in ("*/owner", "**/d/*0-*", "**/m/*"))]
 )

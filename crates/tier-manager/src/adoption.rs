@@ -57,7 +57,7 @@ impl TierManager {
                 unrestored(&self.downloads.store, *id, &self.image()).await.map_err(|it| it.to_string())?;
             if !lacking.is_empty() {
                 return Err(format!(
-                    "this would delete records that this cluster does not have: {}; finish the restore, or add --accept-loss",
+                    "this would delete records that this cluster may not have: {}; finish the restore, or add --accept-loss",
                     some_of(lacking)
                 ));
             }

@@ -232,6 +232,7 @@ impl Uploads {
         let free = if may_write { ROUNDS.saturating_sub(self.rounds.len()) } else { 0 };
         for (tenure, led, mut work) in due.into_iter().take(free) {
             work.may_be_copy = self.manager.image().tiers().ownership().claim.is_none();
+            work.notes_inherited = self.manager.image().level().allows(Ability::Transfers);
             (led.is_running, led.began_ms) = (true, timing.now_ms);
             let (manager, limits, replica) =
                 (Arc::clone(&self.manager), Arc::clone(&self.limits), Arc::clone(&led.replica));

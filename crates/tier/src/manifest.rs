@@ -173,6 +173,11 @@ impl Entry {
         keys::object(self.store_id(), pointer, &self.name)
     }
 
+    /// Whether it stands for records whose manifest or page was lost. Its object never existed.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.footer_bytes == 0
+    }
+
     /// The size of its object with batches.
     pub(crate) fn object_bytes(&self) -> u64 {
         self.position + self.bytes + self.footer_bytes

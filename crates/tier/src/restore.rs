@@ -63,14 +63,14 @@ impl StoredPartition {
     }
 }
 
-impl Restore {
-    /// Finds the newest manifest of a partition, which may be newer than the backup. It may not have been committed, but
-    /// its objects were written before it, and hold only committed records.
-    pub async fn locate(&self, store: &dyn Store, topic: Uuid, index: i32) -> Result<Located, TierError> {
-        let Some(folder) = self.old.tiers().folder_of(topic) else { return Ok(Located::default()) };
-        let (place, known) =
-            (TierPointer::empty(self.source, folder, index), self.old.tiers().pointer(topic, index));
-        let names = store.list(keys::object(self.source, &place, keys::MANIFESTS)).await?;
+impl Located {
+    /// Looks in the folder of the empty pointer `place`, and at the `known` pointer of a backup.
+    pub(crate) async fn find(
+        store: &dyn Store,
+        place: &TierPointer,
+        known: Option<&Arc<TierPointer>>,
+    ) -> Result<Self, TierError> {
+        let names = store.list(keys::object(place.owner, place, keys::MANIFESTS)).await?;
         let names = names.iter().filter(|it| it.starts_with(|first: char| first.is_ascii_digit()));
         let names = names.map(|name| format!("{}/{name}", keys::MANIFESTS)).filter(|it| keys::is_name(it));
         let mut all = Vec::from_iter(names.map(|manifest| TierPointer { manifest, ..place.clone() }));
@@ -95,13 +95,24 @@ impl Restore {
             if let Some((stored, missing)) = read.into_iter().max_by_key(|(it, missing)| {
                 (missing.is_none(), it.leader_epoch, it.pointer.end, it.pointer.start)
             }) {
-                return Ok(Located {
+                return Ok(Self {
                     stored: Some(stored),
                     unreadable: missing.map(TierError::Missing).or(unreadable),
                 });
             }
         }
-        Ok(Located { stored: None, unreadable })
+        Ok(Self { stored: None, unreadable })
+    }
+}
+
+impl Restore {
+    /// Finds the newest manifest of a partition, which may be newer than the backup. It may not have been committed, but
+    /// its objects were written before it, and hold only committed records.
+    pub async fn locate(&self, store: &dyn Store, topic: Uuid, index: i32) -> Result<Located, TierError> {
+        let Some(folder) = self.old.tiers().folder_of(topic) else { return Ok(Located::default()) };
+        let (place, known) =
+            (TierPointer::empty(self.source, folder, index), self.old.tiers().pointer(topic, index));
+        Located::find(store, &place, known).await
     }
 
     /// Notes what [`Restore::locate`] has found.

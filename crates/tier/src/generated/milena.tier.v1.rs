@@ -20,6 +20,17 @@ pub struct Manifest {
     /// The producers at its end, as in Kafka's file `.snapshot`.
     #[prost(bytes = "bytes", tag = "7")]
     pub producers: ::prost::bytes::Bytes,
+    /// The other store ids whose manifests this one continues. Level 10.
+    #[prost(message, repeated, tag = "8")]
+    pub inherited: ::prost::alloc::vec::Vec<Inherited>,
+}
+/// Below `end`, the writer has had the same records as the cluster of the store id `owner`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Inherited {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub owner: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "2")]
+    pub end: i64,
 }
 /// Older entries of a manifest. Those that end at or before the start of the page's own entry have been dropped.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -17,7 +17,7 @@ use milena_replica::{FetchRead, Fetched};
 use milena_wire::Uuid;
 
 use crate::part::seal;
-use crate::stored::{self, Entry, Page};
+use crate::stored::{self, Entry, Inherited, Page};
 use crate::{Answer, Content, Manifest, Part, Parts, Store, TierError, Work, keys};
 
 /// Memory for an upload, until it is dropped.
@@ -190,6 +190,11 @@ impl Draft<'_> {
         let (bytes, objects) =
             self.manifest.listed().fold((0, 0), |sum, it| (sum.0 + it.bytes, sum.1 + it.objects));
         let Manifest { pointer, stored } = &mut self.manifest;
+        let foreign =
+            round.work.before.iter().filter(|it| it.owner != round.place.owner && round.work.notes_inherited);
+        stored
+            .inherited
+            .extend(foreign.map(|it| Inherited { owner: it.owner.0.to_vec().into(), end: it.end.0 }));
         (stored.sequence, stored.leader_epoch) = (stored.sequence + 1, leader_epoch.0);
         (pointer.owner, pointer.bytes, pointer.objects) = (round.place.owner, bytes, objects);
         pointer.first = first.map(|it| it.summary()).unwrap_or_default();

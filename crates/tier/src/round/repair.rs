@@ -235,7 +235,7 @@ impl Draft<'_> {
                     .into_iter()
                     .for_each(|it| rest.push_front(it));
                 entries.push(uploaded);
-                if !is_placeholder(&entry) {
+                if !entry.is_placeholder() {
                     self.drop_object(entry.store_id(), entry.name);
                 }
                 if round.leader.elapsed_ms() >= COMMIT_AFTER_MS {
@@ -253,7 +253,7 @@ impl Draft<'_> {
     /// Divides a placeholder where the disk begins. A real entry stays whole, because its object may be put back.
     fn split_at_disk(&self, entry: &Entry) -> Vec<Entry> {
         let at = self.round.work.expiry.local_start.0;
-        if !is_placeholder(entry) || self.is_local(entry) || entry.end <= at {
+        if !entry.is_placeholder() || self.is_local(entry) || entry.end <= at {
             return vec![entry.clone()];
         }
         [entry.start..at, at..entry.end]
@@ -266,7 +266,7 @@ impl Draft<'_> {
     async fn is_lost(&self, entry: &Entry, can_upload: bool) -> Result<bool, TierError> {
         let (round, key, end) = (self.round, entry.key(&self.round.place), entry.object_bytes());
         match self.doubts.get(&key) {
-            _ if is_placeholder(entry) => Ok(true),
+            _ if entry.is_placeholder() => Ok(true),
             None => Ok(false),
             Some(Doubt::Long) if can_upload => match round.store.get(key, Some(end..end + 1)).await {
                 Err(TierError::Damaged(_)) => Ok(false),
@@ -282,8 +282,4 @@ impl Draft<'_> {
             }
         }
     }
-}
-
-fn is_placeholder(entry: &Entry) -> bool {
-    entry.footer_bytes == 0
 }
