@@ -44,6 +44,7 @@ class FaultyS3(http.server.ThreadingHTTPServer):
         self.settings = settings_for(self.server_port)
         self.objects: dict[str, bytes] = {}
         self.requests: collections.Counter[str] = collections.Counter()
+        self.reads: collections.Counter[str] = collections.Counter()
         self.overwritten: list[str] = []
         # The status with which an operation is refused.
         self.refusals: dict[str, int] = {}
@@ -93,6 +94,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             raise ConnectionError
         operation = {"PUT": "put", "GET": "get" if self.key else "list"}.get(self.command, "delete")
         store.requests[operation] += 1
+        store.reads[self.key] += operation == "get"
         time.sleep(store.delay_s)
         refusal = 503 if store.random.random() < store.faults else store.refusals.get(operation)
         status, content = (refusal, store.refusal_body) if refusal else getattr(self, operation)()

@@ -124,12 +124,13 @@ impl Backup {
     ) -> Result<(), TierError> {
         let folder = keys::backups(store_id);
         let (all, checksum) = (newest_first(store, &folder).await?, checksum(&[self.0.encode_to_vec()]));
-        if let Some((last, (key, size))) = last.as_ref().zip(all.first())
+        if let Some((last, (key, size))) = last.as_mut().zip(all.first())
             && (last.checksum, &last.object.0) == (checksum, key)
             && (0..REFRESH_MS).contains(&(time_ms - last.time_ms))
             // Not every store lists the size that was written.
             && (last.object.1 == *size || Self::read(store, key).await?.is_some())
         {
+            last.object.1 = *size;
             return Ok(());
         }
         // The order of the names holds even after a coordinator whose clock was ahead.
