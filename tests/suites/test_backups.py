@@ -163,7 +163,7 @@ def test_idle_broker_writes_no_more_backups(tmp_path, refuses_deletions):
         time.sleep(3)
         before = store.names("/backups/")
         time.sleep(3)
-        assert store.names("/backups/") == before
+        assert store.names("/backups/") == before and store.reads[before[-1]] <= 1
 
 
 @pytest.mark.full
@@ -334,3 +334,16 @@ def test_mirrored_topics_are_backed_up_before_their_promotion(site):
         site.restore(new)
         write(new, "delete", "b")
         assert (read(new, "delete"), read(new, "compact")) == (list(enumerate("ab")), [(0, "a")])
+
+
+@pytest.mark.full
+def test_schemas_are_backed_up_without_waiting_for_the_interval(site):
+    with site.broker("old", {"milena.tier.backup.interval.ms": HOUR}) as old:
+        create(old, "t")
+        write(old, "t", "a")
+        wait_for(lambda: list(site.store.glob("*/backups/0*")))
+        for count, name in enumerate(("int", "long"), 1):
+            milena(old, "schema", "register", name, "-", stdin=f'"{name}"')
+            wait_for(lambda: len(list(site.store.glob("*/schemas/0*"))), count.__eq__)
+        old.kill()
+    assert "schemas (2)" in str(site.verify()["plan"])

@@ -32,7 +32,7 @@ const DELETED_AT_ONCE: usize = 1_000;
 
 impl TierManager {
     pub(crate) async fn back_up(self: Arc<Self>) {
-        let mut named = None;
+        let (mut named, mut exported) = (None, 0);
         loop {
             let interval = Duration::from_millis(self.cluster.settings().tier_backup_interval_ms() as u64);
             sleep(INTERVAL.min(interval)).await;
@@ -42,19 +42,27 @@ impl TierManager {
                 observed.problems.remove(&Activity::Backups);
                 continue;
             };
-            let (began, places) = (
-                Instant::now(),
-                Some((store_id, backup::places(&self.image()), self.registry.state().revision() > 0)),
-            );
+            let revision = self.registry.state().revision();
+            let (began, places) =
+                (Instant::now(), Some((store_id, backup::places(&self.image()), revision > 0)));
             let is_current = places == named
                 && self.downloads.observed().backed_up_at.is_some_and(|at| began - at < interval);
-            if is_current || !self.downloads.is_verified() {
+            if (is_current && revision == exported) || !self.downloads.is_verified() {
                 continue;
             }
-            let result = self.write_backups(store_id).await;
+            // Schemas do not wait for the interval, because records that need them may be uploaded at once.
+            let result = if is_current {
+                let _whole = self.restoring.lock().await;
+                self.back_up_schemas(store_id).await
+            } else {
+                self.write_backups(store_id).await
+            };
             let mut observed = self.downloads.observed();
             if result.is_ok() {
-                (observed.backed_up_at, named) = (Some(began), places);
+                (named, exported) = (places, revision);
+                if !is_current {
+                    observed.backed_up_at = Some(began);
+                }
             }
             observed.note(Activity::Backups, result.err());
         }
