@@ -5,7 +5,7 @@ import re
 
 import pytest
 from harness import apache_moves, mirrors, tiers
-from harness.apis import with_apis
+from harness.apis import Api, record, with_apis
 from harness.broker import KIND, REPO, Broker
 from harness.cluster import Cluster
 from harness.mirrors import Mirror
@@ -164,6 +164,9 @@ def test_mirror_refuses_schema_ids_that_mean_something_else_here(tmp_path):
         mirrors.create(source, "t")
         assert register(source, "order", '"int"') == register(target, "refund", '"long"')
         assert "wrong schema" in str(Mirror(target).json("check", "--source", source.address, code=1)["problems"])
+        assert (
+            "wrong schema" in Mirror(target).run("failback", "--source", source.address, "--accept-loss", code=1).stderr
+        )
         mirror = Mirror(target).create(source.address, "--accept-schema-loss")
         assert "wrong schema" in mirror.run("promote", code=1).stderr
         mirror.run("promote", "--accept-loss")
@@ -223,3 +226,72 @@ def test_first_schema_keeps_its_id_and_a_changed_quota_returns_with_the_failback
         take_over(back)
         assert "7777" in milena(first, *show.split()).stdout
         assert [register(it, "s", '"int"') for it in (second, first)] == [100_001, 200_001]
+
+
+@pytest.mark.full
+def test_failback_gives_up_versions_that_only_the_old_site_has_and_every_id_keeps_its_schema(tmp_path):
+    def add(broker, subject, name, field, type="int", **more):
+        schema = record({"name": field, "type": ["null", type], "default": None}, name=name)
+        return Api(broker).register(subject, schema, **more)
+
+    def resolved(broker, *ids):
+        return {id: Api(broker).get(f"/schemas/ids/{id}?format=resolved&subject=t-value")["schema"] for id in ids}
+
+    def versions(broker):
+        return {(it["subject"], it["version"]): it["id"] for it in Api(broker).get("/schemas")}
+
+    with with_apis(Broker(tmp_path / "old")) as old, with_apis(Broker(tmp_path / "standby")) as standby:
+        mirrors.create(old, "t")
+        add(old, "t-value", "Order", "copied")
+        mirror = Mirror(standby).create(old.address)
+        wait_for(lambda: versions(standby))
+        mirror.run("failover")
+        mirror.run("delete")
+        add(old, "t-value", "Order", "second")
+        add(old, "t-value", "Order", "third")
+        add(old, "bill", "Bill", "order", "Order", references=[{"name": "Order", "subject": "t-value", "version": 2}])
+        add(old, "t-key", "Key", "own")
+        add(old, "apart", "Apart", "own")
+        meanings = resolved(old, *range(1, 7)) | resolved(standby, add(standby, "t-value", "Order", "theirs"))
+
+        back, flags, before = Mirror(old), ("--source", standby.address, "--quiet-time", "1ms"), versions(old)
+        given_up = [("bill", 1, 4), ("t-key", 1, 5), ("t-value", 2, 2), ("t-value", 3, 3)]
+        named = ", ".join(f"version {number} of {subject} (schema {id})" for subject, number, id in given_up)
+        for more in ((), ("--accept-schema-loss", "--drop-expired")):
+            assert f"has {named}; --accept-loss" in back.run("failback", *flags, *more, code=1).stderr
+        assert "version 2 of t-value" in back.run("failback", *flags, "--accept-loss", "--dry-run").stdout
+        assert versions(old) == before
+        back.run("failback", *flags, "--accept-loss")
+        meanings |= resolved(standby, add(standby, "t-value", "Order", "later"))
+        back.run("promote", "--quiet-time", "100ms")
+        moved = {(f"{subject}.given-up-{id}", number): id for subject, number, id in given_up}
+        assert versions(old) == versions(standby) | moved | {("apart", 1): 6}
+        assert resolved(old, *meanings) == meanings
+
+        mirror.run("failback", "--source", old.address, "--quiet-time", "1ms")
+        wait_for(lambda: versions(standby), lambda it: it == versions(old))
+        assert resolved(standby, *meanings) == meanings
+
+
+@pytest.mark.full
+def test_failback_names_the_users_that_only_the_old_site_has(tmp_path):
+    with Broker(tmp_path / "old") as old, Broker(tmp_path / "new") as new:
+        for broker, user in ((old, "revoked"), (old, "shop"), (new, "shop")):
+            milena(broker, *KINDS["users"][0].replace("shop", user).split())
+        said = Mirror(old).run("failback", "--source", new.address, "--quiet-time", "1ms").stdout
+        assert re.findall(r"user (\w+):", said) == ["revoked"]
+
+
+@pytest.mark.full
+def test_failover_names_the_groups_whose_next_records_are_deleted(tmp_path):
+    with Broker(tmp_path / "source") as source, Broker(tmp_path / "standby") as standby:
+        mirrors.create(source, "t")
+        mirrors.write(source, "t", *"abcd")
+        mirrors.commit(source, "behind", "t", 1)
+        mirrors.commit(source, "level", "t", 3)
+        mirrors.delete_records(source, "t", 3)
+        mirror = Mirror(standby).create(source.address)
+        mirror.wait(lambda it: (it["supervision"] or {}).get("offsets_age_seconds") is not None)
+        wait_for(lambda: mirrors.read(standby, "t"), lambda it: it == [(3, "d")])
+        said = mirror.run("failover").stderr
+        assert re.findall("group .*", said) == ["group behind skips the deleted offsets 1 to 2 of t-0"]

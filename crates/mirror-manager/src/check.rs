@@ -8,7 +8,7 @@ use milena_metadata::Image;
 use milena_metadata::decide::mirrors::durability;
 use milena_metadata::decide::mirrors::source::follow_topics;
 use milena_metadata::mirror::{Mirror, NameFilter};
-use milena_registry::transfer::Item;
+use milena_registry::transfer::{GivenUp, Item};
 use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_security::Operation;
 use milena_server_common::clock;
@@ -31,10 +31,11 @@ impl MirrorManager {
         image: &Image,
         mirror: &Mirror,
         asked: &NewMirror,
+        given_up: &GivenUp,
     ) -> (MirrorCheck, Survey) {
         let (mut check, mut plan) = (MirrorCheck::default(), Plan::default());
         let survey = self
-            .examine(image, (mirror, asked), &mut check, &mut plan)
+            .examine(image, (mirror, asked), given_up, &mut check, &mut plan)
             .await
             .map_err(|problem| plan.refuse(Kind::Topics, problem.to_string()))
             .unwrap_or_default();
@@ -47,6 +48,7 @@ impl MirrorManager {
         &self,
         image: &Image,
         (mirror, asked): (&Mirror, &NewMirror),
+        given_up: &GivenUp,
         check: &mut MirrorCheck,
         plan: &mut Plan,
     ) -> Result<Survey, MirrorError> {
@@ -93,7 +95,7 @@ impl MirrorManager {
         );
         let (users, mut followed) = (source.users().await, Followed::default());
         followed.copy_settings(self, image, (&source, mirror, &groups), true).await?;
-        followed.copy_schemas(self, &source, true).await;
+        followed.copy_schemas(self, &source, Some(given_up)).await;
         followed.left_out().for_each(|(kind, what)| plan.leave_out(kind, what));
         let shares =
             check.groups.iter().filter(|it| groups.groups[*it].kind == OffsetKind::ShareStart).count();
@@ -101,7 +103,7 @@ impl MirrorManager {
             Kind::Topics => Part::Read(check.topics.len()),
             Kind::Offsets => Part::Read(check.groups.len() - shares),
             Kind::ShareProgress => Part::Read(shares),
-            Kind::Users => users.clone(),
+            Kind::Users => users.as_ref().map_or(Part::Uncounted, |it| Part::Read(it.len())),
             Kind::Acls => acls.clone(),
             Kind::Quotas | Kind::GroupSettings => followed.settings.part(kind),
             Kind::Schemas => examine_schemas(&followed, asked, plan),

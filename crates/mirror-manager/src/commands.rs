@@ -11,6 +11,7 @@ use milena_metadata::decide::mirrors::promotion::{self, Terms};
 use milena_metadata::decide::mirrors::source::follow_acls;
 use milena_metadata::mirror::{ClientSettings, Mirror, NameFilter};
 use milena_metadata::{Image, Record, TooEarly};
+use milena_registry::transfer::GivenUp;
 use milena_reports::mirrors::{MirrorChange, MirrorCheck, MirrorSource, NewMirror};
 use milena_security::Acl;
 use milena_server_common::clock;
@@ -37,7 +38,7 @@ impl MirrorManager {
         let image = self.image();
         let (needs, cluster) = (Ability::Mirrors.level(), image.level());
         let allowed = commands::create(&image, &mirror, &mut milena_random::word).map(drop);
-        let (mut check, survey) = self.check(&image, &mirror, &new).await;
+        let (mut check, survey) = self.check(&image, &mirror, &new, &GivenUp::default()).await;
         check.problems.extend(allowed.err().filter(|_| creates).map(|refusal| refusal.to_string()));
         check.problems.extend((cluster < needs).then(|| TooEarly { needs, cluster }.to_string()));
         if creates && check.problems.is_empty() {

@@ -9,15 +9,17 @@ use milena_metadata::decide::mirrors::{MirrorRefusal, acls, durability, failback
 use milena_metadata::mirror::Mirror;
 use milena_metadata::records::TopicDeleted;
 use milena_metadata::{Image, Record, TooEarly};
+use milena_registry::transfer::GivenUp;
 use milena_reports::mirrors::{Failback, MirrorCheck};
-use milena_reports::words::some_of;
+use milena_reports::words::{listed, some_of};
 use milena_security::{Acl, Permission};
 use milena_server_common::clock;
 use milena_wire::{ErrorCode, Uuid};
 
 use crate::commands::mirror_of;
+use crate::error::MirrorError;
 use crate::source::settings::SourceSettings;
-use crate::source::{QUESTION_TIMEOUT, Source, SourceAcls};
+use crate::source::{QUESTION_TIMEOUT, Source, SourceAcls, SourceSchemas};
 use crate::{MirrorManager, followed};
 
 /// A command with so many records gets no further step.
@@ -53,8 +55,13 @@ impl MirrorManager {
         let begin = |image: &Image| failback::begin(image, &mirror, &mut milena_random::word);
         let begun = in_turn(&image, &[&begin, &adopt_settings], usize::MAX).map_err(refused)?.preview(&image);
         let deletions: Vec<Record> = replaced.values().map(|id| TopicDeleted { id: *id }.into()).collect();
+        let given_up = self.own_schemas(&source, &replaced).await?;
         let (mut check, survey) =
-            self.check(&begun.with(begun.index(), &deletions), &mirror, &request.mirror).await;
+            self.check(&begun.with(begun.index(), &deletions), &mirror, &request.mirror, &given_up).await;
+        check.given_up_schemas = given_up.names();
+        if let Some(names) = listed(&check.given_up_schemas).filter(|_| !request.accept_loss) {
+            check.problems.push(format!("only this cluster has {names}; --accept-loss moves each to another subject, where its id stays valid"));
+        }
         let config = self.cluster.settings.broker().clone();
         let replace = |image: &Image| {
             failback::replace(
@@ -84,10 +91,14 @@ impl MirrorManager {
         let theirs = theirs.complete().ok().filter(|_| mirror.copies_acls);
         let adopted =
             theirs.as_ref().map(|it| adopted_acls(&image, &mirror, it, &mut check)).unwrap_or_default();
+        check.left_out.extend(own_users(&image, source.users().await));
         if request.dry_run || !check.problems.is_empty() {
             return Ok(check);
         }
 
+        if let Some(registry) = self.registry.as_ref().filter(|_| !check.given_up_schemas.is_empty()) {
+            registry.give_up(&given_up).await.map_err(MirrorError::from)?;
+        }
         let adopt = |image: &Image| {
             let left = Vec::from_iter(adopted.iter().filter(|it| image.acls().contains(it)).cloned());
             Ok(acls::adopt(image, &mirror.name, &left))
@@ -105,6 +116,22 @@ impl MirrorManager {
         // The coordinator creates the other topics after a failure here.
         let _ = self.follow_topics(&mirror.name, &survey.topics).await;
         Ok(check)
+    }
+
+    /// The versions that must make way for those of the source.
+    async fn own_schemas(
+        &self,
+        source: &Source,
+        replaced: &BTreeMap<String, Uuid>,
+    ) -> Result<GivenUp, MirrorError> {
+        let Some(registry) = &self.registry else { return Ok(GivenUp::default()) };
+        if !registry.catch_up().await {
+            return Err(MirrorError::Unavailable("too few voters of the registry answer".to_owned()));
+        }
+        // Ours are read first: the mirror of an earlier run may go on copying.
+        let (ours, mut theirs) = (registry.state(), SourceSchemas::default());
+        theirs.refresh(source).await?;
+        Ok(GivenUp::of(&ours, &theirs.items, |topic| !theirs.is_absent && replaced.contains_key(topic)))
     }
 
     /// Repeats a bounded decision until it has no records.
@@ -158,6 +185,14 @@ fn adopted_acls(image: &Image, mirror: &Mirror, theirs: &BTreeSet<Acl>, check: &
         }
     }
     adopted
+}
+
+/// Phrases about the users that the source may have removed. They stay, since a mirror has never copied them.
+fn own_users(image: &Image, theirs: Option<Vec<String>>) -> impl Iterator<Item = String> {
+    let mut own = BTreeSet::from_iter(image.users().map(|(user, ..)| user));
+    theirs.iter().flatten().for_each(|it| _ = own.remove(it.as_str()));
+    own.into_iter()
+        .map(|user| format!("user {user}: the source does not list it, and it can still log in here"))
 }
 
 fn refused(why: impl ToString) -> Explained {

@@ -8,7 +8,7 @@ use milena_metadata::decide::{Decision, registry};
 use milena_metadata::mirror::{Mirror, Setting};
 use milena_metadata::records::MirroredSettingSet;
 use milena_metadata::{Image, Record};
-use milena_registry::transfer::Item;
+use milena_registry::transfer::{GivenUp, Item};
 use milena_transfer::{Kind, SCHEMA_ID_MARGIN, follow};
 
 use crate::MirrorManager;
@@ -33,8 +33,14 @@ pub(crate) struct Followed {
 }
 
 impl Followed {
-    /// With `is_dry_run` it only finds out what would be left out.
-    pub(crate) async fn copy_schemas(&mut self, manager: &MirrorManager, source: &Source, is_dry_run: bool) {
+    /// With `dry_run` it only finds out what would be left out once these versions are given up.
+    pub(crate) async fn copy_schemas(
+        &mut self,
+        manager: &MirrorManager,
+        source: &Source,
+        dry_run: Option<&GivenUp>,
+    ) {
+        let is_dry_run = dry_run.is_some();
         let copied = async {
             let has_work = self.schemas.refresh(source).await? || self.schemas_error.is_some();
             // The source may be lost right after its first schema, or the first of a context.
@@ -50,7 +56,11 @@ impl Followed {
                 .registry
                 .as_ref()
                 .ok_or_else(|| MirrorError::Refused("this broker has no registry".to_owned()))?;
-            let (items, conflicts) = registry.state().lacking(&self.schemas.items, SCHEMA_ID_MARGIN);
+            let (items, mut conflicts) = registry.state().lacking(&self.schemas.items, SCHEMA_ID_MARGIN);
+            if let Some(given_up) = dry_run {
+                (_, conflicts) =
+                    given_up.preview(&registry.state()).lacking(&self.schemas.items, SCHEMA_ID_MARGIN);
+            }
             // Two clusters that mirror each other would otherwise raise their ids for ever.
             if !self.has_reserved_ids || items.iter().any(|it| !matches!(it, Item::Context { .. })) {
                 registry.import(items, is_dry_run).await?;
@@ -66,7 +76,7 @@ impl Followed {
         self.schemas_error = copied.await.err().map(|it| it.to_string());
     }
 
-    /// As [`Followed::copy_schemas`]. A value that was set here stays.
+    /// With `is_dry_run` it only finds out what would be left out. A value that was set here stays.
     pub(crate) async fn copy_settings(
         &mut self,
         manager: &MirrorManager,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_registry::api::IMPORT_PATH;
 use milena_registry::entry::to_json;
-use milena_registry::transfer::{Imported, Item, Page};
+use milena_registry::transfer::{GivenUp, Imported, Item, Page};
 use milena_reports::registry::RegistryRequest;
 
 use crate::RegistryManager;
@@ -29,19 +29,25 @@ impl fmt::Display for ImportError {
 impl RegistryManager {
     /// Imports items with their ids. It can be repeated.
     pub async fn import(self: &Arc<Self>, items: Vec<Item>, is_dry_run: bool) -> Result<(), ImportError> {
-        let (mut items, target) =
-            (items.into_iter(), format!("{IMPORT_PATH}{}", if is_dry_run { "?dryRun=true" } else { "" }));
+        let mut items = items.into_iter();
         while let Some(page) = Page::take(&mut items) {
-            let response =
-                Arc::clone(self).answer(None, RegistryRequest::new("POST", &target, &to_json(&page))).await;
-            match serde_json::from_str::<Imported>(&response.body) {
-                Ok(imported) => {
-                    imported.conflicts.into_iter().try_for_each(|it| Err(ImportError::Refused(it)))?
-                }
-                Err(_) if response.status >= 500 => return Err(ImportError::Unavailable(response.body)),
-                Err(_) => return Err(ImportError::Refused(response.body)),
-            }
+            self.post_import(if is_dry_run { "?dryRun=true" } else { "" }, &to_json(&page)).await?;
         }
         Ok(())
+    }
+
+    /// Moves these versions out of their subjects, all in one change. It can be repeated.
+    pub async fn give_up(self: &Arc<Self>, versions: &GivenUp) -> Result<(), ImportError> {
+        self.post_import("?giveUp=true", &to_json(versions)).await
+    }
+
+    async fn post_import(self: &Arc<Self>, query: &str, body: &str) -> Result<(), ImportError> {
+        let request = RegistryRequest::new("POST", &format!("{IMPORT_PATH}{query}"), body);
+        let response = Arc::clone(self).answer(None, request).await;
+        match serde_json::from_str::<Imported>(&response.body) {
+            Ok(imported) => imported.conflicts.into_iter().try_for_each(|it| Err(ImportError::Refused(it))),
+            Err(_) if response.status >= 500 => Err(ImportError::Unavailable(response.body)),
+            Err(_) => Err(ImportError::Refused(response.body)),
+        }
     }
 }

@@ -57,6 +57,8 @@ pub struct Failback {
     pub replaced: BTreeMap<String, [u8; 16]>,
     /// Whether the ACLs here stay as they are.
     pub keep_acls: bool,
+    /// Whether the schema versions that only this cluster has may be given up.
+    pub accept_loss: bool,
     /// Whether nothing is changed.
     pub dry_run: bool,
 }
@@ -127,6 +129,9 @@ pub struct MirrorCheck {
     /// The ACLs here that a failback removes, because the source does not have them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub revoked_acls: Vec<String>,
+    /// The schema versions here that a failback gives up, because the source does not have them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub given_up_schemas: Vec<String>,
     /// What prevents the mirror, each with the remedy.
     pub problems: Vec<String>,
     /// What happens to each kind of state.

@@ -192,11 +192,13 @@ impl SourceSettings {
 }
 
 impl Source {
-    /// Its users with passwords.
-    pub(crate) async fn users(&self) -> Part {
+    /// Its users with passwords, if it tells them.
+    pub(crate) async fn users(&self) -> Option<Vec<String>> {
         match self.ask(Target::Any, DescribeUserScramCredentialsRequest { users: None }, i16::MAX).await {
-            Ok(answer) if answer.error_code == 0 => Part::Read(answer.results.len()),
-            _ => Part::Uncounted,
+            Ok(answer) if answer.error_code == 0 => {
+                Some(answer.results.iter().map(|it| it.user.to_string()).collect())
+            }
+            _ => None,
         }
     }
 }

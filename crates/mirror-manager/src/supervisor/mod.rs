@@ -157,7 +157,7 @@ impl Supervisor<'_> {
             self.copy_acls(&source, &mirror).await?;
         }
         if mirror.state.is_copying() {
-            self.followed.copy_schemas(self.manager, &source, false).await;
+            self.followed.copy_schemas(self.manager, &source, None).await;
         }
         // The groups are read before the topics, so that no offset is taken for a topic that was created anew meanwhile.
         let read_at = Instant::now();

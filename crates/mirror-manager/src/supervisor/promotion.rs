@@ -69,7 +69,7 @@ impl Supervisor<'_> {
         let source = self.connect(mirror).await?;
         Ok(match task {
             Task::Survey => {
-                self.followed.copy_schemas(self.manager, &source, false).await;
+                self.followed.copy_schemas(self.manager, &source, None).await;
                 self.sync_topics(&source, mirror).await?;
                 Report::Ends(self.ends(&source, Bound::HighWatermark).await?)
             }
@@ -116,7 +116,7 @@ impl Supervisor<'_> {
         if let Some(group) = &groups.unsettled {
             return Ok(Report::Early(format!("the offsets of group {group} cannot be read at the source")));
         }
-        self.followed.copy_schemas(self.manager, source, false).await;
+        self.followed.copy_schemas(self.manager, source, None).await;
         self.followed
             .copy_settings(self.manager, &self.manager.image(), (source, mirror, &groups), false)
             .await?;

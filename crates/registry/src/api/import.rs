@@ -7,7 +7,7 @@ use crate::entry::{Entry, to_json};
 use crate::settings::{Config, checked_mode};
 use crate::stored::Setting;
 use crate::stored::record::Kind;
-use crate::transfer::{Exported, Imported, Item, Page};
+use crate::transfer::{Exported, GivenUp, Imported, Item, Page};
 use crate::{Code, Refusal, Registry, Version, subject};
 
 impl Call<'_> {
@@ -23,6 +23,9 @@ impl Call<'_> {
     /// Changes nothing if an item has a conflict. Modes and compatibility do not count, and texts need not parse.
     pub(super) fn import(&mut self) -> Reply {
         self.require_cluster()?;
+        if self.target.flag("giveUp") {
+            return self.give_up();
+        }
         let (mut next, mut result) = (self.at.registry.clone(), Imported::default());
         for item in self.read::<Page>()?.items {
             match self.records_for(&next, &item) {
@@ -39,6 +42,16 @@ impl Call<'_> {
             self.records.clear();
         }
         Ok(to_json(&result))
+    }
+
+    fn give_up(&mut self) -> Reply {
+        self.records = self.read::<GivenUp>()?.records(self.at.registry);
+        for record in &self.records {
+            if let Kind::VersionSet(moved) = record {
+                subject::check(&moved.subject)?;
+            }
+        }
+        Ok(to_json(&Imported::default()))
     }
 
     fn records_for(&self, registry: &Registry, item: &Item) -> Result<Vec<Kind>, Refusal> {

@@ -1,5 +1,6 @@
 //! The whole state as a list of items, which is the form of an export and of a backup.
 
+mod failback;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use crate::api::import::check_unchanged;
 use crate::entry::{Entry, to_json};
 use crate::settings::Config;
 use crate::{Registry, Version, subject};
+pub use failback::GivenUp;
 pub use topic::{TOPIC, TopicReplay};
 
 /// A page ends with the item that brings it to this size.

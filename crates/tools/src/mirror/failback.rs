@@ -32,7 +32,8 @@ pub struct FailbackArgs {
     /// Only compare the sites, and show what would be replaced and removed.
     #[arg(long)]
     dry_run: bool,
-    /// Delete all records and offsets of the replaced topics that the source does not have.
+    /// Delete all records and offsets of the replaced topics that the source does not have, and give up
+    /// the schema versions that it does not have.
     #[arg(long)]
     accept_loss: bool,
     /// Delete only those that the source has had, and has deleted since.
@@ -98,9 +99,9 @@ impl FailbackArgs {
 
         let replaced = ours.iter().map(|it| (it.name.clone(), it.id.0)).collect();
         let dry_run = self.dry_run || !problems.is_empty();
+        let Self { keep_acls, accept_loss, .. } = self;
         let mut check =
-            mirrors::fail_back(&here, Failback { mirror, replaced, keep_acls: self.keep_acls, dry_run })
-                .await?;
+            mirrors::fail_back(&here, Failback { mirror, replaced, keep_acls, accept_loss, dry_run }).await?;
         check.problems.extend(problems);
         check.left_out.extend(
             kept.iter().map(|it| format!("topic {}: only this cluster has it, and it stays", it.name)),
@@ -282,5 +283,6 @@ fn tables(report: &Report) -> Vec<Table> {
         let why = if *is_expired { ", which the source has deleted" } else { "" };
         row("only-here", format!("offsets {first_offset} to {last_offset} of {topic}-{partition}{why}"));
     }
+    report.check.given_up_schemas.iter().for_each(|it| row("only-here", printable(it)));
     tables
 }
