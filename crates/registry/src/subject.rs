@@ -8,6 +8,8 @@ pub const DEFAULT: &str = ".";
 pub const GLOBAL: &str = ":.__GLOBAL:";
 /// Begins a prefix that matches in all contexts.
 pub const ANY_CONTEXT: &str = ":*:";
+/// Stands between the former subject and the id, in the subject of a version that a failback has given up.
+pub(crate) const GIVEN_UP: &str = ".given-up-";
 const MAX_BYTES: usize = 1_024;
 
 /// Context and name.
@@ -35,6 +37,8 @@ pub fn context_named(name: &str) -> String {
 
 /// The topic whose ACLs hold for a subject.
 pub(crate) fn topic(subject: &str) -> &str {
+    let given_up = subject.rsplit_once(GIVEN_UP).filter(|(_, id)| id.parse::<u32>().is_ok());
+    let subject = given_up.map_or(subject, |(former, _)| former);
     subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject)
 }
 

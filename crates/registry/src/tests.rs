@@ -67,6 +67,19 @@ fn request() -> impl Strategy<Value = RegistryRequest> {
 }
 
 #[test]
+fn given_up_version_keeps_the_acls_of_its_topic_and_a_dry_run_moves_none() {
+    for (is_dry_run, want) in [(false, "a-value.given-up-1"), (true, "a-value")] {
+        let target = format!("{IMPORT_PATH}?giveUp=true&dryRun={is_dry_run}");
+        let (registry, _) = after(&[
+            RegistryRequest::new("POST", "/subjects/a-value/versions", r#"{"schema":"\"int\""}"#),
+            RegistryRequest::new("POST", &target, r#"{"versions":[["a-value",1,1]]}"#),
+        ]);
+        let found = Vec::from_iter(registry.all().map(|it| (&*it.subject, subject::topic(&it.subject))));
+        assert_eq!(found, [(want, "a")]);
+    }
+}
+
+#[test]
 fn readonly_override_also_protects_a_subject_with_its_own_mode() {
     for (mode, versions) in [("READONLY", 1), ("READONLY_OVERRIDE", 0)] {
         let (registry, _) = after(&[

@@ -51,6 +51,9 @@ impl Call<'_> {
                 subject::check(&moved.subject)?;
             }
         }
+        if self.target.flag("dryRun") {
+            self.records.clear();
+        }
         Ok(to_json(&Imported::default()))
     }
 

@@ -11,10 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::Item;
 use crate::entry::Entry;
 use crate::stored::record::Kind;
+use crate::subject::GIVEN_UP;
 use crate::{Registry, Version, subject};
-
-/// Stands between the former subject and the id in the name of such a subject.
-const GIVEN_UP: &str = ".given-up-";
 
 /// The versions that a failback gives up.
 #[derive(Debug, Default, Serialize, Deserialize)]
