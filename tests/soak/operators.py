@@ -243,8 +243,14 @@ def fail_over(world, draw):
 
 @operator(ALONE, lambda has: "standby" in has)
 def switch_sites(world, draw):
+    def promote() -> None:
+        if "streams" in world.features:
+            # Kafka Streams deletes what it has processed, at times before the mirror has copied it.
+            world.standby.run("mirror", "resume", world.mirror, "--topics", "tally-keys-repartition", "--accept-loss")
+        world.standby.run("mirror", "promote", world.mirror)
+
     world.stop_clients()
-    world.standby.do("mirror", "promote", world.mirror)
+    insist("an operator's command succeeds", promote)
     world.site, world.standby = world.standby, world.site
     world.site.do("mirror", "delete", world.mirror)
     world.repeat_tasks()
