@@ -113,8 +113,10 @@ class Broker:
 
     def wait_ready(self, began):
         while time.monotonic() - began < START_PATIENCE:
-            if b"Kafka Server started" in self.log.read_bytes()[self.log_end :]:
-                return
+            with self.log.open("rb") as log:
+                log.seek(self.log_end)
+                if b"Kafka Server started" in log.read():
+                    return
             if self.process.poll() is not None:
                 break
             time.sleep(0.005)
