@@ -1,5 +1,6 @@
 """The applications of a run: librdkafka and Kafka Streams, in threads that tell the model what they were promised."""
 
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -232,7 +233,7 @@ class Job(Reader):
     """Copies each record to the topic `results`, exactly once."""
 
     def handler(self, consumer: Consumer) -> Callable[[list[Message]], None]:
-        producer = self.transactional()
+        producer, caller = self.transactional(), concurrent.futures.ThreadPoolExecutor(1)
 
         def handle(messages: list[Message]) -> None:
             producer.begin_transaction()
@@ -240,7 +241,9 @@ class Job(Reader):
                 producer.produce("results", it.value(), it.key(), headers=it.headers())
             ends = {it.partition(): it.offset() + 1 for it in messages}
             offsets = [TopicPartition(self.ledger.name, *it) for it in ends.items()]
-            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 10)
+            # librdkafka ignores this time-out if the coordinator has left the metadata (its issues 5456 and 5511).
+            group = consumer.consumer_group_metadata()
+            caller.submit(producer.send_offsets_to_transaction, offsets, group, 10).result(15)
             producer.commit_transaction(10)
 
         return handle
