@@ -288,6 +288,47 @@ def test_damaged_epoch_at_the_end_of_a_log_heals_after_all_have_crashed(tmp_path
         assert_healed(cluster, wanted)
 
 
+def lose_with_summary(broker, nth):
+    lost = sorted(broker.data.glob("t-0/*.log"))[nth]
+    # A cleaning leaves such a file for a minute.
+    lost.with_name(f"{0:020}.log.deleted").touch()
+    files = [it for it in lost.parent.glob(f"{lost.stem}.*") if it.suffix != ".deleted"]
+    for path in [*files, lost.with_name("segment-summary")]:
+        path.unlink()
+
+
+@pytest.mark.full
+def test_other_segment_that_is_lost_with_its_summary_on_each_replica_heals(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t", assignment=[[1, 2, 3]], **SMALL_SEGMENTS)
+        wanted = fill(cluster.bootstrap, "t", 1)
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        for broker in cluster.brokers.values():
+            broker.freeze()
+        for broker, nth in zip(cluster.brokers.values(), (1, 2, 1)):
+            broker.kill()
+            lose_with_summary(broker, nth)
+        cluster.make_whole()
+        assert_healed(cluster, wanted)
+
+
+@pytest.mark.full
+def test_only_replica_serves_committed_records_up_to_a_segment_that_is_lost_with_its_summary(tmp_path):
+    with Cluster(tmp_path, SETTINGS, count=1) as cluster:
+        cluster.create("t", 1, 1, **SMALL_SEGMENTS)
+        broker, producer = cluster.brokers[SICK], Producer({"bootstrap.servers": cluster.bootstrap})
+        records = [(offset, b"%d" % offset) for offset in range(80)]
+        for _, value in records:
+            producer.produce("t", value)
+            assert producer.flush(30) == 0
+        broker.stop()
+        first_lost = int(sorted(broker.data.glob("t-0/*.log"))[1].stem)
+        lose_with_summary(broker, 1)
+        broker.start()
+        for level in LEVELS:
+            assert read(broker.address, "t", level, {0: records}, 5) == {0: records[:first_lost]}
+
+
 @pytest.mark.full(unless="alone-stopped-1-compact")
 @pytest.mark.parametrize(
     "case",
@@ -316,12 +357,7 @@ def test_segment_that_is_lost_with_its_summary_is_copied_again(tmp_path, case):
             cluster.brokers[3].stop()
             cluster.brokers[2].stop()
         halt(sick, state)
-        lost = sorted(sick.data.glob("t-0/*.log"))[int(nth)]
-        # A cleaning leaves such a file for a minute.
-        lost.with_name(f"{0:020}.log.deleted").touch()
-        files = [it for it in lost.parent.glob(f"{lost.stem}.*") if it.suffix != ".deleted"]
-        for path in [*files, lost.with_name("segment-summary")]:
-            path.unlink()
+        lose_with_summary(sick, int(nth))
         cluster.make_whole()
         assert_healed(cluster, {LEVELS[0]: {0: records}})
 

@@ -1,5 +1,5 @@
 //! Segments that were lost together with the summary. Each keeps a place in the log, where reads fail, so that the
-//! replica can serve the rest until it is copied anew.
+//! replica can serve the rest until it is repaired.
 
 use std::ops::Range;
 

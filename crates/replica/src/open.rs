@@ -214,8 +214,9 @@ impl RecoveredLog {
                 warn!(dir = %dir.display(), ?gap, cause, event = "disk", "a log has lost a file; check the disk");
                 match on_damage {
                     OnDamage::Cut => false,
-                    OnDamage::SetAside => true,
-                    OnDamage::Repair { .. } => may_have_batch(others, gap),
+                    OnDamage::SetAside | OnDamage::Repair { .. } => {
+                        may_have_batch(others, gap).unwrap_or(!was_compacted)
+                    }
                     OnDamage::Refuse | OnDamage::CutUnflushed => !was_compacted,
                 }
             };
@@ -232,11 +233,11 @@ impl RecoveredLog {
     }
 }
 
-/// Whether another replica has a batch within `gap`, or none can be asked.
-fn may_have_batch(others: &OtherReplicas<'_>, gap: Range<Offset>) -> bool {
+/// Whether another replica has a batch within `gap`, or none can be asked. `None` if none can read from there on.
+fn may_have_batch(others: &OtherReplicas<'_>, gap: Range<Offset>) -> Option<bool> {
     let answers = others(gap.start);
-    answers.is_empty()
-        || answers.iter().any(|it| BatchHeader::parse(it).is_ok_and(|it| it.base_offset < gap.end))
+    let first = answers.iter().filter_map(|it| BatchHeader::parse(it).ok()).map(|it| it.base_offset).min();
+    if answers.is_empty() { Some(true) } else { first.map(|it| it < gap.end) }
 }
 
 /// Since which registration of its broker a data directory has lost nothing that was acknowledged.

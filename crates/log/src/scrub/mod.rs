@@ -45,7 +45,8 @@ pub struct SegmentCheck {
     generation: u64,
     /// Whether the producers depend on headers that may be damaged.
     has_used_headers: bool,
-    /// Bases and sizes of the segments before it, if it has aborted transactions: they may begin there.
+    is_lost: bool,
+    /// Bases and sizes of the segments before it, if it may have aborted transactions: they may begin there.
     earlier: Vec<(Offset, u64)>,
 }
 
@@ -85,7 +86,7 @@ impl Log {
         }
         let at = self.segment_of(from);
         let segment = &self.segments[at];
-        let earlier = &self.segments[..if segment.aborted.len() > 0 { at } else { 0 }];
+        let earlier = &self.segments[..if segment.aborted.len() > 0 || segment.is_lost() { at } else { 0 }];
         let has_deleted = self.log_start > segment.base_offset;
         Ok(Some(SegmentCheck {
             storage: Arc::clone(&self.storage),
@@ -104,6 +105,7 @@ impl Log {
             index_interval: self.config.index_interval_bytes,
             generation,
             has_used_headers: segment.is_suspected,
+            is_lost: segment.is_lost(),
             earlier: earlier.iter().map(|it| (it.base_offset, it.size)).collect(),
         }))
     }
@@ -118,6 +120,11 @@ impl SegmentCheck {
     /// From its base offset to that of the next segment, or to the log end.
     pub fn offsets(&self) -> Range<Offset> {
         self.offsets.clone()
+    }
+
+    /// Whether the segment was lost together with the summary, so that nothing tells what it held.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost
     }
 
     /// Reads all batches from the disk, and compares the indexes with them.

@@ -2,7 +2,8 @@
 //! damaged one as a cleaned segment does.
 //!
 //! The new segment must have the size of the old one. That shows that nothing is missing, and that the other replica has
-//! not compacted these offsets differently: a mix of two compactions could bring deleted keys back.
+//! not compacted these offsets differently: a mix of two compactions could bring deleted keys back. The size of a
+//! lost segment is unknown, so it takes all that one sound replica has of its offsets.
 
 use std::collections::VecDeque;
 
@@ -33,6 +34,9 @@ impl SegmentCheck {
         }
         remove_leftovers(&self.storage, &self.dir)?;
         let mut new = CleanedSegment::create(&self.storage, &self.dir, self.offsets.start, CHUNK_BYTES)?;
+        if self.is_lost {
+            return self.copy(new, fetch);
+        }
         let aborted = self.aborted()?;
         let mut open = aborted.is_none().then(|| self.open_transactions()).transpose()?;
         let mut reader = DiskReader::new(self, pace);
@@ -67,10 +71,7 @@ impl SegmentCheck {
             }
             new.write(&header, &[&bytes], self.index_interval)?;
             if let Some(open) = &mut open {
-                let control = header
-                    .is_control()
-                    .then(|| ControlRecord::of(&header, &bytes.slice(BatchHeader::SIZE..)));
-                new.segment.learn_transaction(&header, control.flatten(), open);
+                learn_transaction(&mut new.segment, &header, &bytes, open);
             }
             least = header.next_offset();
         }
@@ -84,8 +85,42 @@ impl SegmentCheck {
             return Ok(None);
         }
         aborted.into_iter().flatten().for_each(|it| new.segment.aborted.push(it));
+        self.replacement(new).map(Some)
+    }
+
+    fn copy(
+        &self,
+        mut new: CleanedSegment,
+        fetch: &mut dyn FnMut(Offset) -> Option<Bytes>,
+    ) -> Result<Option<CleanedGroup>, CleaningError> {
+        let (mut least, mut open) = (self.offsets.start, OpenTransactions::default());
+        while least < self.offsets.end {
+            let asked = least;
+            for (header, bytes) in
+                milena_records::batches(&fetch(asked).unwrap_or_default()).map_while(Result::ok)
+            {
+                if header.base_offset < self.offsets.end {
+                    if !self.may_take(&header, &bytes, least) {
+                        return Ok(None);
+                    }
+                    if new.size() == 0 {
+                        open = self.open_transactions()?;
+                    }
+                    new.write(&header, &[&bytes], self.index_interval)?;
+                    learn_transaction(&mut new.segment, &header, &bytes, &mut open);
+                }
+                least = header.next_offset();
+            }
+            if least == asked {
+                return Ok(None);
+            }
+        }
+        self.replacement(new).map(Some)
+    }
+
+    fn replacement(&self, mut new: CleanedSegment) -> Result<CleanedGroup, CleaningError> {
         new.finish(self.view.modified_ms)?;
-        Ok(Some(CleanedGroup::replacing(self.view.clone(), new, self.generation)))
+        Ok(CleanedGroup::replacing(self.view.clone(), new, self.generation))
     }
 
     /// Two logs that have a batch of the same epoch at an offset have the same batch there.
@@ -114,4 +149,14 @@ impl SegmentCheck {
         }
         Ok(open)
     }
+}
+
+fn learn_transaction(
+    segment: &mut Segment,
+    header: &BatchHeader,
+    batch: &Bytes,
+    open: &mut OpenTransactions,
+) {
+    let control = header.is_control().then(|| ControlRecord::of(header, &batch.slice(BatchHeader::SIZE..)));
+    segment.learn_transaction(header, control.flatten(), open);
 }

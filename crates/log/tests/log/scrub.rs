@@ -41,7 +41,8 @@ fn repair(log: &mut Log, sound: &[StoredBatch]) -> usize {
     let (mut from, mut replaced) = (Offset::ZERO, 0);
     while let Some(check) = log.check_segment(from).unwrap() {
         if let Some(finding) = check.verify(&mut |_| true).unwrap() {
-            let mut fetch = |at: Offset| Some(bytes_of(sound.get(at.0 as usize / 3..)?).into());
+            let first = |at| sound.iter().position(|it| it.header().last_offset() >= at);
+            let mut fetch = |at: Offset| Some(bytes_of(&sound[first(at)?..]).into());
             if let Some(new) = check.rebuild(&finding, &mut fetch, &mut |_| true).unwrap() {
                 replaced += usize::from(log.swap(new, 0).unwrap());
             }
@@ -110,6 +111,22 @@ fn segment_that_is_lost_with_the_summary_stays_lost_after_a_restart() {
         // The markers of earlier transactions may be lost too.
         let unknown = log.aborted_transactions(Offset(0), Offset(3)).unwrap_err().damaged_segment();
         assert_eq!(log.suspected_segments().collect::<Vec<_>>(), [unknown.unwrap()]);
+    }
+}
+
+#[test]
+fn lost_segment_takes_what_another_replica_has_of_its_offsets() {
+    for is_compacted in [false, true] {
+        let (rig, mut batches, segment) = closed();
+        let lost = extents(&rig.fs.content(&segment).unwrap());
+        rig.fs.remove_file(&segment).unwrap();
+        rig.fs.remove_file(&Path::new(DIR).join("segment-summary")).unwrap();
+        batches.retain(|it| !(is_compacted && lost.contains(&extents(&it.to_bytes())[0])));
+        let mut log = open(&rig);
+        log.mark_lost(|_| true, 0).unwrap();
+        assert_eq!((repair(&mut log, &batches[..9]), repair(&mut log, &batches)), (0, 1));
+        assert_eq!(content(&log, 1000), bytes_of(&batches));
+        assert_eq!(content(&open(&rig), 1000), bytes_of(&batches));
     }
 }
 

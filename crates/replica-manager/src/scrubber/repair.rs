@@ -1,7 +1,10 @@
 //! Replaces damaged segments. Where that is impossible, the log is copied anew once another replica has proved sound.
 
-use milena_log::CleaningError;
-use milena_records::Offset;
+use std::ops::Range;
+
+use milena_log::{CleaningError, SegmentCheck};
+use milena_metadata::BrokerId;
+use milena_records::{BatchHeader, Offset};
 use tracing::{error, warn};
 
 use super::Scrubber;
@@ -50,6 +53,9 @@ impl Scrubber {
         } else {
             Vec::new()
         };
+        if let Some(lost) = replica.check_segment(offset)?.filter(SegmentCheck::is_lost) {
+            sources = Vec::from_iter(self.source_of_lost(replica, &sources, lost.offsets()));
+        }
         let mut fetch = |at| {
             let read = |(nth, id): (usize, &_)| {
                 Some((nth, self.read(*id, replica, at, None).ok()?.records)).filter(|(_, it)| !it.is_empty())
@@ -88,6 +94,30 @@ impl Scrubber {
             replaced = Some(text);
         }
         Ok(false)
+    }
+
+    /// The one replica from which a lost segment is taken. A mix of two compactions can bring deleted keys back, so a
+    /// compacted log takes batches only if it cannot be copied anew, not even when that replica has caught up.
+    fn source_of_lost(
+        &self,
+        replica: &Replica,
+        others: &[BrokerId],
+        lost: Range<Offset>,
+    ) -> Option<BrokerId> {
+        let (first, source) = others
+            .iter()
+            .filter(|id| self.is_sound_on(**id, replica, lost.clone()))
+            .filter_map(|id| {
+                let records = self.read(*id, replica, lost.start, None).ok()?.records;
+                Some((BatchHeader::parse(&records).ok()?.base_offset, *id))
+            })
+            .min()?;
+        let can_be_copied = || match self.other_replicas(replica, true).contains(&source) {
+            true => self.has_sound_source(replica),
+            false => self.is_sound_on(source, replica, Offset::ZERO..replica.log_end()),
+        };
+        let is_mixed = replica.config().compacts() && first < lost.end;
+        (!is_mixed || !can_be_copied()).then_some(source)
     }
 
     fn repaired(&self, replica: &Replica, finding: String) {

@@ -113,7 +113,11 @@ impl FetchRead {
                 Err(error.into())
             }
             Stage::Aborted { end, next } if replica.log.removals() == self.removals => {
-                match next.map(|next| replica.log.aborted_index(next)).transpose()?.flatten() {
+                let index = match next.map(|next| replica.log.aborted_index(next)).transpose() {
+                    Err(Error::Damaged { .. }) if !self.has_transactions() => None,
+                    index => index?.flatten(),
+                };
+                match index {
                     Some(index) => Ok(self.source.step(FetchPlan::Aborted(index, end))),
                     None => {
                         self.fetched.aborted.sort_by_key(|transaction| transaction.first_offset);
@@ -125,6 +129,10 @@ impl FetchRead {
             // whose index entries are gone.
             Stage::Aborted { .. } | Stage::Batches => self.plan_batches(replica),
         }
+    }
+
+    fn has_transactions(&self) -> bool {
+        milena_records::batches(&self.fetched.records).flatten().any(|(it, _)| it.is_transactional())
     }
 
     fn plan_batches(&mut self, replica: &mut Replica) -> Result<FetchStep, FetchRefusal> {
