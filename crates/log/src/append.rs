@@ -76,9 +76,9 @@ impl Log {
             }
         }
         let (bytes, rolled) = result?;
-        let previous_end = batches.iter().nth_back(1).map_or(before, |it| it.extent.last_offset + 1);
-        if self.config.delete && batches.last().is_some_and(|it| it.base_offset > previous_end) {
-            // Otherwise a start after a crash would take this gap for a damaged offset.
+        let covered: i64 = batches.iter().map(|it| it.extent.last_offset.0 + 1 - it.base_offset.0).sum();
+        if before + covered < self.log_end {
+            // Otherwise a start after a crash could not tell these gaps from damaged offsets.
             self.summarize();
         }
         let base_offset = batches.first().map_or(before, |batch| batch.base_offset);

@@ -198,6 +198,7 @@ impl Log {
             transactions: OpenTransactions::default(),
             replay_from: Offset::ZERO,
             rise: None,
+            walked: BTreeMap::new(),
         };
         recovery.run(&files, replay)
     }

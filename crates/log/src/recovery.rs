@@ -1,6 +1,6 @@
 //! From files to a log: which segments are walked, and what in them is verified.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_partition::{EpochCache, OpenTransactions};
@@ -15,7 +15,7 @@ use crate::error::{Damage, Error};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
 use crate::names::LOG;
-use crate::offset_sums::OffsetSum;
+use crate::offset_sums::{OffsetSum, SumAt};
 use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
 use crate::replay::{ReplayEvent, newest_snapshot};
 use crate::scan::{Found, Scanner};
@@ -37,6 +37,8 @@ pub(crate) struct Recovery<'a> {
     pub replay_from: Offset,
     /// See [`epochs::recover_checked`].
     pub rise: Option<epochs::Rise>,
+    /// The sums of walked segments. They continue those of the summary.
+    pub walked: BTreeMap<Offset, SumAt>,
 }
 
 impl Recovery<'_> {
@@ -246,6 +248,10 @@ impl Recovery<'_> {
         let mut previous_end = (start == 0).then_some(segment.base_offset);
         // Only a summary tells of a gap that a mirror has copied.
         let mut may_have_gaps = options.may_have_gaps || !is_last || !storage.keeps_summaries();
+        let known =
+            self.summary.segments.get(&segment.base_offset).filter(|it| it.offset_sum != OffsetSum::UNKNOWN);
+        let sum = if start == 0 && known.is_none() { OffsetSum::EMPTY } else { OffsetSum::UNKNOWN };
+        let walked = self.walked.entry(segment.base_offset).or_insert(SumAt { position: start, sum });
         loop {
             match scanner.next(verify).map_err(Error::io("read", &path))? {
                 Found::Batch { header, position } => {
@@ -258,6 +264,10 @@ impl Recovery<'_> {
                         // The topic was compacted once.
                         may_have_gaps = true;
                     }
+                    walked.sum =
+                        known.filter(|it| it.size == position).map_or(walked.sum, |it| it.offset_sum);
+                    walked.sum.add(header.last_offset());
+                    walked.position = scanner.position();
                     self.report.batches_walked += 1;
                     if verify(&header, position) {
                         self.report.bytes_verified += header.total_size() as u64;
@@ -370,7 +380,9 @@ impl Recovery<'_> {
         }
         for segment in log.segments.iter_mut().filter(|it| it.size > 0) {
             let known = self.summary.segments.get(&segment.base_offset).filter(|it| it.size == segment.size);
-            segment.offset_sum = known.map_or(OffsetSum::UNKNOWN, |it| it.offset_sum);
+            let walked = self.walked.get(&segment.base_offset).filter(|it| it.position == segment.size);
+            segment.offset_sum =
+                known.map(|it| it.offset_sum).or(walked.map(|it| it.sum)).unwrap_or(OffsetSum::UNKNOWN);
         }
         let state = &log.flush;
         let mut flush = state.lock().expect("the log is not shared yet");

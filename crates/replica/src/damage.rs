@@ -35,6 +35,11 @@ impl Replica {
         }
     }
 
+    /// See [`milena_log::Log::note_verified`].
+    pub fn note_verified(&mut self, check: &SegmentCheck) {
+        self.log.note_verified(check);
+    }
+
     /// Closes the segment of `offset` if it is the active one, so that it can be replaced, and prepares its check.
     pub fn begin_repair(&mut self, offset: Offset, now: Now) -> Result<Option<SegmentCheck>, Error> {
         if self.log.outline_from(offset).len() == 1 && self.log.roll(now.unix_ms)? {

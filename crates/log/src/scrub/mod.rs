@@ -6,7 +6,7 @@ mod unopened;
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use milena_partition::EpochCache;
@@ -46,6 +46,8 @@ pub struct SegmentCheck {
     /// Whether the producers depend on headers that may be damaged.
     has_used_headers: bool,
     is_lost: bool,
+    /// That of all its batches, once they and the indexes have been found sound.
+    verified_sum: OnceLock<OffsetSum>,
     /// Bases and sizes of the segments before it, if it may have aborted transactions: they may begin there.
     earlier: Vec<(Offset, u64)>,
 }
@@ -106,8 +108,23 @@ impl Log {
             generation,
             has_used_headers: segment.is_suspected,
             is_lost: segment.is_lost(),
+            verified_sum: OnceLock::new(),
             earlier: earlier.iter().map(|it| (it.base_offset, it.size)).collect(),
         }))
+    }
+
+    /// Gives a verified segment the checksum of its offsets, if it has none: after an upgrade, an import or a truncation.
+    pub fn note_verified(&mut self, check: &SegmentCheck) {
+        let (at, is_whole) =
+            (self.segment_of(check.offsets.start), self.has_segment(check) && check.start == 0);
+        let segment = &mut self.segments[at];
+        if let Some(sum) = check.verified_sum.get()
+            && is_whole
+            && (segment.size, segment.offset_sum) == (check.size, OffsetSum::UNKNOWN)
+        {
+            (segment.offset_sum, segment.partial_sums) = (*sum, Arc::default());
+            self.summarize();
+        }
     }
 
     /// Whether the segment of a check was neither removed, replaced, moved nor truncated since.
@@ -192,7 +209,10 @@ impl SegmentCheck {
             () if index.len() < self.index.len() || positions.len() + offsets.len() > 0 => INDEX,
             () if times.len() < self.times.len() || newest.len() > 0 => TIME_INDEX,
             () if self.aborted()?.is_none() => TXN_INDEX,
-            () => return Ok(None),
+            () => {
+                let _ = self.verified_sum.set(sum);
+                return Ok(None);
+            }
         };
         let damage = Damage::Text("it does not match the batches".to_owned());
         Ok(Some(Finding { path: self.path(suffix), offsets: least..least, position: self.size, damage }))

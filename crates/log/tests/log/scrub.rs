@@ -218,6 +218,30 @@ fn offset_that_moves_within_a_gap_misleads_no_read_and_is_repaired() {
 }
 
 #[test]
+fn offsets_keep_their_checksum_in_a_crash_and_get_one_again_after_a_truncation() {
+    for (is_truncated, bit) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let rig = Rig::new(LogConfig { delete: false, ..small() });
+        let mut log = rig.create().unwrap();
+        for base in [0, 8, 20, 23, 26] {
+            log.append(&[batch(base, 3, 40, 0)], 0).unwrap();
+        }
+        if is_truncated {
+            log.truncate_to(Offset(26)).unwrap();
+            let check = log.check_segment(Offset::ZERO).unwrap().unwrap();
+            assert_eq!(check.verify(&mut |_| true).unwrap(), None);
+            log.note_verified(&check);
+        }
+        let position = batch(0, 3, 40, 0).total_size() + 7;
+        rig.fs.edit(&Path::new(DIR).join(format!("{:020}.log", 0)), |bytes| bytes[position] ^= bit);
+        let options = options(LastShutdown::ProcessCrash, 0);
+        let (log, _) =
+            Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap();
+        let read = log.read(Offset(8), 1, Offset(END), true).ok().map(|it| it.base_offset);
+        assert_eq!(read, (bit == 0).then_some(Offset(8)), "{is_truncated}");
+    }
+}
+
+#[test]
 fn only_the_first_read_of_a_segment_with_gaps_walks_all_of_it() {
     for step in [1, 2] {
         let mut log = Rig::new(LogConfig::default()).create().unwrap();

@@ -91,6 +91,11 @@ impl Replica {
         self.with(State::begin_summary);
     }
 
+    /// See [`State::note_verified`].
+    pub(crate) fn note_verified(&self, check: &SegmentCheck) {
+        self.with(|state| state.note_verified(check));
+    }
+
     /// See [`State::begin_repair`].
     pub(crate) fn begin_repair(&self, offset: Offset) -> Result<Option<SegmentCheck>, Error> {
         self.with(|state| state.begin_repair(offset, now())).unwrap_or(Ok(None))

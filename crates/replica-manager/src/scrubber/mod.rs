@@ -212,8 +212,9 @@ fn verify(
         if !replica.has_segment(&check) && !matches!(found, Ok(None) | Err(CleaningError::GivenUp)) {
             continue;
         }
-        if found?.is_some() {
-            replica.suspect(check.offsets().start);
+        match found? {
+            Some(_) => replica.suspect(check.offsets().start),
+            None => replica.note_verified(&check),
         }
         from = check.offsets().end;
         reached(from);
