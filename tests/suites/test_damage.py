@@ -28,6 +28,7 @@ OF_NODE = [
     *(
         ".kafka_cleanshutdown",
         ".lock",
+        "client-events.jsonl",
         "events.jsonl",
         "meta.properties",
         "milena.ballast",
