@@ -31,7 +31,7 @@ pub(super) struct Place<'a> {
     pub draft: Draft,
     document: &'a Json,
     /// The document, or the innermost subschema with an address of its own.
-    resource: &'a Json,
+    pub resource: &'a Json,
     /// Whether it lies in a reference.
     pub is_referenced: bool,
 }
@@ -167,7 +167,7 @@ impl<'a> Documents<'a> {
         })
     }
 
-    fn member(&self, object: &Json, key: &str) -> Option<&'a Json> {
+    pub fn member(&self, object: &Json, key: &str) -> Option<&'a Json> {
         self.members.get(&(object as Identity, key)).copied()
     }
 

@@ -90,7 +90,7 @@ impl<'a> Loader<'a> {
             return Err(format!("expected {wanted}"));
         }
         if self.reading == Reading::New {
-            require_known_draft(self.queue[id].0)?;
+            check_dialect(self.documents, self.queue[id].0)?;
         }
         let constant = if let Json::Bool(constant) = json { Some(*constant) } else { None };
         let mut subschema = Subschema { draft, constant, values: Vec::new(), children: Vec::new() };
@@ -225,16 +225,37 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Another meta-schema decides by its `$vocabulary` which keywords count. A document is read in one draft.
-fn require_known_draft(place: Place<'_>) -> Result<(), String> {
-    match place.json.get("$schema").and_then(Json::as_str).filter(|_| place.is_resource()) {
-        Some(address) if Draft::named(address).is_none() && url::Url::parse(address).is_ok() => Err(
-            "`$schema` must name a draft from 4 to 2020-12, such as `http://json-schema.org/draft-07/schema#`".to_owned(),
-        ),
-        Some(address) if Draft::named(address).is_some_and(|it| it != place.draft) => Err(
-            "`$schema` names another draft than the schema around it; make this part a reference".to_owned(),
-        ),
-        _ => Ok(()),
+/// A document is read in one draft. Refuses a subschema whose own `$schema` may give it another meaning.
+fn check_dialect<'a>(documents: &Documents<'a>, place: Place<'a>) -> Result<(), String> {
+    let Some(address) = documents.member(place.resource, "$schema").and_then(Json::as_str) else {
+        return Ok(());
+    };
+    let (named, is_reference) = (Draft::named(address), place.json.get("$ref").is_some());
+    if named == Some(place.draft) {
+        return Ok(());
+    }
+    let counts = |draft: Draft, key: &str| {
+        let is_hidden = is_reference && draft < Draft::Modern && key != "$ref";
+        draft.keyword(key).is_some_and(|it| it.scope != Scope::Annotation) && !is_hidden
+    };
+    let differs = |key: &&String| match named {
+        Some(named) => counts(named, key) != counts(place.draft, key),
+        None => counts(Draft::Modern, key) && place.draft.keyword(key).is_none(),
+    };
+    let has_vocabulary = || {
+        documents.resolve(place, address).is_some_and(|it| documents.member(it.json, "$vocabulary").is_some())
+    };
+    match (place.json.as_object().unwrap_or_default().iter().map(|it| &it.0).find(differs), named) {
+        (Some(key), Some(_)) => {
+            Err(format!("`{key}` means something else in the draft around it; make this part a reference"))
+        }
+        (Some(key), None) => Err(format!(
+            "`{key}` needs a `$schema` that names a draft, such as `https://json-schema.org/draft/2020-12/schema`"
+        )),
+        (None, None) if place.is_resource() && has_vocabulary() => {
+            Err("the `$vocabulary` of a meta-schema is not read; let `$schema` name a draft".to_owned())
+        }
+        (None, _) => Ok(()),
     }
 }
 

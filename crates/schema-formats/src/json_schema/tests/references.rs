@@ -51,7 +51,7 @@ fn stored_schema_opens_although_a_new_one_is_refused() {
     for (keywords, why) in [
         (&*format!("'items':[{each}]"), "the paths through dynamic anchors take more than"),
         ("'items':{'$ref':'http://json-schema.org/draft-07/schema#'}", "meta-schemas are not built in"),
-        ("'$schema':'https://example.invalid/dialect'", "must name a draft"),
+        ("'$schema':'https://example.invalid/dialect','minContains':1", "names a draft"),
         ("'a':1,'items':{'$id':'inner','$ref':'#/a','a':{}}", "expected a schema"),
     ] {
         let text = &quoted(&format!("{{'type':'array',{keywords}}}"));

@@ -29,10 +29,12 @@ fn faults_are_refused_with_their_place() {
         {'$ref':'other.json'} | #: `other.json` is neither in the schema nor in one of its references
         {'$ref':'http://json-schema.org/draft-07/schema#'}
             | #: meta-schemas are not built in; register `http://json-schema.org/draft-07/schema`, and add a reference with that name
-        {'$schema':'https://example.invalid/dialect'}
-            | #: `$schema` must name a draft from 4 to 2020-12, such as `http://json-schema.org/draft-07/schema#`
-        {'items':{DRAFT2020,'$id':'inner'}}
-            | #/items: `$schema` names another draft than the schema around it; make this part a reference
+        {'$schema':'https://example.invalid/dialect','type':'string','format':'uri'} |
+        {'$schema':'https://example.invalid/dialect','prefixItems':[INT]}
+            | #: `prefixItems` needs a `$schema` that names a draft, such as `https://json-schema.org/draft/2020-12/schema`
+        {'items':{DRAFT2020,'$id':'inner','items':INT}} |
+        {'items':{DRAFT2020,'$id':'inner','prefixItems':[INT]}}
+            | #/items: `prefixItems` means something else in the draft around it; make this part a reference
         {DRAFT2020,'$ref':'#/a','$dynamicRef':'#/a','a':INT}
             | #: `$dynamicRef` stands beside another reference; move it into an `allOf`";
     for [text, want] in rows(table) {
