@@ -60,7 +60,7 @@ impl MirrorManager {
             self.check(&begun.with(begun.index(), &deletions), &mirror, &request.mirror, &given_up).await;
         check.given_up_schemas = given_up.names();
         if let Some(names) = listed(&check.given_up_schemas).filter(|_| !request.accept_loss) {
-            check.problems.push(format!("only this cluster has {names}; --accept-loss moves each to another subject, where its id stays valid"));
+            check.problems.push(format!("only this cluster has {names}; --accept-loss moves each to another subject, where its id still decodes records"));
         }
         let config = self.cluster.settings.broker().clone();
         let replace = |image: &Image| {
