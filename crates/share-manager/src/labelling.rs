@@ -1,13 +1,14 @@
 //! What a leader does with the records of a group that has order or delays: it reads their labels ahead of the members,
 //! and cuts large batches down to the records that a member has acquired.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_records::{BatchRecords, Compression, batches};
+use milena_records::{BatchHeader, BatchRecords, Compression, batches};
 use milena_replica::Fetched;
 use milena_replica_manager::replica::ReadPattern;
-use milena_share::{Acquired, Label, MAX_DECOMPRESSED};
+use milena_share::{Acquired, Label, MAX_DECOMPRESSED, Window};
 use milena_wire::ErrorCode;
 
 use super::partition::SharePartition;
@@ -52,22 +53,39 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Finishes the available offsets whose records compaction has removed. librdkafka is slow to acknowledge a response
-    /// without records, and the key would wait for that.
-    pub(crate) async fn skip_compacted(self: &Arc<Self>, fetched: &Fetched) -> Option<()> {
+    /// Reads which records compaction has left in the batches that have available offsets.
+    pub(crate) async fn remaining(&self, fetched: &Fetched) -> Option<Remaining> {
+        let mut remaining = BTreeMap::new();
         for (header, bytes) in
             batches(&fetched.records).map_while(Result::ok).filter(|it| Label::are_missing_in(&it.0))
         {
-            let offsets = header.base_offset.0..header.next_offset().0;
-            let Some(from) = self.look(|it| it.deliverable(offsets.clone()).first().map(|it| it.start))?
-            else {
-                continue;
-            };
+            let Some(from) = self.look(|it| first_deliverable(it, &header))? else { continue };
             let labels = compute(false, move || Label::of_batch(from, &bytes)).await.ok()?.ok()?;
-            self.change(|window| window.skip_unlabelled(from..offsets.end, &labels));
+            remaining.insert(header.base_offset.0, (from, labels));
         }
-        Some(())
+        Some(Remaining(remaining))
     }
+}
+
+/// By the base offset of a batch: the labels of its records from some offset on.
+pub(crate) struct Remaining(BTreeMap<i64, (i64, Vec<Label>)>);
+
+impl Remaining {
+    /// Finishes the available offsets whose records compaction has removed: librdkafka does not acknowledge a response
+    /// without records, so the key would wait for the lock to expire. Returns false if the batch must be read again,
+    /// because an unread offset has become available.
+    pub fn skip_compacted(&self, window: &mut Window, header: &BatchHeader) -> bool {
+        let first = Label::are_missing_in(header).then(|| first_deliverable(window, header));
+        let Some(first) = first.flatten() else { return true };
+        let known = self.0.get(&header.base_offset.0).filter(|(from, _)| *from <= first);
+        let Some((from, labels)) = known else { return false };
+        window.skip_unlabelled(*from..header.next_offset().0, labels);
+        true
+    }
+}
+
+fn first_deliverable(window: &Window, header: &BatchHeader) -> Option<i64> {
+    window.deliverable(header.base_offset.0..header.next_offset().0).first().map(|it| it.start)
 }
 
 /// The batch without the records that are not acquired. Members get a few records of each batch at a time, and would

@@ -115,17 +115,16 @@ impl SharePartition {
                     continue;
                 }
             };
-            if is_labelled {
-                self.skip_compacted(&fetched).await;
-            }
             if is_labelled
                 && self.excerpt_for(&fetched, budget.records).await.is_some()
                 && self.offer_excerpt(offset, taken, budget, &settings.limits).is_some()
             {
                 continue;
             }
-            let records =
-                self.change(|window| offer(window, offset, &fetched, taken, budget, &settings.limits));
+            let remaining = if is_labelled { self.remaining(&fetched).await } else { None };
+            let records = self.change(|window| {
+                offer(window, offset, (&fetched, remaining), taken, budget, &settings.limits)
+            });
             *record_bytes = records.flatten().unwrap_or(*record_bytes);
             for batch in taken.batches[earlier..].iter_mut().filter(|_| is_labelled) {
                 let cut = labelling::cut(batch.clone(), taken.acquisition.acquired()).await;
@@ -234,7 +233,7 @@ impl SharePartition {
 fn offer(
     window: &mut Window,
     mut offset: i64,
-    fetched: &Fetched,
+    (fetched, remaining): (&Fetched, Option<labelling::Remaining>),
     taken: &mut Taken,
     budget: &mut Budget,
     limits: &Limits,
@@ -242,7 +241,10 @@ fn offer(
     window.discard_below(fetched.log_start.0);
     let (now_ms, mut record_bytes) = (now_ms(), None);
     for (header, bytes) in batches(&fetched.records).map_while(Result::ok) {
-        if budget.is_spent() || !budget.fits(bytes.len()) {
+        if budget.is_spent()
+            || !budget.fits(bytes.len())
+            || remaining.as_ref().is_some_and(|it| !it.skip_compacted(window, &header))
+        {
             break;
         }
         let offsets = header.base_offset.0..header.next_offset().0;
