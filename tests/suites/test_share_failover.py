@@ -97,7 +97,11 @@ class Drill:
         return groups, [len(it.changes) for it in self.readers.all]
 
     def written(self):
-        return {(it["partition"], it["offset"]) for it in self.load.acked()}
+        # librdkafka reports no offset for a record that only the success of a later one has confirmed.
+        return {(it["partition"], it["offset"]) for it in self.load.acked() if it["offset"] is not None}
+
+    def delivered(self):
+        return {it.place for it in self.queue.deliveries()}
 
     def wait_progress(self):
         """Until both groups have got new records of every partition, and the share group has accepted them."""
@@ -183,7 +187,8 @@ def drill(cluster, *faults):
         it.load.finish()
         it.queue.wait_finished()
         it.queue.wait(
-            lambda: it.written() <= {each.place for each in it.queue.deliveries()}
+            lambda: it.written() <= it.delivered() and len(it.delivered()) >= len(it.load.acked()),
+            lambda: (it.written() - it.delivered(), len(it.load.acked())),
         )
         assert it.repeated() == []
         assert it.readers.read_twice(it.written()) == 0
