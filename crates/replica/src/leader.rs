@@ -2,7 +2,7 @@
 //! batches.
 
 use milena_partition::{
-    EpochRefusal, FetchRefusal, FetchVerdict, FollowerFetch, IsrAnswer, IsrChange, IsrLimits,
+    EpochEnd, EpochRefusal, FetchRefusal, FetchVerdict, FollowerFetch, IsrAnswer, IsrChange, IsrLimits,
 };
 
 use crate::{Now, Outcome, Position, Refusal, Replica, Response};
@@ -31,6 +31,9 @@ pub enum PositionResult {
 impl Replica {
     /// Processes a follower's position. This may advance the high watermark.
     pub fn take_position(&mut self, follower: &Follower, position: &Position, now: Now) -> PositionResult {
+        if let Some(end) = self.before_damaged_epoch(follower, position) {
+            return PositionResult::Refused(self.response(position, Outcome::Diverging(end)));
+        }
         let fetch = FollowerFetch {
             replica: follower.broker,
             broker_epoch: follower.broker_epoch,
@@ -56,6 +59,19 @@ impl Replica {
             }),
         };
         PositionResult::Refused(self.response(position, outcome))
+    }
+
+    /// Where a returning follower must truncate if its last batch claims an epoch that begins only after it. No checksum
+    /// covers that epoch, and the usual comparison looks only at where it ends.
+    fn before_damaged_epoch(&self, follower: &Follower, position: &Position) -> Option<EpochEnd> {
+        let Position { fetch_offset, last_fetched_epoch, .. } = *position;
+        let is_returning = self.is_leader()
+            && position.leader_epoch == self.leader_epoch()
+            && !self.state.leadership().isr.contains(&follower.broker);
+        let epochs = is_returning.then(|| self.log.epochs())?;
+        let epoch = epochs.epoch_of(fetch_offset + -1).filter(|it| *it < last_fetched_epoch)?;
+        let is_accepted = self.state.divergence(fetch_offset, last_fetched_epoch, epochs) == Ok(None);
+        is_accepted.then_some(EpochEnd { epoch, end_offset: fetch_offset })
     }
 
     /// The ISR change to request now, if any.

@@ -207,3 +207,25 @@ fn consumer_is_sent_to_a_replica_in_its_rack_that_is_in_sync_and_has_its_offset(
         assert_eq!(found, preferred, "in sync {isr:?}, nearby {nearby:?}, offset {offset}");
     }
 }
+
+#[test]
+fn returning_follower_truncates_a_batch_whose_epoch_begins_after_it() {
+    let (_, mut replica) = leader(&[]);
+    produce(&mut replica, batch(0), Guard::WAIVED, NOW).unwrap();
+    replica.lead(leadership(0, 3, &[0]), NOW);
+    let common = milena_partition::EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset(1) };
+    for (epoch, want) in [(1, None), (3, Some(crate::Outcome::Diverging(common)))] {
+        let position = Position {
+            leader_epoch: LeaderEpoch(3),
+            fetch_offset: Offset(1),
+            last_fetched_epoch: LeaderEpoch(epoch),
+            log_start: Offset(0),
+            high_watermark: Offset(0),
+        };
+        let outcome = match replica.take_position(&Follower { broker: 1, broker_epoch: 0 }, &position, NOW) {
+            PositionResult::Accepted { .. } => None,
+            PositionResult::Refused(response) => Some(response.outcome),
+        };
+        assert_eq!(outcome, want);
+    }
+}
