@@ -291,8 +291,6 @@ def test_damaged_epoch_at_the_end_of_a_log_heals_after_all_have_crashed(tmp_path
 
 def lose_with_summary(broker, nth):
     lost = sorted(broker.data.glob("t-0/*.log"))[nth]
-    # A cleaning leaves such a file for a minute.
-    lost.with_name(f"{0:020}.log.deleted").touch()
     files = [it for it in lost.parent.glob(f"{lost.stem}.*") if it.suffix != ".deleted"]
     for path in [*files, lost.with_name("segment-summary")]:
         path.unlink()
@@ -306,11 +304,32 @@ def test_other_segment_that_is_lost_with_its_summary_on_each_replica_heals(tmp_p
         assert_all_is_read(cluster.bootstrap, "t", wanted)
         for broker in cluster.brokers.values():
             broker.freeze()
-        for broker, nth in zip(cluster.brokers.values(), (1, 2, 1)):
+        for broker, nth in zip(cluster.brokers.values(), (0, 1, 1)):
             broker.kill()
             lose_with_summary(broker, nth)
         cluster.make_whole()
         assert_healed(cluster, wanted)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("how", ["lost", "flipped"])
+def test_leader_that_lacks_its_newest_batches_after_all_have_crashed_truncates_no_other(tmp_path, how):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t", assignment=[[1, 2, 3]], **SMALL_SEGMENTS)
+        wanted, sick = fill(cluster.bootstrap, "t", 1), cluster.brokers[SICK]
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+        for broker in cluster.brokers.values():
+            broker.freeze()
+        for broker in cluster.brokers.values():
+            broker.kill()
+        sound, last = batches(sick, 0), max(sick.data.glob("t-0/*.log"))
+        if how == "lost":
+            lose_with_summary(sick, -1)
+        else:
+            flip(last, last.stat().st_size - 1)
+        cluster.make_whole()
+        assert_healed(cluster, wanted)
+        assert batches(sick, 0).startswith(sound)
 
 
 @pytest.mark.full
@@ -358,6 +377,8 @@ def test_segment_that_is_lost_with_its_summary_is_copied_again(tmp_path, case):
             cluster.brokers[3].stop()
             cluster.brokers[2].stop()
         halt(sick, state)
+        # A cleaning leaves such a file for a minute.
+        (sick.data / f"t-0/{0:020}.log.deleted").touch()
         lose_with_summary(sick, int(nth))
         cluster.make_whole()
         assert_healed(cluster, {LEVELS[0]: {0: records}})
