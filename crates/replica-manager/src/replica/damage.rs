@@ -34,12 +34,13 @@ impl Replica {
                 state.log().outline_from(Offset::ZERO).iter().for_each(|it| state.suspect(it.start));
                 return None;
             }
+            let active = state.log().outline_from(state.log_end())[0];
             state.take_offline();
-            Some(cause)
+            Some((cause, active.start.0..active.end.0))
         });
-        let Some(cause) = confirmed.flatten() else { return false };
+        let Some((cause, offsets)) = confirmed.flatten() else { return false };
         error!(
-            topic = %self.topic, partition = self.index, cause, event = "disk",
+            topic = %self.topic, partition = self.index, cause, ?offsets, event = "disk",
             "the files of a log are gone; restart the broker, which then copies the partition if another one has it"
         );
         true
