@@ -20,6 +20,7 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka does not 
 
 SICK = 1
 SETTINGS = PATIENT | {"min.insync.replicas": "2", "log.retention.check.interval.ms": "500"}
+NO_CHECKPOINTS = {"replica.high.watermark.checkpoint.interval.ms": "3600000"}
 OF_SEGMENT = ["N.log", "N.index", "N.timeindex", "N.txnindex", "N.snapshot"]
 OF_LOG = ["leader-epoch-checkpoint", "partition.metadata", "segment-summary"]
 CHECKPOINTS = [f"{name}-offset-checkpoint" for name in ("log-start", "recovery-point", "replication", "cleaner")]
@@ -31,6 +32,7 @@ OF_NODE = [
         ".lock",
         "client-events.jsonl",
         "events.jsonl",
+        "log-ends",
         "meta.properties",
         "milena.ballast",
         "running",
@@ -336,10 +338,15 @@ def test_leader_that_lacks_its_newest_batches_after_all_have_crashed_truncates_n
         assert batches(sick, 0).startswith(sound)
 
 
+def shorten_to_one_batch(broker, topic, rest=0):
+    (path,) = broker.data.glob(f"{topic}-0/*.log")
+    path.write_bytes(path.read_bytes()[: starts_of(path.read_bytes())[1] + rest])
+
+
 @pytest.mark.full
-def test_one_eligible_replica_leads_after_a_crash_only_without_a_sign_of_damage(tmp_path):
-    topics = {"shorter": [1, 2, 3], "torn": [1, 2], "whole": [1, 2, 3]}
-    with Cluster(tmp_path, SETTINGS | {"replica.high.watermark.checkpoint.interval.ms": "3600000"}) as cluster:
+def test_one_eligible_replica_leads_after_a_crash_only_with_all_its_batches(tmp_path):
+    topics = {"restored": [1, 2, 3], "shorter": [1, 2], "torn": [1, 2], "unfinished": [1, 2]}
+    with Cluster(tmp_path, SETTINGS | NO_CHECKPOINTS) as cluster:
         sick, absent, early = cluster.brokers.values()
         for topic, replicas in topics.items():
             cluster.create(topic, assignment=[replicas])
@@ -349,16 +356,43 @@ def test_one_eligible_replica_leads_after_a_crash_only_without_a_sign_of_damage(
         sick.freeze()
         absent.kill()
         sick.kill()
-        for topic, rest in {"shorter": 0, "torn": 20}.items():
-            (path,) = sick.data.glob(f"{topic}-0/*.log")
-            path.write_bytes(path.read_bytes()[: starts_of(path.read_bytes())[1] + rest])
+        for topic, rest in {"restored": 0, "shorter": 0, "torn": 20}.items():
+            shorten_to_one_batch(sick, topic, rest)
+        (path,) = sick.data.glob("unfinished-0/*.log")
+        path.write_bytes(path.read_bytes() + path.read_bytes()[:20])
+
+        def leaders():
+            return [cluster.partitions(it)[0]["leader_id"] for it in topics]
+
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda it: it.start(), (sick, early)))
-        until(lambda: len(cluster.partitions("whole")[0]["isr_nodes"]) == 2, 60, lambda: cluster.partitions("whole"))
-        assert [cluster.partitions(it)[0]["leader_id"] for it in topics] == [-1, -1, SICK]
+        until(lambda: leaders() == [SICK, -1, -1, SICK], 60, leaders)
+        sick.kill()
+        sick.start()
+        until(lambda: leaders()[1:] == [-1, -1, SICK], 60, leaders)
         absent.start()
         for topic in topics:
             assert_all_is_read(cluster.bootstrap, topic, {LEVELS[0]: {0: [(0, b"a"), (1, b"b")]}})
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_late", [False, True])
+def test_only_eligible_replica_takes_its_last_batches_from_another(tmp_path, is_late):
+    with Cluster(tmp_path, SETTINGS | NO_CHECKPOINTS) as cluster:
+        sick, other, _ = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2]], min_insync_replicas=1)
+        for value in "ab":
+            mirrors.write(sick, "t", value)
+        other.stop()
+        sick.kill()
+        shorten_to_one_batch(sick, "t")
+        if is_late:
+            sick.start()
+            other.start()
+            assert cluster.partitions("t")[0]["leader_id"] == -1
+            sick.stop()
+        cluster.make_whole()
+        assert_all_is_read(cluster.bootstrap, "t", {LEVELS[0]: {0: [(0, b"a"), (1, b"b")]}})
 
 
 @pytest.mark.full

@@ -123,6 +123,7 @@ impl Log {
             bytes += now.iter().map(|batch| batch.extent.size).sum::<u64>();
             rest = later;
         }
+        self.note_end()?;
         Ok((bytes, rolled))
     }
 

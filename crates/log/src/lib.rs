@@ -30,6 +30,7 @@ pub mod fs;
 mod linked;
 mod log;
 mod log_dir;
+mod log_ends;
 mod lost;
 mod meta_properties;
 mod names;

@@ -60,8 +60,8 @@ pub struct Log {
     pub(crate) keeps_snapshots: bool,
     /// A fault left the files and the in-memory state inconsistent.
     pub(crate) offline: bool,
-    /// The log end at the start, if the files showed that batches may be missing after it.
-    pub(crate) doubtful_end: Option<Offset>,
+    /// See [`Log::set_replicated`].
+    pub(crate) is_replicated: bool,
 }
 
 impl Log {
@@ -79,6 +79,7 @@ impl Log {
         storage.fs.create_dir(dir).map_err(Error::io("create", dir))?;
         let place = Place { storage, dir };
         let fill = || {
+            storage.forget_end(dir)?;
             let segment = fill_directory(place, topic_id, now_ms)?;
             if config.preallocate {
                 segment.reserve(place, config.segment_bytes)?;
@@ -109,7 +110,7 @@ impl Log {
             removals: 0,
             keeps_snapshots: false,
             offline: false,
-            doubtful_end: None,
+            is_replicated: false,
         })
     }
 
@@ -263,11 +264,6 @@ impl Log {
             self.flush.lock().expect("no panic while the lock is held").pending.sealed(active.base_offset);
         }
         Ok(())
-    }
-
-    /// Whether it still ends where the start found a torn batch, or found no summary.
-    pub fn has_doubtful_end(&self) -> bool {
-        self.doubtful_end == Some(self.log_end)
     }
 
     /// Whether a fault has taken the log offline. This is permanent.

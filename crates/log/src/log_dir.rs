@@ -11,6 +11,7 @@ use crate::checkpoint::{self, Durability, damaged, decode_lines, encode_lines, p
 use crate::error::Error;
 use crate::fs::{FileSystem, Volume};
 use crate::log::{EPOCHS, PARTITION_METADATA, write_topic_id};
+use crate::log_ends::LOG_ENDS;
 use crate::meta_properties::{META_PROPERTIES, MetaProperties};
 use crate::names::{self, TopicId};
 use crate::open::read_topic_id;
@@ -243,6 +244,9 @@ impl LogDir {
     /// end another one counts as unclean until [`LogDir::mark_running`], as recovery may be half done.
     pub fn begin(&self) -> Result<LastRun, Error> {
         let last = self.last_run()?;
+        if last.shutdown == LastShutdown::Unclean {
+            self.remove_if_there(LOG_ENDS)?;
+        }
         if last.shutdown == LastShutdown::Clean {
             if let Some(epoch) = last.broker_epoch
                 && let Err(error) = self.mark_running(epoch)

@@ -185,7 +185,7 @@ impl Log {
             removals: 0,
             keeps_snapshots: false,
             offline: false,
-            doubtful_end: None,
+            is_replicated: false,
         };
         if options.shutdown == LastShutdown::Unclean {
             log.epochs_changed |= log.epochs.truncate_from_end(options.recovery_point);

@@ -425,8 +425,6 @@ impl Recovery<'_> {
         {
             log.summarize();
         }
-        log.doubtful_end =
-            (self.report.lacks_summary || self.report.torn_tail.is_some()).then_some(log.log_end);
         Ok((self.log, self.report))
     }
 }

@@ -72,6 +72,7 @@ impl Log {
         self.save_epochs(Durability::Later)?;
         self.write_aborted()?;
         copy.round(&self.segment_files(), &mut |_| true, false)?;
+        copy.storage.forget_end(dir)?;
         copy.rename(dir)?;
         self.segments.iter_mut().for_each(|it| it.renew_keys(&self.storage, &copy.storage));
         // Flushes and cleanings under way concern the former files.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use crate::cache::FileCache;
 use crate::config::LogConfig;
 use crate::fs::FileSystem;
+use crate::log_ends::LogEnds;
 
 /// Shared by every [`crate::Log`] of a data directory.
 #[derive(Debug)]
@@ -15,6 +16,8 @@ pub struct Storage {
     /// The settings that a log was given last.
     latest_config: Mutex<Arc<LogConfig>>,
     keeps_summaries: AtomicBool,
+    /// `None` until a log has asked for them.
+    pub(crate) ends: Mutex<Option<LogEnds>>,
 }
 
 impl Storage {
@@ -28,6 +31,7 @@ impl Storage {
             files: FileCache::new(open_files),
             latest_config: Mutex::default(),
             keeps_summaries: AtomicBool::new(false),
+            ends: Mutex::default(),
         })
     }
 

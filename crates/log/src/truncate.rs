@@ -25,6 +25,9 @@ impl Log {
         }
         let has_records = offset < self.log_end;
         if has_records {
+            if self.noted_end()?.is_some_and(|it| it.end_offset > offset) {
+                self.storage.forget_end(&self.dir)?;
+            }
             self.forget_summary()?;
             self.cut(offset)?;
         }
@@ -59,6 +62,7 @@ impl Log {
     fn start_over(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         // Until files and memory agree again.
         self.offline = true;
+        self.storage.forget_end(&self.dir)?;
         self.forget_summary()?;
         self.forget_positions(offset);
         // Newest first, so that a crash in between leaves a log without a hole.

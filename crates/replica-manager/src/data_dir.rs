@@ -391,6 +391,8 @@ impl DataDir {
         self.existing.lock().unwrap().forget((topic.to_owned(), index));
         match renamed {
             Ok(path) => {
+                // Otherwise the next log of that name does so.
+                let _ = self.storage.forget_end(&self.root.partition_path(topic, index));
                 self.partitions.fetch_sub(1, Ordering::Relaxed);
                 Some(path)
             }

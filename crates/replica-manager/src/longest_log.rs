@@ -99,12 +99,6 @@ impl LongestLog {
                     broker_epoch: BrokerEpoch(answer.broker_epoch),
                     leader_epoch: LeaderEpoch(it.leader_epoch),
                     end,
-                    is_doubtful: id == self.broker
-                        && self
-                            .own
-                            .partitions
-                            .get(key.topic, key.index)
-                            .is_none_or(|it| it.has_doubtful_end()),
                 };
                 ends.entry(key).or_default().insert(id, end);
             }

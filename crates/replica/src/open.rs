@@ -9,8 +9,8 @@ use milena_bugs::{Bug, is_on};
 use milena_config::TopicConfig;
 use milena_levels::Ability;
 use milena_log::{
-    Damage, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, OtherReplicas,
-    ReplayEvent, Storage, TopicId,
+    Damage, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, OpenReport,
+    OtherReplicas, ReplayEvent, Storage, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::decide::longest_log;
@@ -171,43 +171,16 @@ impl RecoveredLog {
             may_begin_later: config.remote_storage_enable(),
             ..OpenOptions::new(shutdown, unix_ms)
         };
+        let may_repair = matches!(on_damage, OnDamage::Repair { .. });
         let open = |options: &OpenOptions| {
             let mut producers = Producers::default();
             let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
             Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), options, &mut replay)
                 .map(|(log, report)| (log, report, producers))
         };
-        let may_repair = matches!(on_damage, OnDamage::Repair { .. });
-        let mut opened = open(&OpenOptions { refuses_doubtful_epoch: may_repair, ..options });
-        let mut repaired = BTreeSet::new();
-        while let Err(cause @ Error::Damaged { path, .. }) = &opened
-            && may_repair
-            && repaired.insert(path.clone())
-        {
-            match storage.repair_unopened(path, others) {
-                Ok(true) => warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk"),
-                Ok(false) => {}
-                Err(error) => warn!(%error, "repair failed"),
-            }
-            opened = open(&options);
-        }
-        let (mut log, report, mut producers) = match opened {
-            Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }) if may_repair => {
-                let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..options })?;
-                opened.0.suspect_from(offset);
-                opened
-            }
-            opened => opened?,
-        };
-        // A shortened last segment looks like an unfinished write, and the followers would truncate their copies to it.
-        // The election finds what is missing after the checkpoint.
-        if log.log_end() < high_watermark
-            && shutdown != LastShutdown::Unclean
-            && damage == DamagePolicy::Refuse
-        {
-            let damage = Damage::Gap { from: log.log_end(), to: high_watermark };
-            return Err(Error::Damaged { path: dir.into(), position: 0, damage });
-        }
+        let open =
+            || if may_repair { open_and_repair(open, &options, storage, others) } else { open(&options) };
+        let (mut log, report, mut producers) = open()?;
         if report.lacks_summary {
             let was_compacted = config.compacts() || cleaned_to > Offset::ZERO;
             let is_lost = |gap: Range<Offset>| {
@@ -223,6 +196,27 @@ impl RecoveredLog {
             };
             log.mark_lost(is_lost, unix_ms)?;
         }
+        if may_repair && log.restore_end(others, unix_ms)? {
+            let cause = format!("{} had lost its last batches", dir.display());
+            warn!(cause, event = "disk", "a damaged segment was repaired; check the disk");
+            drop(log);
+            (log, _, producers) = open()?;
+        }
+        // The followers would truncate their copies to a shortened log.
+        let committed = (shutdown != LastShutdown::Unclean).then_some(high_watermark);
+        let known_end = log.noted_end()?.map(|it| it.end_offset).max(committed);
+        if let Some(to) = known_end.filter(|it| *it > log.log_end()) {
+            let cause = Error::Damaged {
+                path: dir.into(),
+                position: 0,
+                damage: Damage::Gap { from: log.log_end(), to },
+            };
+            if damage == DamagePolicy::Refuse {
+                return Err(cause);
+            }
+            warn!(%cause, "a log ends earlier than it did");
+            storage.forget_end(dir)?;
+        }
         if on_damage == OnDamage::SetAside {
             log.check_none_lost()?;
         }
@@ -232,6 +226,31 @@ impl RecoveredLog {
         }
         Ok(Self { log, producers, high_watermark, log_start })
     }
+}
+
+/// Opens a log, and takes the damaged batches that prevent this from `others`.
+fn open_and_repair(
+    open: impl Fn(&OpenOptions) -> Result<(Log, OpenReport, Producers), Error>,
+    options: &OpenOptions,
+    storage: &Storage,
+    others: &OtherReplicas<'_>,
+) -> Result<(Log, OpenReport, Producers), Error> {
+    let mut opened = open(&OpenOptions { refuses_doubtful_epoch: true, ..*options });
+    let mut repaired = BTreeSet::new();
+    while let Err(cause @ Error::Damaged { path, .. }) = &opened
+        && repaired.insert(path.clone())
+    {
+        match storage.repair_unopened(path, others) {
+            Ok(true) => warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk"),
+            Ok(false) => {}
+            Err(error) => warn!(%error, "repair failed"),
+        }
+        opened = open(options);
+    }
+    let Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }) = opened else { return opened };
+    let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..*options })?;
+    opened.0.suspect_from(offset);
+    Ok(opened)
 }
 
 /// Whether another replica has a batch within `gap`, or none can be asked. `None` if none can read from there on.

@@ -22,6 +22,7 @@ impl Replica {
     pub fn lead(&mut self, leadership: Leadership, now: Now) -> Transition {
         self.note_flush();
         let transition = self.state.lead(leadership, now.monotonic_ms);
+        self.log.set_replicated(self.state.leadership().replicas.len() > 1);
         match transition {
             Transition::BecameLeader { .. } => self.begin_epoch(now),
             Transition::BecameFollower { .. } if is_on(Bug::TruncateToHighWatermark) => {

@@ -217,7 +217,6 @@ impl World {
                             broker_epoch: self.nodes[other].epoch?,
                             leader_epoch: replica.leader_epoch(),
                             end,
-                            is_doubtful: replica.log().has_doubtful_end(),
                         },
                     ))
                 };

@@ -4,7 +4,7 @@
 //! them.
 //!
 //! The logs are also compared when all in-sync replicas have crashed. Each should have all records then, but none can
-//! tell a shortened file from an unfinished write.
+//! tell that its whole directory is an older copy.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,6 @@ pub struct LogEnd {
     pub leader_epoch: LeaderEpoch,
     /// The leader epoch of its last record, and its log end offset.
     pub end: (LeaderEpoch, Offset),
-    /// Whether its files show that batches may be missing there. A broker needs this only of its own log.
-    pub is_doubtful: bool,
 }
 
 /// The replicas whose logs must be compared, the last leader first; empty unless there are several.
@@ -63,7 +61,7 @@ pub fn compare_after_crash(image: &Image, id: BrokerId, registration: &mut Decis
 ///
 /// A candidate that is away may have more, unless the topic flushes every record. The partition goes on without it once
 /// it `has_waited`, but never on the word of one replica while another one is known to be complete. Of two
-/// eligible replicas one has everything, even if the other is damaged. One alone must show no sign of damage.
+/// eligible replicas one has everything, even if the other is damaged. One alone must not be behind any replica that runs.
 pub fn elect(
     image: &Image,
     config: &BrokerConfig,
@@ -96,8 +94,7 @@ pub fn elect(
         == 1;
     let seems_whole = || {
         let own = answers[0].1;
-        !ends[&longest].is_doubtful
-            && before.replicas.iter().filter_map(answer).all(|(_, other)| other <= own || other.1 <= own.1)
+        before.replicas.iter().filter_map(answer).all(|(_, other)| other <= own || other.1 <= own.1)
     };
     let may_lead_alone = || seems_whole() || allowed(image, config, &topic.name) == Election::Unclean;
     let are_enough = match before.elr.is_empty() {

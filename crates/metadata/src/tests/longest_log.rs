@@ -25,12 +25,7 @@ fn proposed(lab: &Lab, back: &[(i32, i32, i64)], has_waited: bool) -> Vec<Partit
     let end = |&(id, epoch, end)| {
         (
             BrokerId(id),
-            LogEnd {
-                broker_epoch: lab.epoch(id),
-                leader_epoch,
-                end: (LeaderEpoch(epoch), Offset(end)),
-                is_doubtful: false,
-            },
+            LogEnd { broker_epoch: lab.epoch(id), leader_epoch, end: (LeaderEpoch(epoch), Offset(end)) },
         )
     };
     let (ends, topic) = (back.iter().map(end).collect(), lab.image().topic("t").unwrap());

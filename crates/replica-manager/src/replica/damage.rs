@@ -117,11 +117,6 @@ impl Replica {
         self.with(|state| (state.leader_epoch(), state.end()))
     }
 
-    /// Whether batches may be missing at its end.
-    pub(crate) fn has_doubtful_end(&self) -> bool {
-        self.with(|state| state.log().has_doubtful_end()).unwrap_or(true)
-    }
-
     /// Whether the damage cannot be repaired in place, and another replica has a sound log to copy.
     pub(crate) fn needs_copy(&self) -> bool {
         self.needs_copy.load(Ordering::Relaxed)
