@@ -396,7 +396,8 @@ def test_only_eligible_replica_takes_its_last_batches_from_another(tmp_path, is_
 
 
 @pytest.mark.full
-def test_only_replica_serves_committed_records_up_to_a_segment_that_is_lost_with_its_summary(tmp_path):
+@pytest.mark.parametrize("loses_power", [False, True])
+def test_only_replica_serves_committed_records_up_to_a_segment_that_is_lost_with_its_summary(tmp_path, loses_power):
     with Cluster(tmp_path, SETTINGS, count=1) as cluster:
         cluster.create("t", 1, 1, **SMALL_SEGMENTS)
         broker, producer = cluster.brokers[SICK], Producer({"bootstrap.servers": cluster.bootstrap})
@@ -407,6 +408,9 @@ def test_only_replica_serves_committed_records_up_to_a_segment_that_is_lost_with
         broker.stop()
         first_lost = int(sorted(broker.data.glob("t-0/*.log"))[1].stem)
         lose_with_summary(broker, 1)
+        if loses_power:
+            (broker.data / "t-0/segment-summary").touch()
+            (broker.data / ".kafka_cleanshutdown").unlink()
         broker.start()
         for level in LEVELS:
             assert read(broker.address, "t", level, {0: records}, 5) == {0: records[:first_lost]}

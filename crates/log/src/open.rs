@@ -98,6 +98,8 @@ pub struct OpenReport {
     pub bytes_verified: u64,
     /// Whether the list of its segments is missing. The owner then calls [`Log::mark_lost`].
     pub lacks_summary: bool,
+    /// Whether a loss of power explains that, as it may on all replicas at once.
+    pub is_summary_torn: bool,
 }
 
 /// What was cut off the end of a log.
@@ -149,14 +151,11 @@ impl Log {
         let mut summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
         // A summary is not flushed, but its name is, with that of the second segment.
-        let was_removed = || {
-            files.logs.keys().nth(1).is_some_and(|base| *base < options.recovery_point)
-                && storage.fs.stat(&dir.join(SUMMARY)).is_err()
-        };
+        let had_summary = files.logs.keys().nth(1).is_some_and(|base| *base < options.recovery_point);
         let has_no_summary = storage.keeps_summaries()
             && summary.segments.is_empty()
             && !files.has_outdated_summary
-            && (options.shutdown != LastShutdown::Unclean || was_removed());
+            && (options.shutdown != LastShutdown::Unclean || had_summary);
         let lost_beginning = files.lost_beginning(options, epochs.as_ref()).filter(|_| has_no_summary);
         summary
             .segments
@@ -194,10 +193,11 @@ impl Log {
             && (files.logs.len() > 1 || lost_beginning.is_some())
             // An imported or upgraded directory has no summaries yet.
             && !checkpoint::lacks_sum(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()));
+        let is_summary_torn = lacks_summary && files.has_summary && options.shutdown == LastShutdown::Unclean;
         let recovery = Recovery {
             log,
             options,
-            report: OpenReport { lacks_summary, ..OpenReport::default() },
+            report: OpenReport { lacks_summary, is_summary_torn, ..OpenReport::default() },
             saved_epochs: epochs,
             summary,
             transactions: OpenTransactions::default(),
@@ -226,6 +226,7 @@ pub(crate) struct Files {
     deleted: Vec<Offset>,
     /// Whether there are files of other kinds, which an interrupted cleaning may have left.
     has_others: bool,
+    has_summary: bool,
     /// Whether segments were removed, replaced or truncated, and no summary has been written since.
     has_outdated_summary: bool,
 }
@@ -253,9 +254,9 @@ impl Files {
     fn list(storage: &Storage, dir: &Path) -> Result<Self, Error> {
         let mut files = Self::default();
         let entries = storage.fs.list(dir).map_err(Error::io("list", dir))?;
-        let has_summary = entries.iter().any(|it| it.name == SUMMARY);
+        files.has_summary = entries.iter().any(|it| it.name == SUMMARY);
         for entry in entries {
-            if entry.name == OUTDATED_SUMMARY && !has_summary {
+            if entry.name == OUTDATED_SUMMARY && !files.has_summary {
                 files.has_outdated_summary = true;
                 continue;
             }

@@ -188,6 +188,8 @@ impl RecoveredLog {
                 warn!(dir = %dir.display(), ?gap, cause, event = "disk", "a log has lost a file; check the disk");
                 match on_damage {
                     OnDamage::Cut => false,
+                    // Replicas that have compacted differently would wait for each other.
+                    OnDamage::Repair { .. } if report.is_summary_torn && was_compacted => false,
                     OnDamage::SetAside | OnDamage::Repair { .. } => {
                         may_have_batch(others, gap).unwrap_or(!was_compacted)
                     }
