@@ -97,7 +97,7 @@ impl Scrubber {
     }
 
     /// The one replica from which a lost segment is taken. A mix of two compactions can bring deleted keys back, so a
-    /// compacted log takes batches only if it cannot be copied anew, not even when that replica has caught up.
+    /// compacted log only has a gap confirmed. Otherwise it is copied anew.
     fn source_of_lost(
         &self,
         replica: &Replica,
@@ -112,12 +112,8 @@ impl Scrubber {
                 Some((BatchHeader::parse(&records).ok()?.base_offset, *id))
             })
             .min()?;
-        let can_be_copied = || match self.other_replicas(replica, true).contains(&source) {
-            true => self.has_sound_source(replica),
-            false => self.is_sound_on(source, replica, Offset::ZERO..replica.log_end()),
-        };
         let is_mixed = replica.config().compacts() && first < lost.end;
-        (!is_mixed || !can_be_copied()).then_some(source)
+        (!is_mixed).then_some(source)
     }
 
     fn repaired(&self, replica: &Replica, finding: String) {
