@@ -29,6 +29,10 @@ impl OffsetSum {
         }
     }
 
+    pub fn subtract(&mut self, last_offset: Offset) {
+        self.add(Offset(last_offset.0.wrapping_neg()));
+    }
+
     pub fn check(self, found: Self) -> Result<(), Damage> {
         if self == Self::UNKNOWN || self == found { Ok(()) } else { Err(Self::mismatch()) }
     }

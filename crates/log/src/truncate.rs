@@ -1,5 +1,7 @@
 //! Truncation: on followers after a leader change, and after an append that failed half-way.
 
+use std::sync::Arc;
+
 use milena_bugs::{Bug, is_on};
 use milena_records::Offset;
 
@@ -159,6 +161,11 @@ impl Log {
             Ok(None)
         })?;
         let (position, end) = cut.unwrap_or((segment.size, seen.unwrap_or(segment.base_offset)));
+        let mut sum = segment.offset_sum;
+        let removed = batches.find(position, segment.size, |header, _| {
+            sum.subtract(header.last_offset());
+            Ok(None::<()>)
+        });
         let Batches { file, path, .. } = match segment.is_linked(place)? {
             true => segment.unlink_batches(place, position).and_then(|()| segment.batches(place))?,
             false => batches,
@@ -172,6 +179,9 @@ impl Log {
         segment.renew_keys(&storage, &storage);
         segment.truncate_entries(place, end)?;
         segment.rescan(place, position, self.config.index_interval_bytes)?;
+        if removed.is_ok() {
+            (segment.offset_sum, segment.partial_sums) = (sum, Arc::default());
+        }
         segment.load_first_timestamp(place)?;
         Ok(end)
     }

@@ -113,7 +113,7 @@ impl Log {
         }))
     }
 
-    /// Gives a verified segment the checksum of its offsets, if it has none: after an upgrade, an import or a truncation.
+    /// Gives a verified segment the checksum of its offsets, if it has none: after an upgrade or an import.
     pub fn note_verified(&mut self, check: &SegmentCheck) {
         let (at, is_whole) =
             (self.segment_of(check.offsets.start), self.has_segment(check) && check.start == 0);

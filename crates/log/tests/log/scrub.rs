@@ -233,15 +233,19 @@ fn offset_that_moves_within_a_gap_misleads_no_read_and_is_repaired() {
 }
 
 #[test]
-fn offsets_keep_their_checksum_in_a_crash_and_get_one_again_after_a_truncation() {
-    for (is_truncated, bit) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+fn offsets_keep_their_checksum_in_a_crash_and_a_truncation_and_get_one_in_a_check() {
+    for (case, bit) in ["crashed", "truncated", "upgraded"].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let rig = Rig::new(LogConfig { delete: false, ..small() });
         let mut log = rig.create().unwrap();
         for base in [0, 8, 20, 23, 26] {
             log.append(&[batch(base, 3, 40, 0)], 0).unwrap();
         }
-        if is_truncated {
+        if case == "truncated" {
             log.truncate_to(Offset(26)).unwrap();
+        } else if case == "upgraded" {
+            log.close(&[]).unwrap();
+            rig.fs.edit(&Path::new(DIR).join("segment-summary"), Vec::clear);
+            log = rig.open_summarized(&options(LastShutdown::Clean, 0)).unwrap().0;
             let check = log.check_segment(Offset::ZERO).unwrap().unwrap();
             assert_eq!(check.verify(&mut |_| true).unwrap(), None);
             log.note_verified(&check);
@@ -252,7 +256,7 @@ fn offsets_keep_their_checksum_in_a_crash_and_get_one_again_after_a_truncation()
         let (log, _) =
             Log::open(&rig.storage, Path::new(DIR), rig.config.clone(), &options, &mut |_| ()).unwrap();
         let read = log.read(Offset(8), 1, Offset(END), true).ok().map(|it| it.base_offset);
-        assert_eq!(read, (bit == 0).then_some(Offset(8)), "{is_truncated}");
+        assert_eq!(read, (bit == 0).then_some(Offset(8)), "{case}");
     }
 }
 
