@@ -10,6 +10,7 @@ mod damage;
 mod data_dir;
 mod kafka_files;
 mod linked;
+mod log_ends;
 mod model;
 mod real_files;
 mod relocation;

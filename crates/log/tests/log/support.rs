@@ -146,3 +146,19 @@ pub fn open_with_summary(is_clean: bool, change: impl FnOnce(&mut Vec<u8>)) {
         }
     }
 }
+
+/// Opens a log after `change` has damaged `log-ends`. The next append must make its entry whole.
+pub fn open_with_log_ends(change: impl FnOnce(&mut Vec<u8>)) {
+    let rig = Rig::new(small());
+    let append = |mut log: Log| {
+        log.set_replicated(true);
+        log.append(&[batch(log.log_end().0, 1, 1, 0)], 0).unwrap();
+    };
+    let open = || rig.open_summarized(&options(LastShutdown::ProcessCrash, 0)).unwrap().0;
+    let noted = || open().noted_end().unwrap().map(|it| it.end_offset.0);
+    append(rig.create().unwrap());
+    rig.fs.edit(Path::new("/log-ends"), change);
+    assert!(matches!(noted(), None | Some(1)));
+    append(open());
+    assert_eq!(noted(), Some(2));
+}

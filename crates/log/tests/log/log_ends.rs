@@ -1,0 +1,76 @@
+//! The file `log-ends`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use milena_log::{FileSystem, LastShutdown, Log, LogConfig, LogDir};
+use milena_records::{Compression, Offset, StoredBatch};
+use proptest::prelude::*;
+
+use crate::support::{DIR, Rig, batch_of, bytes_of, content, open_with_log_ends, options};
+
+const EPOCHS: [i32; 4] = [0, 0, 2, 2];
+
+fn batches(epochs: &[i32]) -> Vec<StoredBatch> {
+    (0..).zip(epochs).map(|(at, epoch)| batch_of(at, 1, 40, 0, *epoch, Compression::None)).collect()
+}
+
+fn written(is_replicated: bool) -> (Rig, Log) {
+    let rig = Rig::new(LogConfig::default());
+    let mut log = rig.create().unwrap();
+    log.set_replicated(is_replicated);
+    log.append(&batches(&EPOCHS), 0).unwrap();
+    (rig, log)
+}
+
+fn after_crash(rig: &Rig) -> Log {
+    rig.open_summarized(&options(LastShutdown::ProcessCrash, 0)).unwrap().0
+}
+
+fn noted_end(rig: &Rig) -> Option<i64> {
+    after_crash(rig).noted_end().unwrap().map(|it| it.end_offset.0)
+}
+
+#[test]
+fn shortened_log_takes_only_the_batches_that_it_had() {
+    for (other, kept) in [(&[0, 0, 2, 2, 2][..], 4), (&[0, 0, 2], 3), (&[0, 1, 1, 1], 1), (&[0, 0, 0, 0], 1)]
+    {
+        let ((rig, _), own) = (written(true), batches(&EPOCHS));
+        rig.fs.edit(&Path::new(DIR).join(format!("{:020}.log", 0)), |it| it.truncate(own[0].total_size()));
+        let read = |from: Offset| vec![bytes_of(&batches(other)[from.0 as usize..]).into()];
+        assert_eq!(after_crash(&rig).restore_end(&read, 0).unwrap(), kept > 1);
+        assert!(content(&after_crash(&rig), 1000) == bytes_of(&own[..kept]), "{other:?}");
+        assert_eq!(noted_end(&rig), Some(4));
+    }
+}
+
+#[test]
+fn end_is_forgotten_when_a_log_is_rightly_shorter() {
+    let changes: [fn(&Rig, &mut Log); 4] = [
+        |_, log| _ = log.truncate_to(Offset(2)).unwrap(),
+        |_, log| log.truncate_fully_and_start_at(Offset(1), 0).unwrap(),
+        |rig, _| _ = (rig.fs.remove_dir_all(Path::new(DIR)), rig.create().unwrap()),
+        // Without the mark of a run, the last one counts as a loss of power.
+        |rig, _| _ = LogDir::open(Arc::new(rig.fs.clone()), Path::new("/")).unwrap().begin().unwrap(),
+    ];
+    for change in changes {
+        let (rig, mut log) = written(true);
+        change(&rig, &mut log);
+        assert_eq!(noted_end(&rig), None);
+    }
+}
+
+#[test]
+fn only_replica_writes_no_file() {
+    assert!(written(false).0.fs.stat(Path::new("/log-ends")).is_err());
+}
+
+proptest! {
+    #[test]
+    fn damaged_file_gives_the_right_end_or_none(at in 0..32_usize, bits: u8, length in 0..100_usize) {
+        open_with_log_ends(|bytes| {
+            bytes[at] ^= bits;
+            bytes.resize(length, bits);
+        });
+    }
+}
