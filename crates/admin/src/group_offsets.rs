@@ -118,21 +118,31 @@ pub async fn commit(
     group: &str,
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<(), Error> {
+    let offsets =
+        offsets.iter().map(|(it, offset)| (it.clone(), Committed { offset: *offset, leader_epoch: None }));
+    commit_with_epochs(client, group, offsets.collect()).await
+}
+
+/// The same with the leader epochs of the last consumed records.
+pub async fn commit_with_epochs(
+    client: &Client,
+    group: &str,
+    offsets: BTreeMap<TopicPartition, Committed>,
+) -> Result<(), Error> {
     if offsets.is_empty() {
         return Ok(());
     }
-    let partition = |(index, offset): (i32, i64)| OffsetCommitRequestPartition {
+    let partition = |(index, Committed { offset, leader_epoch })| OffsetCommitRequestPartition {
         partition_index: index,
         committed_offset: offset,
-        committed_leader_epoch: -1,
+        committed_leader_epoch: leader_epoch.unwrap_or(-1),
         committed_metadata: Some("".into()),
     };
-    let topic = |(name, partitions): (String, Vec<(i32, i64)>)| OffsetCommitRequestTopic {
+    let topic = |(name, partitions): (String, Vec<(i32, Committed)>)| OffsetCommitRequestTopic {
         name: name.into(),
         partitions: partitions.into_iter().map(partition).collect(),
         ..Default::default()
     };
-    let offsets = offsets.iter().map(|(partition, offset)| (partition.clone(), *offset));
     let request = OffsetCommitRequest {
         group_id: group.into(),
         topics: by_topic(offsets).into_iter().map(topic).collect(),

@@ -21,6 +21,9 @@ pub(crate) struct Fetcher {
     client: Client,
     options: ConsumerOptions,
     positions: BTreeMap<TopicPartition, Position>,
+    pub notices_truncation: bool,
+    /// The leader epochs before the positions. The leaders compare them with their logs.
+    pub epochs: BTreeMap<TopicPartition, i32>,
     fetches: JoinSet<Answer>,
     /// Brokers not to fetch from: until the given time, or with `None` while a fetch is in flight.
     busy: HashMap<i32, Option<Instant>>,
@@ -46,6 +49,8 @@ impl Fetcher {
             client,
             options,
             positions: BTreeMap::new(),
+            notices_truncation: false,
+            epochs: BTreeMap::new(),
             fetches: JoinSet::new(),
             busy: HashMap::new(),
             rounds: 0,
@@ -54,11 +59,13 @@ impl Fetcher {
 
     /// Reads these partitions and no others from now on.
     pub(crate) fn assign(&mut self, partitions: BTreeMap<TopicPartition, OffsetSpec>) {
+        self.epochs.clear();
         self.positions = partitions.into_iter().map(|(it, spec)| (it, Position::Wanted(spec))).collect();
     }
 
     /// The same, but partitions that stay keep their positions.
     pub(crate) fn reassign(&mut self, partitions: BTreeMap<TopicPartition, OffsetSpec>) {
+        self.epochs.retain(|it, _| partitions.contains_key(it));
         self.positions.retain(|it, _| partitions.contains_key(it));
         partitions
             .into_iter()
@@ -72,6 +79,7 @@ impl Fetcher {
             OffsetSpec::At(offset) => Position::At(offset),
             spec => Position::Wanted(spec),
         };
+        self.epochs.remove(partition);
         self.positions.get_mut(partition).map(|position| *position = wanted).is_some()
     }
 
@@ -130,7 +138,7 @@ impl Fetcher {
         self.rounds = self.rounds.wrapping_add(1);
         for (broker, asked) in by_broker {
             self.busy.insert(broker, None);
-            let request = request(&asked, &self.options, self.rounds);
+            let request = request(&asked, &self.epochs, &self.options, self.rounds);
             let client = self.client.clone();
             self.fetches.spawn(async move {
                 let answer = client.send_once(Target::Broker(broker), request, FETCH_BY_NAME).await;
@@ -204,11 +212,20 @@ impl Fetcher {
         let partition = (topic.to_string(), data.partition_index);
         let what = || format!("fetch {topic}-{} from offset {offset}", data.partition_index);
         match ErrorCode::from_code(data.error_code) {
+            Some(ErrorCode::None) if data.diverging_epoch.end_offset >= 0 => {
+                let common = data.diverging_epoch.end_offset.min(offset);
+                if self.options.reset.start().is_none() {
+                    let why = "records before that offset were lost, as in an unclean election".to_owned();
+                    return Err(Error::refused(what(), ErrorCode::OffsetOutOfRange.code(), Some(why)));
+                }
+                self.seek(&partition, OffsetSpec::At(common));
+                return Ok(Vec::new());
+            }
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => {
                 let reset = self.options.reset.start();
                 let reset = reset.ok_or_else(|| Error::refused(what(), data.error_code, None))?;
-                self.positions.insert(partition, Position::Wanted(reset));
+                self.seek(&partition, reset);
                 return Ok(Vec::new());
             }
             Some(code) if code.is_retriable() || code == ErrorCode::FencedLeaderEpoch => {
@@ -223,6 +240,13 @@ impl Fetcher {
         let (index, high_watermark) = (data.partition_index, data.high_watermark);
         let (fetched, next) =
             take_apart(topic, index, offset, high_watermark, &bytes, aborted, &self.options)?;
+        if self.notices_truncation {
+            let headers = milena_records::batches(&bytes).map_while(Result::ok).map(|it| it.0);
+            let read = headers.take_while(|it| it.base_offset.0 < next).map(|it| it.partition_leader_epoch.0);
+            // Old logs of Apache Kafka have epochs that go back.
+            let latest = read.chain(self.epochs.get(&partition).copied()).max().filter(|it| *it >= 0);
+            self.epochs.extend(latest.map(|it| (partition.clone(), it)));
+        }
         self.positions.insert(partition, Position::At(next));
         Ok(fetched)
     }
@@ -233,17 +257,23 @@ impl Fetcher {
 }
 
 /// Partitions take turns at being first, as the broker fills its answer in the order of the request.
-fn request(asked: &BTreeMap<TopicPartition, i64>, options: &ConsumerOptions, rounds: usize) -> FetchRequest {
+fn request(
+    asked: &BTreeMap<TopicPartition, i64>,
+    epochs: &BTreeMap<TopicPartition, i32>,
+    options: &ConsumerOptions,
+    rounds: usize,
+) -> FetchRequest {
     let limit = |bytes: usize| bytes.try_into().unwrap_or(i32::MAX);
     let first = rounds % asked.len();
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for ((topic, partition), offset) in asked.iter().skip(first).chain(asked.iter().take(first)) {
+    for (key @ (topic, partition), offset) in asked.iter().skip(first).chain(asked.iter().take(first)) {
         if topics.last().is_none_or(|last| last.topic != *topic.as_str()) {
             topics.push(FetchTopic { topic: topic.into(), ..Default::default() });
         }
         let partition = FetchPartition {
             partition: *partition,
             fetch_offset: *offset,
+            last_fetched_epoch: epochs.get(key).copied().unwrap_or(-1),
             partition_max_bytes: limit(options.partition_max_bytes),
             ..Default::default()
         };

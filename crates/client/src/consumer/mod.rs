@@ -1,6 +1,7 @@
 //! Reading records: of given partitions, or as a member of a group.
 
 mod commits;
+mod epochs;
 mod fetched;
 mod fetcher;
 mod following;
@@ -80,6 +81,18 @@ impl Consumer {
     pub fn watching_topics(mut self, every: Duration) -> Self {
         self.following.get_or_insert_with(|| Following::new(None, every));
         self
+    }
+
+    /// Notices when a log is truncated below a position (KIP-320). The consumer then goes back to where the logs
+    /// differ, or fails with [`OffsetReset::None`]. `epochs` are the leader epochs before the positions, where known.
+    pub fn noticing_truncation(mut self, epochs: BTreeMap<TopicPartition, i32>) -> Self {
+        (self.fetcher.notices_truncation, self.fetcher.epochs) = (true, epochs);
+        self
+    }
+
+    /// The leader epoch before the position in a partition, if the consumer notices truncation and knows it.
+    pub fn epoch(&self, partition: &TopicPartition) -> Option<i32> {
+        self.fetcher.epochs.get(partition).copied()
     }
 
     /// Reads these partitions from now on, outside of a group. Those that it reads already keep their positions.
