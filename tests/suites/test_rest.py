@@ -129,16 +129,44 @@ def test_events_follow_the_topic_into_a_new_partition(node, api, topic, path):
     assert json.loads(event[6:]).items() >= {"value": "a\n\nid: b", "cursor": f"{topic}~0.0~1.0~2.1"}.items()
 
 
-def test_cursor_with_its_topic_id_skips_nothing_in_a_topic_that_was_created_anew(node, api, topic, path):
+def test_checked_cursor_skips_nothing_in_a_topic_that_was_created_anew(node, api, topic, path):
     mirrors.write(node, topic, "old")
-    with api.open("GET", f"{path}?follow=false") as stream:
-        cursor, topic_id = json.loads(stream.readline())["cursor"], stream.headers["Milena-Topic-Id"]
-    query = f"follow=false&from={cursor}&topic_id={topic_id}"
+    (record,) = read(api, path, "follow=false&checked=true")
+    query = f"follow=false&from={record['cursor']}"
     assert read(api, path, query) == []
     milena(node, "topic", "delete", topic)
     mirrors.create(node, topic, 2)
     mirrors.write(node, topic, "a", "b")
     assert api.code("GET", f"{path}?{query}") == 410
+    assert api.code("POST", f"/groups/{topic}/offsets", record) == 410
+
+
+def test_checked_cursor_and_open_stream_outlast_a_clean_election_but_not_an_unclean_one(tmp_path):
+    cluster = Cluster(tmp_path, {})
+    first, second, third = [with_apis(it) for it in cluster.brokers.values()]
+    with cluster:
+        api, path = Api(third, "rest"), "/topics/t/records"
+        cluster.create("t", assignment=[[2, 1]], unclean_leader_election_enable=True, min_insync_replicas=1)
+        mirrors.write(third, "t", "old")
+        early = read(api, path, "limit=1&from=start&checked=true")[0]["cursor"]
+        with api.open("GET", f"{path}?from=start") as stream:
+            lines = (json.loads(it) for it in itertools.islice(stream, 20) if it.strip())
+            assert next(lines)["value"] == "old"
+            second.stop()
+            mirrors.write(third, "t", "lost")
+            (late,) = read(api, path, f"follow=false&from={early}")
+            assert late["value"] == next(lines)["value"] == "lost"
+            assert api.lines("GET", f"{path}?follow=false&from=end&checked=true")[1] == [{"cursor": late["cursor"]}]
+            api.ok("POST", "/groups/g/offsets", late)
+            first.kill()
+            second.start()
+            mirrors.write(third, "t", "a", "b")
+            assert "unclean election" in next(lines)["message"]
+        assert shown(read(api, path, f"follow=false&from={early}")) == ["a", "b"]
+        for query in (f"from={late['cursor']}", "group=g&checked=true"):
+            status, (problem,) = api.lines("GET", f"{path}?follow=false&{query}")
+            assert status == 410
+            assert shown(read(api, path, f"follow=false&from={problem['message'].split()[-1]}"))[-2:] == ["a", "b"]
 
 
 def test_cursor_skips_no_deleted_records_of_a_partition_that_it_lacks(node, api, topic, path):

@@ -291,7 +291,7 @@ impl Instance {
         if self.consumer.as_ref().is_some_and(|it| it.generation().is_some() != next.generation().is_some()) {
             return Err(Problem::new(40903, "a consumer cannot have both a subscription and assignments"));
         }
-        self.leave().await.map(|()| self.consumer = Some(next))
+        self.leave().await.map(|()| self.consumer = Some(next.noticing_truncation(Default::default())))
     }
 
     /// A member commits by itself. Like Java's consumer, this one goes on if an automatic commit fails.

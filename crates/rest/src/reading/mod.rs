@@ -1,10 +1,12 @@
 //! `GET /topics/TOPIC/records` streams committed records, and `POST /groups/GROUP/offsets` commits a cursor.
 
+mod checked;
 mod range;
 mod stream;
 
 use hyper::header::HeaderValue;
-use milena_admin::{TopicPartition, group_offsets};
+use milena_admin::TopicPartition;
+use milena_admin::group_offsets::{self, Committed};
 use milena_client::{Client, ConsumerOptions, OffsetReset};
 use milena_http::BodyWriter;
 use milena_http::api::response;
@@ -22,14 +24,12 @@ const EVENTS: &str = "text/event-stream";
 
 /// Everything that can fail is tried before the status is sent.
 pub(crate) async fn stream(proxy: &Proxy, request: &Request, topic: &str) -> Answer {
-    request.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode", "topic_id"])?;
+    request.allow_only(&["from", "until", "partition", "limit", "follow", "group", "decode", "checked"])?;
     let (permit, session) = (proxy.admit_reader()?, proxy.sessions.open(request).await?);
     let (range, has_events) =
         (Range::of(&session.client, request, topic).await?, request.header("accept").contains(EVENTS));
     range.check_readable(&session.client).await?;
     let mut answer = response(200, if has_events { EVENTS } else { LINES }, "");
-    let topic_id = HeaderValue::try_from(range.topic_id.to_string()).expect("an id is printed as ASCII");
-    answer.headers_mut().insert("milena-topic-id", topic_id);
     // Proxies must neither keep nor gather it.
     for (name, value) in [("cache-control", "no-store"), ("x-accel-buffering", "no")] {
         answer.headers_mut().insert(name, HeaderValue::from_static(value));
@@ -50,10 +50,15 @@ pub(crate) async fn commit(client: &Client, request: &Request, group: &str) -> A
     let line = request.json::<Value>().unwrap_or_default();
     let text = line["cursor"].as_str().or(line.as_str()).unwrap_or(request.text()?.trim());
     let cursor: Cursor = text.parse().map_err(|it| Problem::new(400, it))?;
-    let offsets =
-        cursor.next.iter().map(|(index, offset)| (TopicPartition::new(&*cursor.topic, *index), *offset));
+    let offsets = cursor.next.iter().map(|(index, offset)| {
+        (
+            TopicPartition::new(&*cursor.topic, *index),
+            Committed { offset: *offset, leader_epoch: cursor.epochs.get(index).copied() },
+        )
+    });
     check_partitions(client, &cursor.topic, cursor.next.keys().copied()).await?;
-    group_offsets::commit(client, group, &offsets.collect()).await?;
+    checked::check_topic(client, &cursor).await?;
+    group_offsets::commit_with_epochs(client, group, offsets.collect()).await?;
     Ok(response(200, JSON, format!("{}\n", json!({ "cursor": text }))))
 }
 

@@ -7,6 +7,7 @@ use milena_client::{Client, Error, Target};
 use milena_wire::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use milena_wire::{ErrorCode, Uuid};
 
+use super::checked;
 use crate::cursor::{Cursor, Offsets};
 use crate::problem::{Answer, Problem};
 use crate::request::Request;
@@ -45,12 +46,6 @@ impl Range {
             .ok_or_else(|| Problem::new(400, "write partition=0 or partition=0,2"))?;
         let count = check_partitions(client, topic, chosen.iter().copied()).await?;
         let topic_id = client.topic(topic, false).await?.id;
-        if request.parameter::<String>("topic_id")?.is_some_and(|it| it != topic_id.to_string()) {
-            return Err(Problem::new(
-                410,
-                format!("the topic has the id {topic_id} now; read it from its start"),
-            ));
-        }
         let partitions = Vec::from_iter((0..count).filter(|it| chosen.is_empty() || chosen.contains(it)));
         let (starts, ends) = (
             client.offsets(topic, &partitions, Earliest, true).await?,
@@ -62,7 +57,7 @@ impl Range {
             Some(until) => Some(bounds.at(&until).await?),
             None => (!follows).then(|| bounds.ends.clone()),
         };
-        let cursor = Cursor { topic: topic.to_owned(), next: bounds.first(request, ends.is_some()).await? };
+        let cursor = bounds.first(request, topic_id, ends.is_some()).await?;
         Ok(Self {
             topic_id,
             cursor,
@@ -101,33 +96,53 @@ impl Range {
 
 impl Bounds<'_> {
     /// A cursor comes before the offsets of a group, and these before any other value of `from`.
-    async fn first(&self, request: &Request, has_end: bool) -> Answer<Offsets> {
+    async fn first(&self, request: &Request, topic_id: Uuid, has_end: bool) -> Answer<Cursor> {
         let (group, last_event) = (request.parameter::<String>("group")?, request.header("last-event-id"));
         let from =
             if last_event.is_empty() { request.parameter("from")? } else { Some(last_event.to_owned()) };
         let from = from.as_deref().unwrap_or(if has_end || group.is_some() { "start" } else { "end" });
-        let mut next = self.at(from).await?;
+        let (topic, next) = (self.topic.to_owned(), self.at(from).await?);
+        let mut cursor = Cursor { topic, next, ..from.parse().unwrap_or_default() };
+        checked::check_topic(self.client, &cursor).await?;
+        if request.parameter("checked")?.unwrap_or(false) {
+            cursor.topic_id = Some(topic_id);
+        }
         if let Some(group) = group.filter(|_| !from.contains('~')) {
             for (it, committed) in group_offsets::committed(self.client, &group)
                 .await?
                 .iter()
                 .filter(|it| it.0.topic == self.topic)
             {
-                next.entry(it.partition).and_modify(|next| *next = committed.offset);
+                cursor.next.entry(it.partition).and_modify(|next| *next = committed.offset);
+                cursor.epochs.extend(committed.leader_epoch.map(|epoch| (it.partition, epoch)));
             }
         }
+        cursor
+            .epochs
+            .retain(|index, _| cursor.topic_id.is_some() && cursor.next.get(index) > self.starts.get(index));
+        checked::check_epochs(self.client, &cursor).await?;
         let written = self.client.offsets(self.topic, &self.partitions, Latest, false).await?;
-        match next.iter().find(|(index, offset)| !(self.starts[index]..=written[index]).contains(offset)) {
+        match cursor
+            .next
+            .iter()
+            .find(|(index, offset)| !(self.starts[index]..=written[index]).contains(offset))
+        {
             Some((index, offset)) => Err(Problem::new(
                 410,
                 format!(
                     "partition {index} has the offsets from {} to {}, so the stream cannot go on at {offset}; the first records are at the cursor {}",
                     self.starts[index],
                     written[index],
-                    Cursor { topic: self.topic.to_owned(), next: self.starts.clone() }
+                    Cursor {
+                        topic: self.topic.to_owned(),
+                        next: self.starts.clone(),
+                        topic_id: cursor.topic_id,
+                        ..Cursor::default()
+                    }
                 ),
             )),
-            None => Ok(next),
+            None if cursor.topic_id.is_none() => Ok(cursor),
+            None => checked::add_epochs(self.client, &mut cursor, &self.starts).await.map(|()| cursor),
         }
     }
 

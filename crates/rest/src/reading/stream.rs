@@ -54,9 +54,11 @@ impl Stream<'_> {
             for batch in &batches {
                 self.take(batch).await?;
             }
-            for ((_, index), position) in consumer.positions().into_iter().filter(|_| self.range.left > 0) {
+            for (partition, position) in consumer.positions().into_iter().filter(|_| self.range.left > 0) {
+                let index = partition.1;
                 let reached = position.min(self.range.end(index));
                 self.range.cursor.next.entry(index).and_modify(|it| *it = reached.max(*it));
+                self.range.cursor.epochs.extend(consumer.epoch(&partition).map(|it| (index, it)));
             }
             if self.range.grows && count > self.range.cursor.next.len() {
                 let next = &mut self.range.cursor.next;
@@ -85,7 +87,9 @@ impl Stream<'_> {
         let cursor = &self.range.cursor;
         let open = cursor.next.iter().filter(|(index, next)| **next < self.range.end(**index));
         let starts = open.map(|(index, next)| ((cursor.topic.clone(), *index), OffsetSpec::At(*next)));
+        let epochs = cursor.epochs.iter().map(|(index, epoch)| ((cursor.topic.clone(), *index), *epoch));
         Consumer::assign(&self.session.client, consumer_options(OffsetReset::None), starts)
+            .noticing_truncation(epochs.collect())
     }
 
     async fn take(&mut self, batch: &Fetched) -> Answer<()> {
@@ -110,6 +114,9 @@ impl Stream<'_> {
                 json::to_line(&consumed)
             };
             self.range.cursor.next.insert(partition, consumed.record.offset.0 + 1);
+            if leader_epoch > *self.range.cursor.epochs.get(&partition).unwrap_or(&-1) {
+                self.range.cursor.epochs.insert(partition, leader_epoch);
+            }
             self.range.left -= 1;
             self.push("", &line);
             if self.text.len() >= PIECE_BYTES {
