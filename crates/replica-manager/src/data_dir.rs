@@ -27,11 +27,12 @@ use milena_replica::{OnDamage, RecoveredLog};
 use milena_server_common::clock;
 use milena_server_common::meters::Counter;
 use milena_wire::Uuid;
+use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use crate::opened_log::OpenedLog;
 use crate::repair_sources::RepairSources;
-use crate::replica::Replica;
+use crate::replica::{CONCURRENT_FLUSHES, Replica};
 use crate::replication::PartitionKey;
 
 use existing_logs::{ExistingLog, ExistingLogs, Name, OpenState};
@@ -42,6 +43,7 @@ pub struct DataDir {
     root: LogDir,
     storage: Arc<Storage>,
     health: Arc<Health>,
+    flush_turns: Arc<Semaphore>,
     last_run: LastRun,
     /// Logs left by the last run, until their partitions are opened.
     existing: Mutex<ExistingLogs>,
@@ -79,6 +81,7 @@ impl DataDir {
         Ok(Self {
             storage: Storage::new(fs, open_files),
             health,
+            flush_turns: Arc::new(Semaphore::new(CONCURRENT_FLUSHES)),
             last_run,
             partitions: AtomicI64::new(existing.count()),
             is_new: AtomicBool::new(false),
@@ -278,7 +281,11 @@ impl DataDir {
         self.clear_checkpoints(&name)?;
         let recovered = RecoveredLog::create(&self.storage, &path, id, config, clock::unix_ms())?;
         self.partitions.fetch_add(1, Ordering::Relaxed);
-        Ok(OpenedLog { recovered, disk: self.health() })
+        Ok(self.opened(recovered))
+    }
+
+    fn opened(&self, recovered: RecoveredLog) -> OpenedLog {
+        OpenedLog { recovered, disk: self.health(), flush_turns: Arc::clone(&self.flush_turns) }
     }
 
     /// Opens a log left by the last run; `None` if the partition begins empty.
@@ -343,7 +350,7 @@ impl DataDir {
                 );
                 Ok(None)
             }
-            opened => opened.map(|recovered| Some(OpenedLog { recovered, disk: self.health() })),
+            opened => opened.map(|recovered| Some(self.opened(recovered))),
         }
     }
 

@@ -45,12 +45,10 @@ impl Unflushed {
 impl Replica {
     /// The flush of everything. `None` if nothing is unflushed, or after an error, which is logged.
     pub fn begin_flush(&mut self) -> Option<FlushHandle> {
-        if !self.log.needs_flush() {
-            return None;
-        }
-        let handle = self.log.flush_handle().map_err(|error| warn!(%error, "flush failed")).ok()?;
+        let handle = self.log.needs_flush().then(|| self.log.flush_handle()).transpose();
+        let handle = handle.map_err(|error| warn!(%error, "flush failed")).ok()?;
         self.unflushed = Unflushed::default();
-        Some(handle)
+        handle
     }
 
     /// Whether everything below `end` is on disk.

@@ -6,12 +6,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use milena_partition::{Guard, Marker, MarkerAddress};
-use milena_records::{BatchHeader, Offset, Prefixes};
+use milena_records::{BatchHeader, Prefixes};
 use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal, ValidBatch};
-use milena_server_common::task;
 use milena_wire::ErrorCode;
 use tokio::sync::oneshot;
-use tracing::error;
 
 use super::{Replica, State, now};
 
@@ -81,53 +79,6 @@ impl Replica {
             }
         }
         if appended.needs_replicas() { self.replicated(appended, deadline).await } else { ErrorCode::None }
-    }
-
-    /// Waits until a batch is flushed. Requests that arrive during a flush share the next one.
-    pub async fn flushed(&self, appended: &Appended) -> ErrorCode {
-        self.flush_to(appended.end).await
-    }
-
-    /// Flushes what the high watermark waits for, if no request does: its client has left, or another leader wrote it.
-    pub(crate) fn flush_if_owed(self: &Arc<Self>) {
-        if self.config.load().flush_messages() == 1 && self.flushing.try_lock().is_ok() {
-            let this = Arc::clone(self);
-            tokio::spawn(task::critical(
-                "ISR updater",
-                async move { _ = this.flush_to(this.log_end()).await },
-            ));
-        }
-    }
-
-    async fn flush_to(&self, end: Offset) -> ErrorCode {
-        let _flushing = self.flushing.lock().await;
-        let is_flushed = || {
-            self.change(|state| {
-                state.note_flush();
-                state.is_flushed_to(end)
-            })
-        };
-        let flush = match is_flushed() {
-            Some(false) => self.begin_flush(),
-            Some(true) => return ErrorCode::None,
-            None => return ErrorCode::NotLeaderOrFollower,
-        };
-        match flush.map(|flush| tokio::task::spawn_blocking(move || flush.run())) {
-            Some(running) => match running.await {
-                Ok(Ok(_)) => {
-                    self.change(State::note_flush);
-                    ErrorCode::None
-                }
-                Ok(Err(error)) => {
-                    error!(%error, "flush failed");
-                    ErrorCode::KafkaStorageError
-                }
-                Err(_) => ErrorCode::KafkaStorageError,
-            },
-            // The flush by the periodic task has just finished.
-            None if is_flushed() == Some(true) => ErrorCode::None,
-            None => ErrorCode::KafkaStorageError,
-        }
     }
 
     /// Waits until all in-sync replicas have a batch, at most until `deadline`.

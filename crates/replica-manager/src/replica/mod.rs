@@ -6,6 +6,7 @@ mod append;
 mod cleaning;
 mod copy;
 mod damage;
+mod flush;
 mod moving;
 mod pending_acks;
 mod read;
@@ -27,13 +28,14 @@ use milena_replica::{Now, Replica as State, WaitingAcks};
 use milena_server_common::clock;
 use milena_server_common::meters::Traffic;
 use milena_wire::{ErrorCode, Uuid};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 pub use copy::LeaderOffsets;
 pub use pending_acks::{PendingAck, wait_for_acks};
 pub use tier::{ReadPattern, RemoteReader};
 
 pub(crate) use damage::SUSPECTED;
+pub(crate) use flush::CONCURRENT_FLUSHES;
 use moving::Moving;
 
 use crate::opened_log::OpenedLog;
@@ -66,6 +68,8 @@ pub struct Replica {
     open: Mutex<Option<OpenReplica>>,
     /// Held by the request that flushes; requests that waited for the lock find their batch flushed.
     flushing: tokio::sync::Mutex<()>,
+    /// Limits the flushes of its data directory.
+    flush_turns: ArcSwap<Semaphore>,
     /// Whether it has changed since the last round of retention, flushes and checkpoints.
     touched: AtomicBool,
     /// Queue for replicas whose ISR may have to change.
@@ -110,7 +114,7 @@ impl Replica {
         isr: Arc<IsrQueue>,
         (pointer, remote): (Option<Arc<TierPointer>>, Option<Arc<dyn RemoteReader>>),
     ) -> Self {
-        let OpenedLog { recovered, disk } = opened;
+        let OpenedLog { recovered, disk, flush_turns } = opened;
         let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
         Self {
             topic,
@@ -126,6 +130,7 @@ impl Replica {
             config: ArcSwap::new(config),
             open: Mutex::new(Some(OpenReplica { state, acks: WaitingAcks::default(), sweep_at: 0 })),
             flushing: tokio::sync::Mutex::default(),
+            flush_turns: ArcSwap::new(flush_turns),
             touched: AtomicBool::new(true),
             uncleanable: AtomicBool::new(false),
             is_changing_disk: AtomicBool::new(false),

@@ -8,6 +8,7 @@ use milena_disk::{Health, SpaceLevel};
 use milena_log::{Error, Expired, FlushHandle, Synced};
 use milena_records::Offset;
 use milena_replica::{Checkpointed, DeleteRefusal};
+use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use super::{Replica, State, now};
@@ -111,12 +112,7 @@ impl Replica {
         }
     }
 
-    /// The flush of everything; to be run without the lock.
-    pub(crate) fn begin_flush(&self) -> Option<FlushHandle> {
-        self.flush_if(|_| true)
-    }
-
-    /// The same, if the replica `owes` one.
+    /// The flush of everything, if the replica `owes` one; to be run without the lock.
     pub(crate) fn flush_if(&self, owes: impl FnOnce(&State) -> bool) -> Option<FlushHandle> {
         self.with(|state| owes(state).then(|| state.begin_flush())?)?
     }
@@ -143,9 +139,9 @@ impl Replica {
         self.config.load().flush_ms()
     }
 
-    /// Whether anything is unflushed.
-    pub(crate) fn needs_flush(&self) -> bool {
-        self.with(|state| state.log().needs_flush()).unwrap_or(false)
+    /// See [`milena_replica::Replica::owes_flush_to_join`].
+    pub(crate) fn owes_flush_to_join(&self, leader_end: Offset) -> bool {
+        self.with(|state| state.owes_flush_to_join(leader_end)).unwrap_or(false)
     }
 
     /// Records that the partition's directory is durable, so that the first append need not sync it.
@@ -157,9 +153,15 @@ impl Replica {
     pub(crate) fn change_disk<T>(
         &self,
         disk: Arc<Health>,
+        flush_turns: Arc<Semaphore>,
         relocate: impl FnOnce(&mut State) -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
-        let moved = self.with(|state| relocate(state).inspect(|_| self.disk.store(disk)));
+        let moved = self.with(|state| {
+            relocate(state).inspect(|_| {
+                self.disk.store(disk);
+                self.flush_turns.store(flush_turns);
+            })
+        });
         self.touched.store(true, Ordering::Relaxed);
         moved
     }

@@ -11,18 +11,16 @@ use futures_util::StreamExt;
 use milena_cluster::Committed;
 use milena_cluster::liveness::{Liveness, node};
 use milena_disk::SpaceLevel;
-use milena_log::FlushHandle;
 use milena_metadata::BrokerId;
 use milena_peer::Identity;
 use milena_peer::replica::fetch;
 use milena_peer::replica::message::{Batches, PartitionBatches, Position, Positions};
 use milena_quorum::{NodeId, Unreachable};
 use milena_replica::FollowStep;
-use milena_server_common::task;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, error, info};
+use tracing::{debug, info};
 
 use super::ReplicationQuota;
 use super::followed::{Followed, FollowedChanges};
@@ -91,10 +89,10 @@ struct FetchSession<'a> {
     partitions: HashMap<PartitionKey, FetchedPartition>,
     /// Partitions that wait before they send their position again, in no order.
     waiting: Vec<(Instant, PartitionKey)>,
-    /// Partitions whose flush has failed and must succeed before they send their position.
+    /// Partitions that must be flushed before they send their position: new copies, and those whose flush has failed.
     unflushed: BTreeSet<PartitionKey>,
-    /// Background flushes of new copies, so that in-sync replicas need not wait for them. False if a flush failed.
-    joining: JoinSet<(PartitionKey, bool)>,
+    /// The flushes that positions wait for, beside the stream. False if a flush failed.
+    flushes: JoinSet<(PartitionKey, bool)>,
     outgoing: mpsc::Sender<Positions>,
 }
 
@@ -161,7 +159,7 @@ impl Fetcher {
             partitions: HashMap::new(),
             waiting: Vec::new(),
             unflushed: BTreeSet::new(),
-            joining: JoinSet::new(),
+            flushes: JoinSet::new(),
             outgoing,
         };
         session.begin().await;
@@ -173,7 +171,7 @@ impl Fetcher {
                 },
                 () = self.followed.changed() => session.update().await,
                 () = until(session.next_due()) => session.ask_again().await,
-                Some(Ok((key, is_flushed))) = session.joining.join_next() => session.join(key, is_flushed).await,
+                Some(ended) = session.flushes.join_next() => session.take_flushes(ended).await,
             }
         }
     }
@@ -193,13 +191,14 @@ impl FetchSession<'_> {
         self.send(Positions { broker_epoch, positions, removed: Vec::new() }).await;
     }
 
-    /// The current position. If `flush.messages` requires a flush first, it is sent after that.
-    fn flushed_position(&mut self, key: PartitionKey, replica: &Replica) -> Option<Position> {
-        if replica.owes_flush_by_count() {
-            self.waiting.push((Instant::now(), key));
+    /// The current position, if this broker follows. If a flush must come first, it is sent after that.
+    fn flushed_position(&mut self, key: PartitionKey, replica: &Arc<Replica>) -> Option<Position> {
+        if self.unflushed.remove(&key) || replica.owes_flush_by_count() {
+            let replica = Arc::clone(replica);
+            self.flushes.spawn(async move { (key, replica.flush().await) });
             return None;
         }
-        current_position(key, replica)
+        Some(encode_position(key.to_message(), &replica.position()?))
     }
 
     /// Applies a change of the followed partitions.
@@ -208,6 +207,7 @@ impl FetchSession<'_> {
         let mut message = Positions::default();
         for key in stopped {
             self.partitions.remove(&key);
+            self.unflushed.remove(&key);
             message.removed.push(key.to_message());
         }
         for (key, replica) in started {
@@ -224,15 +224,7 @@ impl FetchSession<'_> {
         let mut bytes = 0;
         for answer in batches.partitions {
             bytes += answer.records.len();
-            let key = answer.key.as_ref().map(PartitionKey::from_message);
-            let (position, flush) = self.take_partition(answer).unzip();
-            if let Some(flush) = flush.flatten()
-                && !flushed(flush).await
-            {
-                self.owe_flush(key);
-                continue;
-            }
-            positions.extend(position);
+            positions.extend(self.take_partition(answer));
             if bytes >= ACKNOWLEDGE_BYTES {
                 bytes = 0;
                 self.send_positions(&mut positions).await;
@@ -241,15 +233,8 @@ impl FetchSession<'_> {
         self.send_positions(&mut positions).await;
     }
 
-    /// Schedules another flush. It succeeds later if no file descriptor was free; a failed log sends no further
-    /// positions.
-    fn owe_flush(&mut self, key: Option<PartitionKey>) {
-        self.waiting.extend(key.map(|key| (Instant::now() + LONGEST_WAIT, key)));
-        self.unflushed.extend(key);
-    }
-
-    /// The position to send, and the flush that must complete before.
-    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<(Position, Option<FlushHandle>)> {
+    /// The position to send now.
+    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<Position> {
         let key = PartitionKey::from_message(answer.key.as_ref()?);
         let fetched = self.partitions.get_mut(&key)?;
         let bytes = answer.records.len();
@@ -287,19 +272,11 @@ impl FetchSession<'_> {
                     self.waiting.push((due, key));
                     return None;
                 }
-                if let Some(flush) =
-                    fetched.replica.flush_if(|state| state.owes_flush_to_join(answer.log_end))
-                {
-                    self.joining.spawn(async move { (key, flushed(flush).await) });
-                    return None;
+                let replica = Arc::clone(&fetched.replica);
+                if replica.owes_flush_to_join(answer.log_end) {
+                    self.unflushed.insert(key);
                 }
-                let flush =
-                    fetched.replica.owes_flush_by_count().then(|| fetched.replica.begin_flush()).flatten();
-                if flush.is_none() && fetched.replica.owes_flush_by_count() {
-                    self.owe_flush(Some(key));
-                    return None;
-                }
-                current_position(key, &fetched.replica).map(|position| (position, flush))
+                self.flushed_position(key, &replica)
             }
             // `LowerRecoveryPoint` again: a flush has raised the recovery point in the meantime.
             FollowStep::SendPositionLater | FollowStep::LowerRecoveryPoint => {
@@ -311,14 +288,25 @@ impl FetchSession<'_> {
         }
     }
 
-    /// Sends the position of a new copy after its flush.
-    async fn join(&mut self, key: PartitionKey, is_flushed: bool) {
-        let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { return };
-        let mut positions = Vec::from_iter(self.flushed_position(key, &replica));
-        match is_flushed {
-            true => self.send_positions(&mut positions).await,
-            false => self.owe_flush(Some(key)),
+    /// Sends the positions of all partitions whose flushes have ended.
+    async fn take_flushes(&mut self, first: Result<(PartitionKey, bool), JoinError>) {
+        let (mut first, mut positions) = (Some(first), Vec::new());
+        while let Some(ended) = first.take().or_else(|| self.flushes.try_join_next()) {
+            let (key, is_flushed) = match ended {
+                Ok(ended) => ended,
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => continue,
+            };
+            let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { continue };
+            if is_flushed {
+                positions.extend(self.flushed_position(key, &replica));
+            } else {
+                // It succeeds later if no file descriptor was free.
+                self.unflushed.insert(key);
+                self.waiting.push((Instant::now() + LONGEST_WAIT, key));
+            }
         }
+        self.send_positions(&mut positions).await;
     }
 
     /// When the first of the waiting partitions is due.
@@ -331,22 +319,10 @@ impl FetchSession<'_> {
         let due: Vec<_> = self.waiting.extract_if(.., |(due, _)| *due <= now).collect();
         let mut positions = Vec::new();
         for (_, key) in due {
-            let owes_flush = self.unflushed.remove(&key);
-            let Some(fetched) = self.partitions.get(&key) else { continue };
-            let is_flushed = match (owes_flush || fetched.replica.owes_flush_by_count())
-                .then(|| fetched.replica.begin_flush())
-            {
-                Some(Some(flush)) => flushed(flush).await,
-                Some(None) => !fetched.replica.needs_flush(),
-                None => true,
-            };
-            if !is_flushed {
-                self.owe_flush(Some(key));
-                continue;
-            }
-            match self.fetcher.context.held_until(&fetched.replica) {
+            let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { continue };
+            match self.fetcher.context.held_until(&replica) {
                 Some(due) => self.waiting.push((due, key)),
-                None => positions.extend(current_position(key, &fetched.replica)),
+                None => positions.extend(self.flushed_position(key, &replica)),
             }
         }
         self.send_positions(&mut positions).await;
@@ -364,23 +340,6 @@ impl FetchSession<'_> {
             let _ = self.outgoing.send(message).await;
         }
     }
-}
-
-/// Flushes on a blocking thread; false if the flush failed.
-async fn flushed(flush: FlushHandle) -> bool {
-    match tokio::task::spawn_blocking(task::critical_thread("replica fetcher", move || flush.run())).await {
-        Ok(Ok(_)) => true,
-        Ok(Err(error)) => {
-            error!(%error, "flush failed on a follower");
-            false
-        }
-        Err(_) => false,
-    }
-}
-
-/// The current position of a partition, if this broker follows it.
-fn current_position(key: PartitionKey, replica: &Replica) -> Option<Position> {
-    Some(encode_position(key.to_message(), &replica.position()?))
 }
 
 fn longer(wait: Duration) -> Duration {

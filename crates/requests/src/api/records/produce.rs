@@ -176,14 +176,15 @@ fn append(
         respond.throttled(if is_scarce { THROTTLE_TIME } else { Duration::ZERO }).throttled(over_quota);
     let mut response = ProduceResponse { responses, ..Default::default() };
     name_leaders(partitions, context, &mut response);
+    // All flushes begin now, also if the client does not wait for them.
+    for it in parked.batches.iter().filter(|it| it.appended.must_flush) {
+        let (replica, appended) = (Arc::clone(&it.replica), it.appended);
+        tokio::spawn(async move { replica.flushed(&appended).await });
+    }
     match acks {
         Some(Acks::None) => {
             if !partitions.may_lead() {
                 revoke(&mut response, &BTreeSet::new());
-            }
-            // The client does not wait, but `flush.messages` still applies.
-            for it in parked.batches {
-                tokio::spawn(async move { it.replica.flushed(&it.appended).await });
             }
             Started::Done(respond.silent(without_response(&response)))
         }
