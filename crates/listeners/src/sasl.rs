@@ -12,14 +12,14 @@ use milena_security::{
     Accounts, DelegationToken, Login, Mechanism, Principal, Reason, ScramCredential, ScramHash, Secret, Step,
     TokenFault, TokenUser,
 };
-use milena_server_common::clock;
+use milena_server_common::{clock, task};
 use tokio::sync::Semaphore;
 
 use crate::failed_logins::FailedLogins;
 use crate::sasl_settings::SaslSettings;
 
-/// Passwords that are hashed at the same time: more would take the processors from clients that have logged in.
-const HASHERS: usize = 1;
+/// So many cores hash one password at a time: more hashing would take them from clients that have logged in.
+const CORES_PER_HASHER: usize = 8;
 /// Longest lifetime of a token, whatever its expiry: a hundred years.
 const LONGEST_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
@@ -65,7 +65,7 @@ impl ListenerSasl {
             settings,
             committed,
             own_secret: milena_random::bytes::<32>().to_vec().into(),
-            hashers: Semaphore::new(HASHERS),
+            hashers: Semaphore::new(task::cores().div_ceil(CORES_PER_HASHER)),
             suspects: Semaphore::new(1),
         }
     }

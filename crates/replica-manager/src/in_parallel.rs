@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::Builder;
 
-/// More than most brokers have cores, because the threads also wait for the disk.
-const THREADS: usize = 8;
+use milena_server_common::task::cores;
+
+/// The threads also wait for the disk.
+const THREADS_PER_CORE: usize = 4;
 
 /// Calls `work` for each item on several threads, and returns the results in no order.
 pub fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
@@ -15,7 +17,8 @@ pub fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync)
     std::thread::scope(|scope| {
         // At the limit of threads, fewer of them do the work.
         let start = |_| Builder::new().spawn_scoped(scope, run).ok();
-        let others: Vec<_> = (1..THREADS.min(items.len())).filter_map(start).collect();
+        let others: Vec<_> =
+            (1..(THREADS_PER_CORE * cores().max(2)).min(items.len())).filter_map(start).collect();
         let own = run();
         let others = others
             .into_iter()

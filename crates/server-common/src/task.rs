@@ -22,6 +22,12 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
+/// The cores that this process may use.
+pub fn cores() -> usize {
+    static CORES: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
+    *CORES.get_or_init(|| std::thread::available_parallelism().map_or(2, usize::from))
+}
+
 /// A task for work that ends by itself.
 #[deprecated = "its panic goes unnoticed: use `critical`"]
 pub fn of(work: impl Future<Output = ()> + Send + 'static) -> Task {

@@ -28,7 +28,9 @@ pub(crate) const COORDINATION_TIMEOUT: Duration = Duration::from_secs(5);
 type Decide<'a, T> = &'a mut (dyn FnMut(&Image) -> Result<Decision<T>, String> + Send);
 
 /// Threads for the connections to the store.
-const THREADS: usize = 2;
+fn threads() -> usize {
+    (task::cores() / 4).max(2)
+}
 
 /// Ends its threads without waiting for a store that hangs.
 struct OwnThreads(Option<Runtime>);
@@ -110,7 +112,7 @@ impl TierManager {
             task::critical("tier deletion", this().remove_deleted()),
         ];
         let built =
-            Builder::new_multi_thread().worker_threads(THREADS).thread_name("tier").enable_all().build();
+            Builder::new_multi_thread().worker_threads(threads()).thread_name("tier").enable_all().build();
         let (own, mut running) = (OwnThreads(built.ok()), JoinSet::new());
         let runtime = own.0.as_ref().map_or_else(Handle::current, |it| it.handle().clone());
         tasks.into_iter().for_each(|it| drop(running.spawn_on(it, &runtime)));
