@@ -69,10 +69,15 @@ pub struct Applier {
 }
 
 impl Applier {
+    fn apply_settings(&self, image: &Image) {
+        self.settings.apply(image, self.broker);
+        self.fetchers.set_count(self.settings.broker().num_replica_fetchers() as u32);
+    }
+
     /// Applies everything committed so far, opening logs on several threads. Returns the partitions with a damaged log.
     pub fn start(&self) -> BTreeSet<(Uuid, i32)> {
         let image = self.committed.image();
-        self.settings.apply(&image, self.broker);
+        self.apply_settings(&image);
         self.data_dirs.write_at(image.level());
         let delta = Delta::between(&self.view.image(), &image);
         let lives = lives(&image);
@@ -165,7 +170,7 @@ impl Applier {
             self.view.publish(image);
             return Vec::new();
         }
-        self.settings.apply(&image, self.broker);
+        self.apply_settings(&image);
         if delta.features {
             self.data_dirs.write_at(image.level());
             self.partitions.all().iter().for_each(|it| it.begin_summary());

@@ -5,9 +5,8 @@ use crate::setting::{settings, words::*};
 settings! { BrokerConfig part 3 REPLICATION:
     /// Longest a follower may trail the leader's log end offset and stay in the ISR.
     replica_lag_time_max_ms: "replica.lag.time.max.ms", Long = 30_000, AtLeast(1), ReadOnly, Now;
-    /// Fetchers per source broker.
-    num_replica_fetchers: "num.replica.fetchers", Int = 1, AtLeast(1), ClusterWide,
-        Accepted("one stream per pair of brokers carries all partitions");
+    /// Connections over which a follower fetches from each leader. More help where one connection or core is the limit.
+    num_replica_fetchers: "num.replica.fetchers", Int = 1, AtLeast(1), ClusterWide, Now;
     /// Fewest bytes a follower asks for.
     replica_fetch_min_bytes: "replica.fetch.min.bytes", Int = 1, AtLeast(0), ReadOnly,
         Accepted("leaders stream batches as they arrive");

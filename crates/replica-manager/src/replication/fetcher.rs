@@ -1,4 +1,4 @@
-//! The follower's end of a replication stream: fetches from one leader all partitions that this broker follows there.
+//! The follower's end of a replication stream: fetches partitions that this broker follows from one leader.
 //!
 //! [`Replica::follow`] decides what a response means, under the partition's lock and by the epoch of the position that
 //! it answers. A late response therefore changes nothing, and removing a partition need not wait for the fetcher.

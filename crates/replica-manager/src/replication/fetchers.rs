@@ -1,4 +1,5 @@
-//! Starts one fetcher for each broker that leads partitions which this broker follows.
+//! Starts up to `num.replica.fetchers` fetchers for each broker that leads partitions which this broker follows. Each has
+//! a connection of its own.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -26,10 +27,15 @@ pub struct Fetchers {
 
 #[derive(Default)]
 struct FetchersState {
-    leaders: BTreeMap<BrokerId, Arc<Followed>>,
-    /// The leader from which each partition is fetched.
-    fetched_from: HashMap<PartitionKey, BrokerId>,
+    /// `num.replica.fetchers`; 0 until the settings are applied.
+    count: u32,
+    fetchers: BTreeMap<FetcherId, Arc<Followed>>,
+    /// The fetcher of each partition.
+    fetched_by: HashMap<PartitionKey, FetcherId>,
 }
+
+/// A leader, and the number of one of its fetchers.
+type FetcherId = (BrokerId, u32);
 
 impl Fetchers {
     /// No fetcher runs yet. Tasks run on the current runtime until `shutdown`.
@@ -49,24 +55,40 @@ impl Fetchers {
 
     /// Fetches a partition from `leader`. A new leader epoch restarts with the partition's current position.
     pub(crate) fn follow(&self, replica: &Arc<Replica>, leader: BrokerId, transition: Transition) {
-        let key = PartitionKey::of(replica);
+        self.assign(&mut self.state.lock().unwrap(), replica, leader, transition.is_new_epoch());
+    }
+
+    /// Applies `num.replica.fetchers`.
+    pub(crate) fn set_count(&self, count: u32) {
         let mut state = self.state.lock().unwrap();
-        let before = state.fetched_from.insert(key, leader);
-        if before == Some(leader) && !transition.is_new_epoch() {
+        if std::mem::replace(&mut state.count, count) == count {
             return;
         }
-        if let Some(before) = before.filter(|before| *before != leader) {
-            state.leaders[&before].stop(&key);
+        for (key, (leader, _)) in state.fetched_by.clone() {
+            if let Some(replica) = self.context.partitions.get(key.topic, key.index) {
+                self.assign(&mut state, &replica, leader, false);
+            }
         }
-        let followed = state.leaders.entry(leader).or_insert_with(|| self.start(leader));
-        followed.start(key, Arc::clone(replica));
+    }
+
+    fn assign(&self, state: &mut FetchersState, replica: &Arc<Replica>, leader: BrokerId, restarts: bool) {
+        let key = PartitionKey::of(replica);
+        let id = (leader, fetcher_number(key, state.count));
+        let before = state.fetched_by.insert(key, id);
+        if before == Some(id) && !restarts {
+            return;
+        }
+        if let Some(before) = before.filter(|before| *before != id) {
+            state.fetchers[&before].stop(&key);
+        }
+        state.fetchers.entry(id).or_insert_with(|| self.start(leader)).start(key, Arc::clone(replica));
     }
 
     /// Stops fetching a partition: this broker leads it, has no replica any more, or there is no leader.
     pub(crate) fn stop(&self, key: PartitionKey) {
         let mut state = self.state.lock().unwrap();
-        if let Some(leader) = state.fetched_from.remove(&key) {
-            state.leaders[&leader].stop(&key);
+        if let Some(id) = state.fetched_by.remove(&key) {
+            state.fetchers[&id].stop(&key);
         }
     }
 
@@ -81,4 +103,9 @@ impl Fetchers {
         self.runtime.spawn(task::critical("replica fetcher", fetcher.run(self.shutdown.clone())));
         followed
     }
+}
+
+/// Which of `count` fetchers has a partition. The partitions of a topic take turns, as in Kafka.
+fn fetcher_number(key: PartitionKey, count: u32) -> u32 {
+    (u32::from(key.topic.0[15]) + key.index as u32) % count.max(1)
 }
