@@ -1,0 +1,78 @@
+# suite: fetchers, part cluster, needs namespaces, beside others
+"""What the partitions of two brokers share: flushes, and the connections of replication."""
+
+import re
+import select
+import subprocess
+
+import pytest
+from harness import mirrors
+from harness.broker import KIND, REPO
+from harness.cluster import Cluster
+from harness.drivers import until
+from harness.monitoring import PATIENT, milena
+from harness.wire import Peer, batch
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka flushes in turn")
+
+PARTITIONS = 8
+SETTINGS = PATIENT | {"min.insync.replicas": "2"}
+
+
+def send_to_all(peer, topic, value=b"v"):
+    partitions = [{"index": it, "records": batch([(None, value)])} for it in range(PARTITIONS)]
+    data = [{"name": topic, "partition_data": partitions}]
+    peer.send("Produce", 9, transactional_id=None, acks=-1, timeout_ms=60_000, topic_data=data)
+
+
+def assert_acknowledged(peer):
+    answers = peer.receive("Produce", 9)["responses"][0]["partition_responses"]
+    assert [it["error_code"] for it in answers] == [0] * PARTITIONS
+
+
+@pytest.mark.parametrize("slow", [1, 2], ids=["leader", "follower"])
+def test_flushes_run_together_and_hold_only_their_own_acknowledgements(tmp_path, slow):
+    library, held, cluster = tmp_path / "syncs.so", tmp_path / "syncs", Cluster(tmp_path, SETTINGS)
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, REPO / "tests/harness/held_syncs.c"], check=True)
+    leader, command = cluster.brokers[1], cluster.brokers[slow].milena_command
+    cluster.brokers[slow].milena_command = lambda: ["env", f"LD_PRELOAD={library}", f"HELD_SYNCS={held}", *command()]
+    with cluster, Peer(leader.address) as peer:
+        cluster.create("held", assignment=[[1, 2]] * PARTITIONS, flush_messages=1)
+        cluster.create("other", assignment=[[1, 2]], flush_messages=1)
+        held.touch()
+        try:
+            send_to_all(peer, "held")
+            until(lambda: len(held.read_text().splitlines()) == PARTITIONS, 30, held.read_text)
+            mirrors.write(leader, "other", "a")
+            assert mirrors.offset(leader, "held") == 0
+            assert select.select([peer.socket], [], [], 0)[0] == []
+        finally:
+            held.unlink()
+        assert_acknowledged(peer)
+
+
+def received_by_connection(broker):
+    listed = subprocess.run(["ss", "-tnpiOH"], capture_output=True, text=True, check=True).stdout
+    found = re.findall(rf"(\S+\s+\S+)\s+users:.*pid={broker.pid},.*bytes_received:(\d+)", listed)
+    return {tuple(addresses.split()): int(count) for addresses, count in found}
+
+
+def test_each_fetcher_has_a_connection_and_their_number_changes_without_a_restart(tmp_path):
+    with Cluster(tmp_path, SETTINGS | {"num.replica.fetchers": "2"}) as cluster:
+        leader, follower, _ = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2]] * PARTITIONS)
+
+        def busy_connections():
+            before = received_by_connection(follower)
+            with Peer(leader.address) as peer:
+                send_to_all(peer, "t", b"x" * 200_000)
+                assert_acknowledged(peer)
+            return sum(count - before.get(it, 0) > 200_000 for it, count in received_by_connection(follower).items())
+
+        assert busy_connections() == 2
+        for count in (4, 1):
+            setting = f"num.replica.fetchers={count}"
+            milena(leader, "kafka-configs", "--alter", "--broker-defaults", "--add-config", setting)
+            until(lambda count=count: busy_connections() == count, 30, busy_connections)
+        logs = [[path.read_bytes() for path in sorted(it.data.glob("t-*/*.log"))] for it in (leader, follower)]
+        assert logs[0] == logs[1]
