@@ -376,15 +376,15 @@ def test_one_eligible_replica_leads_after_a_crash_only_with_all_its_batches(tmp_
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("is_late", [False, True])
-def test_only_eligible_replica_takes_its_last_batches_from_another(tmp_path, is_late):
+@pytest.mark.parametrize("state, is_late", [("killed", False), ("killed", True), ("stopped", False)])
+def test_only_eligible_replica_takes_its_last_batches_from_another(tmp_path, state, is_late):
     with Cluster(tmp_path, SETTINGS | NO_CHECKPOINTS) as cluster:
         sick, other, _ = cluster.brokers.values()
         cluster.create("t", assignment=[[1, 2]], min_insync_replicas=1)
         for value in "ab":
             mirrors.write(sick, "t", value)
         other.stop()
-        sick.kill()
+        halt(sick, state)
         shorten_to_one_batch(sick, "t")
         if is_late:
             sick.start()

@@ -1,4 +1,4 @@
-//! `log-ends`: where each replicated log of a data directory ended after its last append. After a crash of the process,
+//! `log-ends`: where each replicated log of a data directory ends. After a crash of the process,
 //! nothing else tells a shortened log from an unfinished write, and its followers would truncate their copies to it.
 //!
 //! The file is never synced, and is removed after a loss of power. It has 32 bytes for each log: a hash of its directory's
@@ -9,9 +9,10 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
 use milena_partition::EpochEnd;
-use milena_records::{LeaderEpoch, Offset, StoredBatch};
+use milena_records::{BatchHeader, LeaderEpoch, Offset, StoredBatch};
 
 use crate::error::Error;
 use crate::fs::{File, FileSystem, Open, read_exact_at, write_all_at};
@@ -63,8 +64,10 @@ impl LogEnds {
         let count = self.entries.len();
         let new = || (self.unused.pop().unwrap_or(count), Entry::default());
         let (nth, known) = self.entries.entry(name_hash(log)).or_insert_with(new);
-        write_all_at(&**file, &mut [IoSlice::new(&entry)], (*nth * ENTRY_BYTES) as u64)?;
-        *known = entry;
+        if *known != entry {
+            write_all_at(&**file, &mut [IoSlice::new(&entry)], (*nth * ENTRY_BYTES) as u64)?;
+            *known = entry;
+        }
         Ok(())
     }
 }
@@ -79,6 +82,12 @@ impl Storage {
             }
             Ok(())
         })
+    }
+
+    /// The base offset of the last segment of a log that cannot be opened, if its end is noted.
+    pub fn last_base_before_noted_end(&self, log: &Path) -> Option<Offset> {
+        self.with_ends(log, |ends| Ok(ends.entries.get(&name_hash(log)).copied())).ok()??;
+        Some(self.bases_up_to(log, Offset(i64::MAX)).ok()?.pop().unwrap_or_default())
     }
 
     fn with_ends<T: Default>(
@@ -99,9 +108,12 @@ impl Storage {
 }
 
 impl Log {
-    /// Says whether other replicas depend on this log. Only then does each append note its end.
+    /// Says whether other replicas depend on this log. Only then is its end noted.
     pub fn set_replicated(&mut self, is_replicated: bool) {
         self.is_replicated = is_replicated;
+        if self.log_end > Offset::ZERO {
+            self.note_end_or_warn();
+        }
     }
 
     /// Where it is known to have ended. Batches are missing if that lies after the log end.
@@ -117,10 +129,20 @@ impl Log {
     /// Takes the batches that are missing before the noted end from `others`, as far as they have them. Returns whether
     /// there were any: the owner then opens the log again, for its producers.
     pub fn restore_end(&mut self, others: &OtherReplicas<'_>, now_ms: i64) -> Result<bool, Error> {
-        let (before, Some(noted)) = (self.log_end, self.noted_end()?) else { return Ok(false) };
-        while self.log_end < noted.end_offset
-            && let Some(batches) = others(self.log_end).iter().find_map(|it| self.missing_in(it, noted))
-        {
+        let before = self.log_end;
+        let Some(noted) = self.noted_end()?.filter(|it| it.end_offset > before) else { return Ok(false) };
+        let has_last = |other: &Bytes| {
+            BatchHeader::parse(other).is_ok_and(|it| {
+                (it.partition_leader_epoch, it.next_offset()) == (noted.epoch, noted.end_offset)
+            })
+        };
+        let have_last = Vec::from_iter(others(noted.end_offset + -1).iter().map(has_last));
+        while self.log_end < noted.end_offset {
+            let answers = others(self.log_end);
+            let is_equal = |nth: usize| answers.len() == have_last.len() && have_last[nth];
+            let found =
+                answers.iter().enumerate().find_map(|(nth, it)| self.missing_in(it, noted, is_equal(nth)));
+            let Some(batches) = found else { break };
             self.append(&batches, now_ms)?;
             self.flush()?;
         }
@@ -128,7 +150,7 @@ impl Log {
     }
 
     /// The batches of another replica that this log had. Two logs are equal up to a batch of the same epoch.
-    fn missing_in(&self, other: &bytes::Bytes, noted: EpochEnd) -> Option<Vec<StoredBatch>> {
+    fn missing_in(&self, other: &Bytes, noted: EpochEnd, is_equal: bool) -> Option<Vec<StoredBatch>> {
         let (mut next, mut batches) = (self.log_end, Vec::new());
         for (header, batch) in milena_records::batches(other).map_while(Result::ok) {
             if header.base_offset != next || next >= noted.end_offset || header.verify_crc(&batch).is_err() {
@@ -137,20 +159,29 @@ impl Log {
             next = header.next_offset();
             batches.push(StoredBatch::received(&batch));
         }
-        let last = batches.iter().rposition(|it| it.header().partition_leader_epoch == noted.epoch)?;
+        let last =
+            batches.iter().rposition(|it| is_equal || it.header().partition_leader_epoch == noted.epoch)?;
         batches.truncate(last + 1);
         Some(batches)
+    }
+
+    /// After an error no append succeeds until the end is noted.
+    pub(crate) fn note_end_or_warn(&self) {
+        if let Err(error) = self.note_end() {
+            tracing::warn!(%error, "end of a log not noted");
+        }
     }
 
     pub(crate) fn note_end(&self) -> Result<(), Error> {
         if !self.is_replicated {
             return Ok(());
         }
+        let epoch = self.epochs.epoch_of(self.log_end + -1).unwrap_or(LeaderEpoch::NONE);
         let mut entry = Entry::default();
         entry[..8].copy_from_slice(&name_hash(&self.dir));
         entry[8..16].copy_from_slice(&self.topic_id.0[8..]);
         entry[16..24].copy_from_slice(&self.log_end.0.to_be_bytes());
-        entry[24..28].copy_from_slice(&self.epochs.latest().0.to_be_bytes());
+        entry[24..28].copy_from_slice(&epoch.0.to_be_bytes());
         self.storage
             .with_ends(&self.dir, |ends| ends.write(&*self.storage.fs, &self.dir, with_checksum(entry)))
     }

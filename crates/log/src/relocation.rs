@@ -82,6 +82,7 @@ impl Log {
         self.deleted.clear();
         self.removals += 1;
         self.summarize();
+        self.note_end_or_warn();
         Ok(())
     }
 }

@@ -32,6 +32,7 @@ impl Log {
             }
             self.forget_summary()?;
             self.cut(offset)?;
+            self.note_end_or_warn();
         }
         if has_records || !is_on(Bug::KeepEpochsAfterTruncation) {
             self.epochs_changed |= self.epochs.truncate_from_end(offset);
@@ -58,6 +59,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.check_online()?;
         self.start_over(offset, now_ms)?;
+        self.note_end_or_warn();
         self.save_epochs(Durability::Synced)
     }
 

@@ -30,6 +30,7 @@ impl Replica {
 
     /// See [`milena_log::Log::begin_summary`]. An uncompacted log of one segment can do without one.
     pub fn begin_summary(&mut self) {
+        self.note_replicas();
         if self.config.compacts() || self.log.outline_from(Offset::ZERO).len() > 1 {
             self.log.begin_summary();
         }

@@ -178,8 +178,9 @@ impl RecoveredLog {
             Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), options, &mut replay)
                 .map(|(log, report)| (log, report, producers))
         };
-        let open =
-            || if may_repair { open_and_repair(open, &options, storage, others) } else { open(&options) };
+        let open = || {
+            if may_repair { open_and_repair(open, &options, (storage, dir), others) } else { open(&options) }
+        };
         let (mut log, report, mut producers) = open()?;
         if report.lacks_summary {
             let was_compacted = config.compacts() || cleaned_to > Offset::ZERO;
@@ -206,14 +207,14 @@ impl RecoveredLog {
         }
         // The followers would truncate their copies to a shortened log.
         let committed = (shutdown != LastShutdown::Unclean).then_some(high_watermark);
-        let known_end = log.noted_end()?.map(|it| it.end_offset).max(committed);
+        let known_end = log.noted_end()?.map(|it| it.end_offset.max(recovery_point)).or(committed);
         if let Some(to) = known_end.filter(|it| *it > log.log_end()) {
             let cause = Error::Damaged {
                 path: dir.into(),
                 position: 0,
                 damage: Damage::Gap { from: log.log_end(), to },
             };
-            if damage == DamagePolicy::Refuse {
+            if damage == DamagePolicy::Refuse || (may_repair && log.log_end() < recovery_point) {
                 return Err(cause);
             }
             warn!(%cause, "a log ends earlier than it did");
@@ -234,7 +235,7 @@ impl RecoveredLog {
 fn open_and_repair(
     open: impl Fn(&OpenOptions) -> Result<(Log, OpenReport, Producers), Error>,
     options: &OpenOptions,
-    storage: &Storage,
+    (storage, dir): (&Storage, &Path),
     others: &OtherReplicas<'_>,
 ) -> Result<(Log, OpenReport, Producers), Error> {
     let mut opened = open(&OpenOptions { refuses_doubtful_epoch: true, ..*options });
@@ -248,6 +249,14 @@ fn open_and_repair(
             Err(error) => warn!(%error, "repair failed"),
         }
         opened = open(options);
+    }
+    if matches!(opened, Err(Error::Damaged { damage: Damage::Short { .. } | Damage::Gap { .. }, .. }))
+        && let Some(last) = storage.last_base_before_noted_end(dir)
+    {
+        // The log may end early, as after a loss of power. The caller restores the rest, or refuses it.
+        let (shutdown, recovery_point) = (LastShutdown::Unclean, options.recovery_point.min(last));
+        return open(&OpenOptions { shutdown, recovery_point, damage: DamagePolicy::Refuse, ..*options })
+            .or(opened);
     }
     let Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }) = opened else { return opened };
     let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..*options })?;

@@ -22,7 +22,7 @@ impl Replica {
     pub fn lead(&mut self, leadership: Leadership, now: Now) -> Transition {
         self.note_flush();
         let transition = self.state.lead(leadership, now.monotonic_ms);
-        self.log.set_replicated(self.state.leadership().replicas.len() > 1);
+        self.note_replicas();
         match transition {
             Transition::BecameLeader { .. } => self.begin_epoch(now),
             Transition::BecameFollower { .. } if is_on(Bug::TruncateToHighWatermark) => {
@@ -36,6 +36,10 @@ impl Replica {
         }
         self.commit_producers();
         transition
+    }
+
+    pub(crate) fn note_replicas(&mut self) {
+        self.log.set_replicated(self.state.leadership().replicas.len() > 1);
     }
 
     /// Applies the state of the brokers in the metadata, which decides which of them may join the ISR.

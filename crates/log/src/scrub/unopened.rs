@@ -13,7 +13,8 @@ use crate::names::{self, LOG};
 use crate::scan::{Found, Scanner};
 use crate::storage::Storage;
 
-/// Reads the batches from an offset on, once for each other replica that answers.
+/// Reads the batches from an offset on, once for each other replica that answers. They keep their order, and one that
+/// has not answered is not asked again.
 pub type OtherReplicas<'a> = dyn Fn(Offset) -> Vec<Bytes> + 'a;
 
 /// A batch begins with its offset, length and leader epoch, which no other batch of the partition has.
@@ -119,7 +120,7 @@ impl Storage {
     }
 
     /// The base offsets of the segments that begin at `last` or before it, ascending.
-    fn bases_up_to(&self, dir: &Path, last: Offset) -> io::Result<Vec<Offset>> {
+    pub(crate) fn bases_up_to(&self, dir: &Path, last: Offset) -> io::Result<Vec<Offset>> {
         let files = self.fs.list(dir)?;
         let segments =
             files.iter().filter_map(|it| names::parse(&it.name)).filter(|it| it.1 == LOG && it.0 <= last);

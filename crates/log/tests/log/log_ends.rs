@@ -45,7 +45,18 @@ fn shortened_log_takes_only_the_batches_that_it_had() {
 }
 
 #[test]
-fn end_is_forgotten_when_a_log_is_rightly_shorter() {
+fn batches_of_an_earlier_epoch_come_from_a_replica_that_has_the_last_batch() {
+    let ((rig, _), own) = (written(true), batches(&EPOCHS));
+    rig.fs.edit(&Path::new(DIR).join(format!("{:020}.log", 0)), Vec::clear);
+    let read = |from: Offset| {
+        [[0, 1, 1, 1], EPOCHS].map(|it| bytes_of(&batches(&it)[from.0 as usize..][..1]).into()).into()
+    };
+    assert!(after_crash(&rig).restore_end(&read, 0).unwrap());
+    assert!(content(&after_crash(&rig), 1000) == bytes_of(&own));
+}
+
+#[test]
+fn noted_end_follows_a_log_that_is_rightly_shorter() {
     let changes: [fn(&Rig, &mut Log); 4] = [
         |_, log| _ = log.truncate_to(Offset(2)).unwrap(),
         |_, log| log.truncate_fully_and_start_at(Offset(1), 0).unwrap(),
@@ -53,16 +64,19 @@ fn end_is_forgotten_when_a_log_is_rightly_shorter() {
         // Without the mark of a run, the last one counts as a loss of power.
         |rig, _| _ = LogDir::open(Arc::new(rig.fs.clone()), Path::new("/")).unwrap().begin().unwrap(),
     ];
-    for change in changes {
+    for (change, end) in changes.into_iter().zip([Some(2), Some(1), None, None]) {
         let (rig, mut log) = written(true);
         change(&rig, &mut log);
-        assert_eq!(noted_end(&rig), None);
+        assert_eq!(noted_end(&rig), end);
     }
 }
 
 #[test]
-fn only_replica_writes_no_file() {
-    assert!(written(false).0.fs.stat(Path::new("/log-ends")).is_err());
+fn end_is_noted_once_there_is_a_second_replica() {
+    let (rig, mut log) = written(false);
+    assert!(rig.fs.stat(Path::new("/log-ends")).is_err());
+    log.set_replicated(true);
+    assert_eq!(noted_end(&rig), Some(4));
 }
 
 proptest! {
