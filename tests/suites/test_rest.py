@@ -157,11 +157,13 @@ def test_checked_cursor_and_open_stream_outlast_a_clean_election_but_not_an_uncl
             (late,) = read(api, path, f"follow=false&from={early}")
             assert late["value"] == next(lines)["value"] == "lost"
             assert api.lines("GET", f"{path}?follow=false&from=end&checked=true")[1] == [{"cursor": late["cursor"]}]
+            assert api.lines("GET", f"{path}?until=1&checked=true")[1][-1] == {"cursor": early}
             api.ok("POST", "/groups/g/offsets", late)
             first.kill()
             second.start()
             mirrors.write(third, "t", "a", "b")
-            assert "unclean election" in next(lines)["message"]
+            last = next(lines)
+            assert "unclean election" in last["message"] and last["cursor"] in ("t~0.0", "t~0.1")
         assert shown(read(api, path, f"follow=false&from={early}")) == ["a", "b"]
         for query in (f"from={late['cursor']}", "group=g&checked=true"):
             status, (problem,) = api.lines("GET", f"{path}?follow=false&{query}")
@@ -239,6 +241,31 @@ def test_version_2_commits_only_what_it_has_returned(node, api, topic, path, how
     assert shown(api.get(f"{records}&max_bytes=1")) == [0]
     api.ok("DELETE", base)
     assert mirrors.committed(node, topic, topic)[0] == 1
+
+
+@pytest.mark.full
+def test_version_2_skips_nothing_after_an_unclean_election(tmp_path):
+    cluster = Cluster(tmp_path, {"group.initial.rebalance.delay.ms": "0"})
+    first, second, third = [with_apis(it) for it in cluster.brokers.values()]
+    with cluster:
+        api = Api(third, "rest")
+        cluster.create("t", assignment=[[1, 2]], unclean_leader_election_enable=True, min_insync_replicas=1)
+
+        def assert_polled(wanted):
+            for how in ("subscription", "assignments"):
+                base = consumer(api, how)
+                api.ok("POST", f"{base}/{how}", {"topics": ["t"], "partitions": [{"topic": "t", "partition": 0}]})
+                assert shown(api.get(f"{base}/records?timeout=30000")) == wanted, how
+                api.ok("DELETE", base)
+
+        mirrors.write(third, "t", 1)
+        second.stop()
+        mirrors.write(third, "t", 2)
+        assert_polled([1, 2])
+        first.kill()
+        second.start()
+        mirrors.write(third, "t", 3, 4)
+        assert_polled([3, 4])
 
 
 def test_second_member_need_not_wait_for_the_caller_of_the_first(api, topic, path):

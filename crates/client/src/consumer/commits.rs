@@ -10,6 +10,7 @@ use milena_wire::offset_fetch::{
     OffsetFetchResponse,
 };
 
+use super::fetcher::Fetcher;
 use super::membership::Membership;
 use super::offsets::TopicPartition;
 use crate::{Client, Error};
@@ -19,22 +20,23 @@ const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
 
 impl Membership {
-    /// Commits `offsets` with this member id and generation.
+    /// Commits `offsets` with this member id and generation, and with the leader epochs that `fetcher` knows.
     pub(super) async fn commit(
         &self,
         client: &Client,
         offsets: &BTreeMap<TopicPartition, i64>,
+        fetcher: &Fetcher,
     ) -> Result<(), Error> {
         if offsets.is_empty() {
             return Ok(());
         }
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, partition_index), committed_offset) in offsets {
+        for (partition @ (topic, partition_index), committed_offset) in offsets {
             topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
                 partition_index: *partition_index,
                 committed_offset: *committed_offset,
                 committed_metadata: Some(Default::default()),
-                ..Default::default()
+                committed_leader_epoch: fetcher.epoch_before(partition, *committed_offset).unwrap_or(-1),
             });
         }
         let request = OffsetCommitRequest {
@@ -63,12 +65,12 @@ impl Membership {
         }
     }
 
-    /// Committed offsets of `partitions`; those without one are left out.
+    /// Committed offsets of `partitions` with their leader epochs; those without one are left out.
     pub(super) async fn committed(
         &self,
         client: &Client,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, (i64, i32)>, Error> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for (topic, partition) in partitions {
             topics.entry(topic).or_default().push(*partition);
@@ -117,14 +119,18 @@ pub fn offset_fetch_code(answer: &OffsetFetchResponse) -> i16 {
     std::iter::once(answer.error_code).chain(old).chain(new).find(|code| *code != 0).unwrap_or(0)
 }
 
-fn offsets(answer: &OffsetFetchResponse) -> BTreeMap<TopicPartition, i64> {
+fn offsets(answer: &OffsetFetchResponse) -> BTreeMap<TopicPartition, (i64, i32)> {
     let old = answer.topics.iter().flat_map(|topic| {
         let name = topic.name.to_string();
-        topic.partitions.iter().map(move |it| ((name.clone(), it.partition_index), it.committed_offset))
+        topic.partitions.iter().map(move |it| {
+            ((name.clone(), it.partition_index), (it.committed_offset, it.committed_leader_epoch))
+        })
     });
     let new = answer.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
         let name = topic.name.to_string();
-        topic.partitions.iter().map(move |it| ((name.clone(), it.partition_index), it.committed_offset))
+        topic.partitions.iter().map(move |it| {
+            ((name.clone(), it.partition_index), (it.committed_offset, it.committed_leader_epoch))
+        })
     });
-    old.chain(new).filter(|(_, offset)| *offset >= 0).collect()
+    old.chain(new).filter(|(_, (offset, _))| *offset >= 0).collect()
 }

@@ -79,8 +79,20 @@ impl Fetcher {
             OffsetSpec::At(offset) => Position::At(offset),
             spec => Position::Wanted(spec),
         };
-        self.epochs.remove(partition);
+        if !matches!(spec, OffsetSpec::At(offset) if self.epoch_before(partition, offset).is_some()) {
+            self.epochs.remove(partition);
+        }
         self.positions.get_mut(partition).map(|position| *position = wanted).is_some()
+    }
+
+    /// The epoch before a position also confirms earlier offsets.
+    pub(crate) fn epoch_before(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
+        match self.positions.get(partition)? {
+            Position::At(at) | Position::Wanted(OffsetSpec::At(at)) if offset <= *at => {
+                self.epochs.get(partition).copied()
+            }
+            _ => None,
+        }
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
@@ -218,14 +230,18 @@ impl Fetcher {
                     let why = "records before that offset were lost, as in an unclean election".to_owned();
                     return Err(Error::refused(what(), ErrorCode::OffsetOutOfRange.code(), Some(why)));
                 }
-                self.seek(&partition, OffsetSpec::At(common));
+                self.epochs.remove(&partition);
+                self.positions.insert(partition, Position::At(common));
                 return Ok(Vec::new());
             }
             Some(ErrorCode::None) => {}
             Some(ErrorCode::OffsetOutOfRange) => {
                 let reset = self.options.reset.start();
                 let reset = reset.ok_or_else(|| Error::refused(what(), data.error_code, None))?;
-                self.seek(&partition, reset);
+                // A committed epoch may be one that this cluster never had. Only the offset decides on a reset.
+                if self.epochs.remove(&partition).is_none() {
+                    self.positions.insert(partition, Position::Wanted(reset));
+                }
                 return Ok(Vec::new());
             }
             Some(code) if code.is_retriable() || code == ErrorCode::FencedLeaderEpoch => {

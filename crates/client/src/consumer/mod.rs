@@ -85,14 +85,14 @@ impl Consumer {
 
     /// Notices when a log is truncated below a position (KIP-320). The consumer then goes back to where the logs
     /// differ, or fails with [`OffsetReset::None`]. `epochs` are the leader epochs before the positions, where known.
-    pub fn noticing_truncation(mut self, epochs: BTreeMap<TopicPartition, i32>) -> Self {
-        (self.fetcher.notices_truncation, self.fetcher.epochs) = (true, epochs);
-        self
+    pub fn notice_truncation(&mut self, epochs: impl IntoIterator<Item = (TopicPartition, i32)>) {
+        self.fetcher.notices_truncation = true;
+        self.fetcher.epochs.extend(epochs.into_iter().filter(|(_, epoch)| *epoch >= 0));
     }
 
-    /// The leader epoch before the position in a partition, if the consumer notices truncation and knows it.
-    pub fn epoch(&self, partition: &TopicPartition) -> Option<i32> {
-        self.fetcher.epochs.get(partition).copied()
+    /// A leader epoch that confirms the records before `offset`, if the consumer notices truncation and knows one.
+    pub fn epoch_before(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
+        self.fetcher.epoch_before(partition, offset)
     }
 
     /// Reads these partitions from now on, outside of a group. Those that it reads already keep their positions.
@@ -179,7 +179,7 @@ impl Consumer {
     pub async fn commit_offsets(&mut self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         self.committed_at = Instant::now();
         match &self.membership {
-            Some(membership) => membership.commit(&self.client, offsets).await,
+            Some(membership) => membership.commit(&self.client, offsets, &self.fetcher).await,
             None => Ok(()),
         }
     }
@@ -227,7 +227,7 @@ impl Consumer {
         }
         self.settled = false;
         if membership.options.auto_commit.is_some() && !signal.is_lost() {
-            match membership.commit(&self.client, &self.fetcher.positions()).await {
+            match membership.commit(&self.client, &self.fetcher.positions(), &self.fetcher).await {
                 Err(error) if !joins_again(&error) => return Err(error),
                 _ => {}
             }
@@ -244,13 +244,16 @@ impl Consumer {
         };
         let mut starts = BTreeMap::new();
         for partition in partitions {
-            let start = committed.get(&partition).map(|offset| OffsetSpec::At(*offset));
+            let start = committed.get(&partition).map(|(offset, _)| OffsetSpec::At(*offset));
             let start = start
                 .or(self.options.reset.start())
                 .ok_or_else(|| Error::NoPosition { topic: partition.0.clone(), partition: partition.1 })?;
             starts.insert(partition, start);
         }
         self.fetcher.assign(starts);
+        if self.fetcher.notices_truncation {
+            self.notice_truncation(committed.into_iter().map(|(partition, (_, epoch))| (partition, epoch)));
+        }
         self.settled = true;
         self.committed_at = Instant::now();
         Ok(true)

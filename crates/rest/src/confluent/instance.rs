@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use milena_admin::group_offsets;
+use milena_admin::group_offsets::{self, Committed};
 use milena_client::{Consumer, Error, Fetched, GroupOptions, OffsetReset, OffsetSpec, TopicPartition};
 use milena_http::api::response;
 use milena_records::Record;
@@ -134,15 +134,21 @@ impl Instance {
         self.commit_assigned().await;
         for ((topic, partition), _) in listed(body, "partitions")? {
             crate::reading::check_partitions(&self.session.client, &topic, [partition].into_iter()).await?;
-            let start =
-                known.get(&(topic.clone(), partition)).map(|it| OffsetSpec::At(*it)).or(self.reset.start());
+            let start = known
+                .get(&(topic.clone(), partition))
+                .map(|it| OffsetSpec::At(it.offset))
+                .or(self.reset.start());
             starts.push(((topic.clone(), partition), start.ok_or(Error::NoPosition { topic, partition })?));
         }
-        if let Some(consumer) = self.consumer.as_mut().filter(|it| it.generation().is_none()) {
-            consumer.reassign(starts);
-            return Ok(());
+        if self.consumer.as_ref().is_none_or(|it| it.generation().is_some()) {
+            self.replace(Consumer::assign(&self.session.client, consumer_options(self.reset), [])).await?;
         }
-        self.replace(Consumer::assign(&self.session.client, consumer_options(self.reset), starts)).await
+        let consumer = self.consumer()?;
+        let before = consumer.assignment();
+        let added = starts.iter().map(|it| &it.0).filter(|it| before.binary_search(it).is_err());
+        consumer.notice_truncation(added.filter_map(|it| Some((it.clone(), known.get(it)?.leader_epoch?))));
+        consumer.reassign(starts);
+        Ok(())
     }
 
     /// Moves partitions to one place, or each to the offset that the body has for it.
@@ -173,16 +179,19 @@ impl Instance {
             }
             return Ok(member.commit_offsets(&offsets).await.map(|()| self.is_busy = false)?);
         }
-        let offsets = offsets
-            .into_iter()
-            .map(|((topic, index), it)| (milena_admin::TopicPartition::new(topic, index), it));
-        Ok(group_offsets::commit(&self.session.client, &self.group, &offsets.collect()).await?)
+        let offsets = offsets.into_iter().map(|(partition, offset)| {
+            let leader_epoch = self.consumer.as_ref().and_then(|it| it.epoch_before(&partition, offset));
+            (milena_admin::TopicPartition::new(partition.0, partition.1), Committed { offset, leader_epoch })
+        });
+        Ok(group_offsets::commit_with_epochs(&self.session.client, &self.group, offsets.collect()).await?)
     }
 
     pub async fn committed(&self, body: &Value) -> Answer<Value> {
         let stored = self.stored().await?;
         let found = |it| {
-            Some(json!({ "offset": stored.get(&it)?, "topic": it.0, "partition": it.1, "metadata": "" }))
+            Some(
+                json!({ "offset": stored.get(&it)?.offset, "topic": it.0, "partition": it.1, "metadata": "" }),
+            )
         };
         Ok(listed(body, "partitions")?.into_keys().filter_map(found).collect())
     }
@@ -287,11 +296,12 @@ impl Instance {
         Ok(consumer)
     }
 
-    async fn replace(&mut self, next: Consumer) -> Answer<()> {
+    async fn replace(&mut self, mut next: Consumer) -> Answer<()> {
+        next.notice_truncation([]);
         if self.consumer.as_ref().is_some_and(|it| it.generation().is_some() != next.generation().is_some()) {
             return Err(Problem::new(40903, "a consumer cannot have both a subscription and assignments"));
         }
-        self.leave().await.map(|()| self.consumer = Some(next.noticing_truncation(Default::default())))
+        self.leave().await.map(|()| self.consumer = Some(next))
     }
 
     /// A member commits by itself. Like Java's consumer, this one goes on if an automatic commit fails.
@@ -301,9 +311,9 @@ impl Instance {
         }
     }
 
-    async fn stored(&self) -> Answer<Offsets> {
+    async fn stored(&self) -> Answer<BTreeMap<TopicPartition, Committed>> {
         let all = group_offsets::committed(&self.session.client, &self.group).await?;
-        Ok(all.into_iter().map(|(it, committed)| ((it.topic, it.partition), committed.offset)).collect())
+        Ok(all.into_iter().map(|(it, committed)| ((it.topic, it.partition), committed)).collect())
     }
 }
 

@@ -1,10 +1,17 @@
 //! Checks that the records before a cursor are still those that its reader has got.
 
-use futures_util::future::try_join_all;
-use milena_client::{Client, OffsetSpec};
+use std::ops::Range;
+use std::time::Duration;
 
+use futures_util::future::try_join_all;
+use milena_client::{Client, Consumer, OffsetReset, OffsetSpec};
+
+use super::consumer_options;
 use crate::cursor::{Cursor, Offsets};
 use crate::problem::{Answer, Problem};
+
+/// Longest wait for a record that a partition is known to have.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Fails if the cursor has the id of another topic.
 pub(super) async fn check_topic(client: &Client, cursor: &Cursor) -> Answer<()> {
@@ -15,32 +22,46 @@ pub(super) async fn check_topic(client: &Client, cursor: &Cursor) -> Answer<()> 
     }
 }
 
-/// Fails if a partition was truncated below the cursor, and names the cursor that skips nothing.
-pub(super) async fn check_epochs(client: &Client, cursor: &Cursor) -> Answer<()> {
+/// Fails if a partition was truncated below the cursor, and names the cursor that skips nothing. Epochs without records
+/// are removed from the cursor. A group's epoch `may_be_empty` from the start, as ListOffsets gives the leader's.
+pub(super) async fn check_epochs(client: &Client, cursor: &mut Cursor, may_be_empty: bool) -> Answer<()> {
+    let (topic, asked) = (&*cursor.topic.clone(), cursor.next.clone());
     let ask = |(index, epoch): (i32, i32)| async move {
-        client.end_of_epoch(&(cursor.topic.clone(), index), epoch).await.map(|end| (index, end))
+        client.end_of_epoch(&(topic.to_owned(), index), epoch).await.map(|end| (index, epoch, end))
     };
-    let mut common = cursor.clone();
-    for (index, end) in try_join_all(cursor.epochs.clone().into_iter().map(ask)).await? {
-        let (epoch, next) = (cursor.epochs[&index], cursor.next[&index]);
-        let next = match end {
-            Some((found, end)) if found == epoch => next.min(end),
+    for (index, epoch, end) in try_join_all(cursor.epochs.clone().into_iter().map(ask)).await? {
+        let next = asked[&index];
+        let common = match end {
+            Some((found, end)) if found == epoch && end >= next => continue,
+            Some((_, end)) if end == next && may_be_empty => next,
+            Some((_, end)) if end < next && is_compacted(client, topic, index, end..next).await? => next,
+            Some((found, end)) if found == epoch => end,
             // The reader's epoch may have begun anywhere.
-            _ => {
-                common.epochs.remove(&index);
-                client.offsets(&cursor.topic, &[index], OffsetSpec::Earliest, true).await?[&index]
-            }
+            _ => client.offsets(topic, &[index], OffsetSpec::Earliest, true).await?[&index],
         };
-        common.next.insert(index, next);
+        cursor.epochs.remove(&index);
+        cursor.next.insert(index, common);
     }
-    if common.next == cursor.next {
+    if cursor.next == asked {
         return Ok(());
     }
     let text = "records before the cursor were lost, as in an unclean election";
     Err(Problem::new(
         410,
-        format!("{text}; to skip none of those in their place, go on at the cursor {common}"),
+        format!("{text}; to skip none of those in their place, go on at the cursor {cursor}"),
     ))
+}
+
+/// Whether the partition has no record at these offsets, but a later one.
+async fn is_compacted(client: &Client, topic: &str, index: i32, offsets: Range<i64>) -> Answer<bool> {
+    if client.offsets(topic, &[index], OffsetSpec::Latest, true).await?[&index] <= offsets.end {
+        return Ok(false);
+    }
+    let start = [((topic.to_owned(), index), OffsetSpec::At(offsets.start))];
+    let batches =
+        Consumer::assign(client, consumer_options(OffsetReset::None), start).poll(READ_TIMEOUT).await?;
+    let first = batches.iter().flat_map(|it| it.iter()).next().transpose()?;
+    Ok(first.is_some_and(|it| it.offset.0 >= offsets.end))
 }
 
 /// Adds the leader epochs that the cursor lacks. The partitions begin at `starts`.

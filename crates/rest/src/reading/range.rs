@@ -103,7 +103,6 @@ impl Bounds<'_> {
         let from = from.as_deref().unwrap_or(if has_end || group.is_some() { "start" } else { "end" });
         let (topic, next) = (self.topic.to_owned(), self.at(from).await?);
         let mut cursor = Cursor { topic, next, ..from.parse().unwrap_or_default() };
-        checked::check_topic(self.client, &cursor).await?;
         if request.parameter("checked")?.unwrap_or(false) {
             cursor.topic_id = Some(topic_id);
         }
@@ -120,7 +119,7 @@ impl Bounds<'_> {
         cursor
             .epochs
             .retain(|index, _| cursor.topic_id.is_some() && cursor.next.get(index) > self.starts.get(index));
-        checked::check_epochs(self.client, &cursor).await?;
+        checked::check_epochs(self.client, &mut cursor, !from.contains('~')).await?;
         let written = self.client.offsets(self.topic, &self.partitions, Latest, false).await?;
         match cursor
             .next
@@ -151,12 +150,13 @@ impl Bounds<'_> {
             let cursor = text.parse::<Cursor>().and_then(|it| {
                 if it.topic == self.topic { Ok(it) } else { Err("the cursor is of another topic") }
             });
-            let next = cursor.map_err(|it| Problem::new(400, it))?.next;
+            let cursor = cursor.map_err(|it| Problem::new(400, it))?;
+            checked::check_topic(self.client, &cursor).await?;
             // A partition that it lacks was added later.
             return Ok(self
                 .partitions
                 .iter()
-                .map(|index| (*index, *next.get(index).unwrap_or(&0)))
+                .map(|index| (*index, *cursor.next.get(index).unwrap_or(&0)))
                 .collect());
         }
         Ok(match text.parse::<OffsetSpec>().map_err(|it| Problem::new(400, it))? {

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use milena_admin::record::{Consumed, json};
 use milena_client::{Consumer, Fetched, OffsetReset, OffsetSpec};
 use milena_http::BodyWriter;
+use milena_wire::ErrorCode;
 
-use super::consumer_options;
 use super::range::Range;
+use super::{checked, consumer_options};
 use crate::problem::{Answer, Problem};
 use crate::sessions::Session;
 
@@ -49,7 +50,7 @@ impl Stream<'_> {
         }
         while !self.range.is_done() {
             self.flush().await;
-            let (batches, is_due) = (consumer.poll(POLL).await?, checked_at.elapsed() >= HEARTBEAT);
+            let (batches, is_due) = (self.poll(&mut consumer).await?, checked_at.elapsed() >= HEARTBEAT);
             let count = self.partition_count(is_due).await?;
             for batch in &batches {
                 self.take(batch).await?;
@@ -57,8 +58,13 @@ impl Stream<'_> {
             for (partition, position) in consumer.positions().into_iter().filter(|_| self.range.left > 0) {
                 let index = partition.1;
                 let reached = position.min(self.range.end(index));
-                self.range.cursor.next.entry(index).and_modify(|it| *it = reached.max(*it));
-                self.range.cursor.epochs.extend(consumer.epoch(&partition).map(|it| (index, it)));
+                if reached > self.range.cursor.next[&index] {
+                    self.range.cursor.next.insert(index, reached);
+                    self.range
+                        .cursor
+                        .epochs
+                        .extend(consumer.epoch_before(&partition, reached).map(|it| (index, it)));
+                }
             }
             if self.range.grows && count > self.range.cursor.next.len() {
                 let next = &mut self.range.cursor.next;
@@ -71,6 +77,21 @@ impl Stream<'_> {
             }
         }
         Ok(())
+    }
+
+    /// After a truncation, the stream fails with the cursor that skips nothing.
+    async fn poll(&mut self, consumer: &mut Consumer) -> Answer<Vec<Fetched>> {
+        let polled = consumer.poll(POLL).await;
+        if polled.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::OffsetOutOfRange)) {
+            self.partition_count(true).await?;
+            let known = self.range.cursor.epochs.len();
+            checked::check_epochs(&self.session.client, &mut self.range.cursor, false).await?;
+            if self.range.cursor.epochs.len() < known {
+                *consumer = self.consumer();
+                return Ok(Vec::new());
+            }
+        }
+        Ok(polled?)
     }
 
     /// Fails if the topic is no longer the one in which the stream began.
@@ -88,8 +109,10 @@ impl Stream<'_> {
         let open = cursor.next.iter().filter(|(index, next)| **next < self.range.end(**index));
         let starts = open.map(|(index, next)| ((cursor.topic.clone(), *index), OffsetSpec::At(*next)));
         let epochs = cursor.epochs.iter().map(|(index, epoch)| ((cursor.topic.clone(), *index), *epoch));
-        Consumer::assign(&self.session.client, consumer_options(OffsetReset::None), starts)
-            .noticing_truncation(epochs.collect())
+        let mut consumer =
+            Consumer::assign(&self.session.client, consumer_options(OffsetReset::None), starts);
+        consumer.notice_truncation(epochs);
+        consumer
     }
 
     async fn take(&mut self, batch: &Fetched) -> Answer<()> {
