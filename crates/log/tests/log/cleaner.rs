@@ -423,7 +423,7 @@ fn whatever_change_a_crash_interrupts_the_log_reads_the_same() {
             let options = OpenOptions { cleaned_to: Offset(1), ..options(shutdown, end.0) };
             let (mut log, report) =
                 rig.open_summarized(&options).unwrap_or_else(|error| panic!("{what}: {error}"));
-            assert!(!report.lacks_summary, "{what}");
+            assert_eq!(report.lacks_summary, power && report.is_summary_torn, "{what}");
             assert_eq!((log.log_end(), latest(&log)), (end, want.clone()), "{what}");
             assert!(!names(&rig).iter().any(|it| it.ends_with("swap") || it.ends_with("cleaned")), "{what}");
             check_times(&log);

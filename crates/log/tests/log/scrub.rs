@@ -122,10 +122,8 @@ fn loss_of_power_explains_an_empty_summary_but_not_a_missing_one() {
         if is_missing {
             rig.fs.remove_file(&summary).unwrap();
         }
-        assert_eq!(
-            rig.open_summarized(&options(LastShutdown::Unclean, END)).unwrap().1.lacks_summary,
-            is_missing
-        );
+        let (_, report) = rig.open_summarized(&options(LastShutdown::Unclean, END)).unwrap();
+        assert_eq!((report.lacks_summary, report.is_summary_torn), (true, !is_missing));
     }
 }
 
