@@ -25,6 +25,9 @@ impl Scrubber {
     pub(super) fn compare(&self, replica: &Replica) -> Result<(), String> {
         let (key, followers) = (PartitionKey::of(replica), self.other_replicas(replica, true));
         self.state().differences.remove(&key);
+        if self.leader_of(replica).is_none() {
+            return Err("not compared: it has no leader".to_owned());
+        }
         if !replica.is_leader() || replica.is_damaged() || followers.is_empty() || replica.config().compacts()
         {
             return Ok(());
@@ -72,16 +75,15 @@ impl Scrubber {
 
     /// Whether the replica from which this one would be copied can read all its batches: the leader, or its successor.
     pub(super) fn has_sound_source(&self, replica: &Replica) -> bool {
-        let leader = self
-            .partitions
-            .view()
-            .image()
-            .partition(replica.topic_id, replica.index)
-            .and_then(|it| it.leader);
-        let source = leader
+        let source = self
+            .leader_of(replica)
             .filter(|id| *id != self.broker)
             .or_else(|| self.other_replicas(replica, true).first().copied());
         source.is_some_and(|id| self.is_sound_on(id, replica, Offset::ZERO..replica.log_end()))
+    }
+
+    fn leader_of(&self, replica: &Replica) -> Option<BrokerId> {
+        self.partitions.view().image().partition(replica.topic_id, replica.index)?.leader
     }
 
     /// Lets broker `id` read these offsets of its replica. It repairs the damage that it meets.
