@@ -1,6 +1,7 @@
 //! One partition's log: its segments in order, its bounds, and what other files of this crate add to it.
 
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_partition::{EpochCache, EpochEnd, ProducerEntry};
@@ -62,6 +63,8 @@ pub struct Log {
     pub(crate) offline: bool,
     /// See [`Log::set_replicated`].
     pub(crate) is_replicated: bool,
+    /// See [`Log::save_end`].
+    pub(crate) has_unsaved_end: AtomicBool,
 }
 
 impl Log {
@@ -111,6 +114,7 @@ impl Log {
             keeps_snapshots: false,
             offline: false,
             is_replicated: false,
+            has_unsaved_end: false.into(),
         })
     }
 
@@ -247,6 +251,7 @@ impl Log {
     /// Writes the state that is only in memory: producers, index entries, epochs.
     fn complete(&mut self, entries: &[ProducerEntry]) -> Result<(), Error> {
         self.check_online()?;
+        self.save_end();
         let end = self.log_end;
         if !self.snapshots.contains(&end) && (end > self.log_start || !entries.is_empty()) {
             self.take_snapshot(entries, end)?;

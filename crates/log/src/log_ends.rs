@@ -4,10 +4,11 @@
 //! The file is never synced, and is removed after a loss of power. It has 32 bytes for each log: a hash of its directory's
 //! name, half of its topic id, its end offset, the leader epoch of its last batch, and a CRC-32C.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
@@ -23,6 +24,8 @@ use crate::storage::Storage;
 
 pub(crate) const LOG_ENDS: &str = "log-ends";
 const ENTRY_BYTES: usize = 32;
+/// Entries that are written together: one page of the page cache.
+const PAGE_ENTRIES: usize = 128;
 
 type Entry = [u8; ENTRY_BYTES];
 type NameHash = [u8; 8];
@@ -32,10 +35,15 @@ type NameHash = [u8; 8];
 pub(crate) struct LogEnds {
     /// `None` until it exists.
     file: Option<Arc<dyn File>>,
-    /// Each entry with its number.
-    entries: HashMap<NameHash, (usize, Entry)>,
+    entries: Vec<Entry>,
+    /// The number of each log's entry.
+    numbers: HashMap<NameHash, usize>,
     /// The numbers of empty and damaged entries.
     unused: Vec<usize>,
+    /// The pages whose entries are newer than the file.
+    changed: BTreeSet<usize>,
+    /// Whether the last write has failed.
+    has_failed: bool,
 }
 
 impl LogEnds {
@@ -45,10 +53,10 @@ impl LogEnds {
             file => file?,
         };
         let bytes = read_exact_at(&*file, 0, file.len()? as usize)?;
-        let mut ends = Self { file: Some(file), ..Self::default() };
-        for (nth, entry) in bytes.as_chunks().0.iter().enumerate() {
+        let mut ends = Self { file: Some(file), entries: bytes.as_chunks().0.to_vec(), ..Self::default() };
+        for (nth, entry) in ends.entries.iter().enumerate() {
             let unused = match with_checksum(*entry) == *entry {
-                true => ends.entries.insert(field(entry, 0), (nth, *entry)).map(|it| it.0),
+                true => ends.numbers.insert(field(entry, 0), nth),
                 false => Some(nth),
             };
             ends.unused.extend(unused);
@@ -56,18 +64,31 @@ impl LogEnds {
         Ok(ends)
     }
 
-    fn write(&mut self, fs: &dyn FileSystem, log: &Path, entry: Entry) -> io::Result<()> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            none => none.insert(fs.open(&log.with_file_name(LOG_ENDS), Open::Create)?),
-        };
-        let count = self.entries.len();
-        let new = || (self.unused.pop().unwrap_or(count), Entry::default());
-        let (nth, known) = self.entries.entry(name_hash(log)).or_insert_with(new);
-        if *known != entry {
-            write_all_at(&**file, &mut [IoSlice::new(&entry)], (*nth * ENTRY_BYTES) as u64)?;
-            *known = entry;
+    fn get(&self, log: &Path) -> Option<Entry> {
+        Some(self.entries[*self.numbers.get(&name_hash(log))?])
+    }
+
+    fn set(&mut self, name: NameHash, entry: Entry) {
+        let nth =
+            *self.numbers.entry(name).or_insert_with(|| self.unused.pop().unwrap_or(self.entries.len()));
+        self.entries.resize(self.entries.len().max(nth + 1), Entry::default());
+        if std::mem::replace(&mut self.entries[nth], entry) != entry {
+            self.changed.insert(nth / PAGE_ENTRIES);
         }
+    }
+
+    fn save(&mut self, fs: &dyn FileSystem, log: &Path) -> io::Result<()> {
+        self.has_failed = true;
+        while let Some(first) = self.changed.first().map(|page| page * PAGE_ENTRIES) {
+            let file = match &mut self.file {
+                Some(file) => file,
+                none => none.insert(fs.open(&log.with_file_name(LOG_ENDS), Open::Create)?),
+            };
+            let page = self.entries[first..self.entries.len().min(first + PAGE_ENTRIES)].as_flattened();
+            write_all_at(&**file, &mut [IoSlice::new(page)], (first * ENTRY_BYTES) as u64)?;
+            self.changed.pop_first();
+        }
+        self.has_failed = false;
         Ok(())
     }
 }
@@ -76,9 +97,10 @@ impl Storage {
     /// Forgets where the log in the directory `log` ended, before it is truncated or replaced.
     pub fn forget_end(&self, log: &Path) -> Result<(), Error> {
         self.with_ends(log, |ends| {
-            if ends.entries.contains_key(&name_hash(log)) {
-                ends.write(&*self.fs, log, Entry::default())?;
-                ends.unused.extend(ends.entries.remove(&name_hash(log)).map(|it| it.0));
+            if ends.get(log).is_some() {
+                ends.set(name_hash(log), Entry::default());
+                ends.save(&*self.fs, log)?;
+                ends.unused.extend(ends.numbers.remove(&name_hash(log)));
             }
             Ok(())
         })
@@ -86,7 +108,7 @@ impl Storage {
 
     /// The base offset of the last segment of a log that cannot be opened, if its end is noted.
     pub fn last_base_before_noted_end(&self, log: &Path) -> Option<Offset> {
-        self.with_ends(log, |ends| Ok(ends.entries.get(&name_hash(log)).copied())).ok()??;
+        self.with_ends(log, |ends| Ok(ends.get(log))).ok()??;
         Some(self.bases_up_to(log, Offset(i64::MAX)).ok()?.pop().unwrap_or_default())
     }
 
@@ -112,13 +134,13 @@ impl Log {
     pub fn set_replicated(&mut self, is_replicated: bool) {
         self.is_replicated = is_replicated;
         if self.log_end > Offset::ZERO {
-            self.note_end_or_warn();
+            self.note_and_save_end();
         }
     }
 
     /// Where it is known to have ended. Batches are missing if that lies after the log end.
     pub fn noted_end(&self) -> Result<Option<EpochEnd>, Error> {
-        let read = |ends: &mut LogEnds| Ok(ends.entries.get(&name_hash(&self.dir)).map(|it| it.1));
+        let read = |ends: &mut LogEnds| Ok(ends.get(&self.dir));
         let entry = self.storage.with_ends(&self.dir, read)?.filter(|it| it[8..16] == self.topic_id.0[8..]);
         Ok(entry.map(|it| EpochEnd {
             end_offset: Offset(i64::from_be_bytes(field(&it, 16))),
@@ -165,13 +187,41 @@ impl Log {
         Some(batches)
     }
 
-    /// After an error no append succeeds until the end is noted.
-    pub(crate) fn note_end_or_warn(&self) {
-        if let Err(error) = self.note_end() {
-            tracing::warn!(%error, "end of a log not noted");
+    /// Writes the end of the last append, before its batches are reported or committed. That also writes the ends of the
+    /// other logs, so the appends of one request share a system call.
+    pub fn save_end(&self) {
+        if self.has_unsaved_end.swap(false, Ordering::Relaxed) {
+            self.warn_of(self.storage.with_ends(&self.dir, |ends| ends.save(&*self.storage.fs, &self.dir)));
         }
     }
 
+    pub(crate) fn note_and_save_end(&self) {
+        self.warn_of(self.note_end());
+        self.save_end();
+    }
+
+    fn warn_of(&self, noted: Result<(), Error>) {
+        if let Err(error) = noted {
+            tracing::warn!(dir = %self.dir.display(), %error, "end of a log not noted");
+        }
+    }
+
+    /// Takes back a rise of the epoch that only a damaged header has shown. It would win an election.
+    pub(crate) fn correct_last_epoch(&mut self) -> Result<(), Error> {
+        let noted =
+            self.noted_end()?.filter(|it| it.end_offset == self.log_end && it.epoch != LeaderEpoch::NONE);
+        if let Some((noted, last)) = noted.zip(self.epochs.entries().last().copied())
+            && last.epoch > noted.epoch
+            && last.start_offset < self.log_end
+        {
+            self.epochs_changed |= self.epochs.truncate_from_end(last.start_offset);
+            self.epochs.assign(noted.epoch, last.start_offset);
+            self.suspect_from(last.start_offset);
+        }
+        Ok(())
+    }
+
+    /// Fails while the file cannot be written.
     pub(crate) fn note_end(&self) -> Result<(), Error> {
         if !self.is_replicated {
             return Ok(());
@@ -182,8 +232,15 @@ impl Log {
         entry[8..16].copy_from_slice(&self.topic_id.0[8..]);
         entry[16..24].copy_from_slice(&self.log_end.0.to_be_bytes());
         entry[24..28].copy_from_slice(&epoch.0.to_be_bytes());
-        self.storage
-            .with_ends(&self.dir, |ends| ends.write(&*self.storage.fs, &self.dir, with_checksum(entry)))
+        self.has_unsaved_end.store(true, Ordering::Relaxed);
+        let entry = with_checksum(entry);
+        self.storage.with_ends(&self.dir, |ends| {
+            if ends.has_failed {
+                ends.save(&*self.storage.fs, &self.dir)?;
+            }
+            ends.set(field(&entry, 0), entry);
+            Ok(())
+        })
     }
 }
 

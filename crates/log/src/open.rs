@@ -185,6 +185,7 @@ impl Log {
             keeps_snapshots: false,
             offline: false,
             is_replicated: false,
+            has_unsaved_end: false.into(),
         };
         if options.shutdown == LastShutdown::Unclean {
             log.epochs_changed |= log.epochs.truncate_from_end(options.recovery_point);

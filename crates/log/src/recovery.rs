@@ -404,6 +404,7 @@ impl Recovery<'_> {
             let start = log.log_start;
             log.truncate_fully_and_start_at(start, options.now_ms)?;
         }
+        log.correct_last_epoch()?;
         log.restore_early_epochs()?;
         if log.log_start > Offset::ZERO {
             log.epochs_changed |= log.epochs.truncate_from_start(log.log_start);

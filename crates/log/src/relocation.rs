@@ -82,7 +82,7 @@ impl Log {
         self.deleted.clear();
         self.removals += 1;
         self.summarize();
-        self.note_end_or_warn();
+        self.note_and_save_end();
         Ok(())
     }
 }

@@ -27,12 +27,12 @@ impl Log {
         }
         let has_records = offset < self.log_end;
         if has_records {
-            if self.noted_end()?.is_some_and(|it| it.end_offset > offset) {
+            if self.noted_end()?.is_none_or(|it| it.end_offset > offset) {
                 self.storage.forget_end(&self.dir)?;
             }
             self.forget_summary()?;
             self.cut(offset)?;
-            self.note_end_or_warn();
+            self.note_and_save_end();
         }
         if has_records || !is_on(Bug::KeepEpochsAfterTruncation) {
             self.epochs_changed |= self.epochs.truncate_from_end(offset);
@@ -59,7 +59,7 @@ impl Log {
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.check_online()?;
         self.start_over(offset, now_ms)?;
-        self.note_end_or_warn();
+        self.note_and_save_end();
         self.save_epochs(Durability::Synced)
     }
 

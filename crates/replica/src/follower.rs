@@ -31,6 +31,7 @@ impl Replica {
     /// has failed: its content is then uncertain.
     pub fn position(&self) -> Option<Position> {
         let asked = self.state.position(self.log.epochs()).filter(|_| !self.log.has_failed())?;
+        self.log.save_end();
         Some(Position {
             leader_epoch: asked.leader_epoch,
             fetch_offset: asked.fetch_offset,

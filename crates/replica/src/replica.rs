@@ -180,8 +180,12 @@ impl Replica {
         Ok(Checkpointed { recovery_point, ..offsets })
     }
 
-    /// Call this after the high watermark may have moved: transactions that ended below it are stable.
+    /// Call this after the high watermark may have moved: transactions that ended below it are stable. A leader saves
+    /// its log end before any client learns of that.
     pub(crate) fn commit_producers(&mut self) {
+        if self.is_leader() {
+            self.log.save_end();
+        }
         self.producers.committed_to(self.state.high_watermark());
     }
 }

@@ -20,6 +20,7 @@ fn written(is_replicated: bool) -> (Rig, Log) {
     let mut log = rig.create().unwrap();
     log.set_replicated(is_replicated);
     log.append(&batches(&EPOCHS), 0).unwrap();
+    log.save_end();
     (rig, log)
 }
 
@@ -53,6 +54,16 @@ fn batches_of_an_earlier_epoch_come_from_a_replica_that_has_the_last_batch() {
     };
     assert!(after_crash(&rig).restore_end(&read, 0).unwrap());
     assert!(content(&after_crash(&rig), 1000) == bytes_of(&own));
+}
+
+#[test]
+fn damaged_epoch_of_the_last_batch_is_not_believed() {
+    for bit in [0, 64] {
+        let ((rig, _), size) = (written(true), batches(&EPOCHS)[0].total_size());
+        rig.fs.edit(&Path::new(DIR).join(format!("{:020}.log", 0)), |it| it[3 * size + 15] ^= bit);
+        let log = after_crash(&rig);
+        assert_eq!((log.epochs().latest().0, log.suspected_segments().count()), (2, usize::from(bit > 0)));
+    }
 }
 
 #[test]

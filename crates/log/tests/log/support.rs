@@ -153,6 +153,7 @@ pub fn open_with_log_ends(change: impl FnOnce(&mut Vec<u8>)) {
     let append = |mut log: Log| {
         log.set_replicated(true);
         log.append(&[batch(log.log_end().0, 1, 1, 0)], 0).unwrap();
+        log.save_end();
     };
     let open = || rig.open_summarized(&options(LastShutdown::ProcessCrash, 0)).unwrap().0;
     let noted = || open().noted_end().unwrap().map(|it| it.end_offset.0);

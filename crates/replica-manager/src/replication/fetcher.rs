@@ -220,21 +220,22 @@ impl FetchSession<'_> {
 
     /// Processes one message of the leader.
     async fn take(&mut self, batches: Batches) {
-        let mut positions = Vec::with_capacity(batches.partitions.len());
-        let mut bytes = 0;
-        for answer in batches.partitions {
+        let (mut due, mut bytes, count) = (Vec::new(), 0, batches.partitions.len());
+        for (nth, answer) in (1..).zip(batches.partitions) {
             bytes += answer.records.len();
-            positions.extend(self.take_partition(answer));
-            if bytes >= ACKNOWLEDGE_BYTES {
+            due.extend(self.take_partition(answer));
+            // The positions come after all appends, so that one write notes the ends of all logs.
+            if bytes >= ACKNOWLEDGE_BYTES || nth == count {
                 bytes = 0;
-                self.send_positions(&mut positions).await;
+                let positions =
+                    due.drain(..).filter_map(|(key, replica)| self.flushed_position(key, &replica)).collect();
+                self.send_positions(positions).await;
             }
         }
-        self.send_positions(&mut positions).await;
     }
 
-    /// The position to send now.
-    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<Position> {
+    /// Returns the partition if its position is due.
+    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<(PartitionKey, Arc<Replica>)> {
         let key = PartitionKey::from_message(answer.key.as_ref()?);
         let fetched = self.partitions.get_mut(&key)?;
         let bytes = answer.records.len();
@@ -276,7 +277,7 @@ impl FetchSession<'_> {
                 if replica.owes_flush_to_join(answer.log_end) {
                     self.unflushed.insert(key);
                 }
-                self.flushed_position(key, &replica)
+                Some((key, replica))
             }
             // `LowerRecoveryPoint` again: a flush has raised the recovery point in the meantime.
             FollowStep::SendPositionLater | FollowStep::LowerRecoveryPoint => {
@@ -306,7 +307,7 @@ impl FetchSession<'_> {
                 self.waiting.push((Instant::now() + LONGEST_WAIT, key));
             }
         }
-        self.send_positions(&mut positions).await;
+        self.send_positions(positions).await;
     }
 
     /// When the first of the waiting partitions is due.
@@ -325,11 +326,10 @@ impl FetchSession<'_> {
                 None => positions.extend(self.flushed_position(key, &replica)),
             }
         }
-        self.send_positions(&mut positions).await;
+        self.send_positions(positions).await;
     }
 
-    async fn send_positions(&self, positions: &mut Vec<Position>) {
-        let positions = std::mem::take(positions);
+    async fn send_positions(&self, positions: Vec<Position>) {
         self.send(Positions { positions, ..Positions::default() }).await;
     }
 
