@@ -19,6 +19,7 @@ import bare  # noqa: E402
 import cluster  # noqa: E402
 import delay  # noqa: E402
 import encrypted  # noqa: E402
+import fetchers  # noqa: E402
 import full_load  # noqa: E402
 import idle_clusters  # noqa: E402
 import partitions  # noqa: E402
@@ -29,7 +30,7 @@ from table import Bench  # noqa: E402
 from warmth import MOST_ROUNDS  # noqa: E402
 
 # Parts that start what they need themselves, by their word for --only.
-SEPARATE = {"full load": full_load, "delay": delay, "bare": bare, "brokers": idle_clusters, "partitions": partitions}
+SEPARATE = {"full load": full_load, "delay": delay, "fetchers": fetchers, "bare": bare, "brokers": idle_clusters, "partitions": partitions}
 
 
 def numbers(least, step=1):

@@ -8,6 +8,7 @@ import coordinator
 import measures
 import move
 import transactions
+import usual
 from goals import AIMS
 from harness.broker import Broker
 from harness.wire import Peer, Refused
@@ -80,6 +81,8 @@ def run(bench, folder):
         sides = [running.enter_context(Cluster(folder, kind, bench.binary(kind))) for kind in bench.kinds]
         if bench.wanted("idle"):
             idle(bench, sides)
+        if bench.wanted("usual"):
+            usual.run(bench, sides)
         throughput(bench, sides)
         if bench.wanted("replication"):
             replication(bench, sides)

@@ -21,21 +21,27 @@ KAFKA_BUFFERS = dict.fromkeys(
 )
 
 
-def run(bench: Bench, folder: pathlib.Path) -> None:
-    if not (network.is_possible() and os.access("/dev/net/tun", os.W_OK)):
-        bench.note("delay is not measured: it needs root, network namespaces and /dev/net/tun")
-        return
+def is_possible(bench: Bench) -> bool:
+    if network.is_possible() and os.access("/dev/net/tun", os.W_OK):
+        return True
+    bench.note("distant brokers are not measured: they need root, network namespaces and /dev/net/tun")
+    return False
 
+
+def cluster(bench: Bench, folder: pathlib.Path, kind: str, settings: dict[str, str]) -> DistantCluster:
     def carrier(devices: str) -> list[str]:
         return bench.driver_words("delay", None, "-", devices=devices, microseconds=bench.round_trip_ms * 1000 // 2)
 
+    settings = {"min.insync.replicas": "2"} | prompt_deletion(kind) | settings
+    return DistantCluster(folder / kind, kind, bench.binary(kind), settings, carrier)
+
+
+def run(bench: Bench, folder: pathlib.Path) -> None:
+    if not is_possible(bench):
+        return
     with contextlib.ExitStack() as running:
-        sides = []
-        for kind in bench.kinds:
-            settings = {"min.insync.replicas": "2"} | prompt_deletion(kind)
-            settings |= KAFKA_BUFFERS if kind == "apache" else {}
-            cluster = DistantCluster(folder / kind, kind, bench.binary(kind), settings, carrier)
-            sides.append(running.enter_context(cluster))
+        clusters = (cluster(bench, folder, kind, KAFKA_BUFFERS if kind == "apache" else {}) for kind in bench.kinds)
+        sides = [running.enter_context(it) for it in clusters]
         figures = bench.alternate("delay", sides, lambda side: measure(bench, side), costs=["CPU"])
     bench.add(f"one replication stream, round trip of {bench.round_trip_ms} ms", "MB/s", figures["rate"], True)
     bench.add("  produce latency p50, 100/s, acks=all", "ms", figures["p50"])

@@ -1,13 +1,10 @@
 """One Java consumer of many partitions, of which few get records: what the quiet partitions cost."""
 
-import json
-import subprocess
 from collections.abc import Sequence
 
 from goals import TARGETS
-from harness.broker import REPO
-from harness.jvm import libraries
 from host import cpu_seconds
+from java_client import Load, java_client
 from rounds import SHARE_OF_RATE, Figures, Side
 from table import Bench
 
@@ -18,23 +15,17 @@ OPENING_RATE = 3_000
 
 
 def run(bench: Bench, sides: Sequence[Side]) -> None:
-    logging = f"-Dlog4j2.configurationFile={REPO}/tests/java/log4j2.xml"
-    words = ["java", "-Xmx512m", logging, "-cp", libraries("4.4.0"), f"{REPO}/bench/Wide.java"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+    with java_client("Wide") as client:
         for width in WIDTHS:
             if bench.wanted(f"wide {width}"):
                 compare(bench, sides, client, width)
 
 
-def compare(bench: Bench, sides: Sequence[Side], client: "subprocess.Popen[str]", width: int) -> None:
+def compare(bench: Bench, sides: Sequence[Side], client: Load, width: int) -> None:
     topics = {side.kind: bench.fresh_topic(side, width) for side in sides}
 
     def load(side: Side, rate: int, seconds: int) -> Figures:
-        print(side.address, topics[side.kind], rate, seconds, file=client.stdin, flush=True)
-        answer = client.stdout and client.stdout.readline()
-        if not answer:
-            raise RuntimeError(f"{side.kind}: the Java consumer has ended")
-        return json.loads(answer)
+        return client(side.address, topics[side.kind], rate, seconds)
 
     def measure(side: Side) -> Figures:
         before = cpu_seconds(side)
