@@ -56,6 +56,7 @@ def main():
     parser.add_argument("--only", help="only measures whose name begins so, separated by commas; the top of bench/run lists the names")
     parser.add_argument("--against", default="apache", help="the other side: apache, none, or the path of another binary of Milena")
     parser.add_argument("--seconds", type=int, help="length of a round of latency and commits (10)")
+    parser.add_argument("--rounds", type=int, help="rounds of each measure (3); a difference of a few percent needs many")
     parser.add_argument("--warm-up-rounds", type=int, help=f"most rounds in which Kafka may get warm, for each load ({MOST_ROUNDS})")
     parser.add_argument("--brokers", type=numbers(idle_clusters.VOTERS), help="sizes of the idle clusters (3,9,18,30)")
     parser.add_argument("--partitions", type=numbers(partitions.PER_TOPIC, partitions.PER_TOPIC), help="numbers of partitions on one broker (10000,100000)")

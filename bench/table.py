@@ -24,7 +24,7 @@ FAILURES = (RuntimeError, AssertionError, OSError, Refused, subprocess.Subproces
 class Bench:
     def __init__(self, driver, arguments):
         self.driver = driver
-        self.rounds = 1 if arguments.quick else 3
+        self.rounds = getattr(arguments, "rounds", None) or (1 if arguments.quick else 3)
         self.megabytes = 50 if arguments.quick else 400
         self.seconds = arguments.seconds or (3 if arguments.quick else 10)
         # For the measures that have many rows or several steps.
