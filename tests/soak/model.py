@@ -123,7 +123,8 @@ class Ledger:
         """After a failover or a restore. Partitions may end early, but not before what was promised by `since`."""
         self.last_loss, last = now, {it.partition: it.id for it in found}
         whole = {self.sent[it.id].transaction for it in found if is_consistent} - {None}
-        for sent in self.missing(found, now):
+        # A record that the copy never had is lost, even if retention could have taken it by now.
+        for sent in self.missing(found, since):
             if sent.transaction in whole:
                 continue
             is_at_end = sent.id > last.get(sent.partition, 0)
