@@ -11,6 +11,7 @@
 
 use crate::gaps::Gaps;
 use crate::pace::{Pace, Paces};
+use crate::punctuality::Punctuality;
 use milena_bugs::{Bug, is_on};
 use milena_state::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,6 +150,7 @@ struct Peer {
     /// Running time at which it last answered on our connection.
     reached: Duration,
     gaps: Gaps,
+    punctuality: Punctuality,
     /// Running time until which we promised not to declare it dead for silence.
     promised: Duration,
     /// Its session under the previous controller, and the running time until which that is the lower limit.
@@ -221,6 +223,26 @@ impl Detector {
         if self.is_urgent { self.expect.beat / 2 } else { self.expect.beat * 2 }
     }
 
+    /// Whether no session can end soon, and the machines are not busy.
+    pub(crate) fn is_calm(&self) -> bool {
+        let is_recent = |peer: &Peer| self.awake.saturating_sub(peer.fresh) <= self.expect.beat * 3;
+        self.peers.values().all(|it| it.pace == Pace::Slow || (it.punctuality.is_punctual() && is_recent(it)))
+    }
+
+    /// See [`crate::Monitor::skips_beat`].
+    pub(crate) fn skips_beat(&mut self, node: NodeId, now: Duration) -> bool {
+        let Expectations { beat, shortest_session, .. } = self.expect;
+        let may_skip = |it: &&mut Peer| it.pace == Pace::Close && shortest_session >= beat * 8;
+        self.advance(now);
+        let Some(peer) = self.peers.get_mut(&node).filter(may_skip) else { return false };
+        let skips = peer.punctuality.skips(now) && peer.verdict == Verdict::Alive;
+        if skips {
+            // With this a silence is noticed as early as with all heartbeats, on average.
+            peer.fresh = self.awake.min(peer.fresh + beat / 2);
+        }
+        skips
+    }
+
     /// The monitored peers.
     pub fn watched(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
@@ -273,6 +295,7 @@ impl Detector {
         }
         if path == Path::Dialled {
             peer.reached = awake;
+            peer.punctuality.answered(self.expect.beat, now);
         }
         let is_reached = awake.saturating_sub(peer.reached) <= ONE_WAY || is_on(Bug::TrustOneWayHeartbeats);
         let fresh = echoed
@@ -423,6 +446,7 @@ impl Peer {
             heard_at: None,
             reached: awake,
             gaps,
+            punctuality: Punctuality::default(),
             promised: Duration::ZERO,
             inherited: None,
             sign: None,

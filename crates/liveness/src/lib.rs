@@ -14,6 +14,7 @@ mod gaps;
 mod heartbeat;
 mod monitor;
 mod pace;
+mod punctuality;
 mod relay;
 
 pub use clocks::{AgreedClock, CLOCK_TOLERANCE_MS, Clocks};

@@ -297,7 +297,13 @@ impl Monitor {
 
     /// See [`Detector::tick_interval`].
     pub fn tick_interval(&self) -> Duration {
-        self.detector.tick_interval()
+        let interval = self.detector.tick_interval();
+        if self.detector.is_calm() { interval.max(self.expect.beat) } else { interval }
+    }
+
+    /// Whether to leave out the regular heartbeat to `node` that is due now.
+    pub fn skips_beat(&mut self, node: NodeId, now: Duration) -> bool {
+        self.detector.skips_beat(node, now)
     }
 
     /// Until when the controller's own lease lasts. While a quorum follows it, it cannot be fenced: another controller

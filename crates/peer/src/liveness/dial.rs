@@ -1,6 +1,6 @@
 //! The heartbeat stream to one peer: opened by this node, read all the time, and opened again as soon as it ends.
 
-use super::clock::Beats;
+use super::clock::{Beats, boottime};
 use super::reach::{Reached, reach};
 use super::shared::SharedState;
 use super::socket::{End, Socket};
@@ -147,7 +147,12 @@ async fn talk(
                 shared.received(node, Path::Dialled, beat);
                 continue;
             }
-            () = &mut due => {}
+            () = &mut due => {
+                if shared.monitor().skips_beat(node, boottime()) {
+                    due.as_mut().reset(times.next(interval));
+                    continue;
+                }
+            }
             // The senders live as long as this task.
             Ok(()) = news.changed() => {}
             Ok(()) = paces.changed() => {

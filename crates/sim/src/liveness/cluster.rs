@@ -17,6 +17,8 @@ pub(super) const MS: Time = 1_000;
 const REDIAL: Time = 100 * MS;
 /// A lost packet is sent again after the next one of its connection, at the latest after this time.
 const RETRANSMISSION: Time = 200 * MS;
+/// Delay of a heartbeat with news.
+const AT_ONCE: Time = 20;
 /// Time from a majority's verdict to the next controller.
 const ELECTION: Time = 10 * MS;
 
@@ -54,7 +56,7 @@ pub(super) struct Node {
 
 enum Event {
     Tick,
-    Beat { to: NodeId, due: Time },
+    Beat { to: NodeId, due: Time, is_regular: bool },
     Arrives { from: NodeId, path: Path, beat: Box<Heartbeat> },
     Saw(NodeId, Evidence),
     Elected,
@@ -175,7 +177,7 @@ impl Cluster {
                 if changes.hurry
                     || was.is_none_or(|was| pace.interval(&self.expect) < was.interval(&self.expect))
                 {
-                    self.beat_after(id, to, 20);
+                    self.beat_after(id, to, AT_ONCE);
                 }
             }
         }
@@ -231,7 +233,7 @@ impl Cluster {
                 self.schedule(id, micros(interval), Event::Tick);
                 self.renew_own_lease(id);
             }
-            Event::Beat { to, due } => {
+            Event::Beat { to, due, is_regular } => {
                 let node = &self.nodes[&id];
                 let Some(pace) = node.paces.get(&to).filter(|_| node.due.get(&to) == Some(&due)) else {
                     return;
@@ -239,7 +241,9 @@ impl Cluster {
                 let interval = micros(pace.interval(&self.expect));
                 let is_down = self.nodes[&to].outage.is_some_and(|(outage, _)| outage != Outage::Paused);
                 self.beat_after(id, to, if is_down { interval.min(REDIAL) } else { interval });
-                self.send(id, to, Path::Accepted, interval);
+                if !(is_regular && self.node(id).monitor.skips_beat(to, Duration::from_micros(due))) {
+                    self.send(id, to, Path::Accepted, interval);
+                }
             }
             Event::Arrives { from, path, beat } => {
                 let (origin_ms, own_ms) = (self.nodes[&from].ahead_ms, self.nodes[&id].ahead_ms);
@@ -321,7 +325,7 @@ impl Cluster {
     fn beat_after(&mut self, id: NodeId, to: NodeId, delay: Time) {
         let due = self.now + delay;
         if self.node(id).due.insert(to, due) != Some(due) {
-            self.schedule(id, delay, Event::Beat { to, due });
+            self.schedule(id, delay, Event::Beat { to, due, is_regular: delay > AT_ONCE });
         }
     }
 
