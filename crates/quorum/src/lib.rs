@@ -10,6 +10,7 @@
 
 mod answered;
 mod candidacy;
+mod commit_delay;
 mod config;
 mod convert;
 mod disk;

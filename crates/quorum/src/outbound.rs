@@ -3,6 +3,7 @@
 //! openraft cancels only the sending of a snapshot, so every other call must end by itself.
 
 use crate::candidacy::Candidacy;
+use crate::commit_delay::delay_commits;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
@@ -183,8 +184,10 @@ impl RaftNetworkV2<Types> for Client {
             // The other side answers the opening of a stream only when it has the first request.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
             let (overdue, group, to) = (Overdue::default(), self.outbound.group, self.to);
-            let requests = overdue.count(stream::iter([first]).chain(input));
-            let requests = requests.map(move |request| append_to(group, request)).boxed();
+            let later = input.map(move |request| append_to(group, request)).boxed();
+            // Only the leader of this group answers clients.
+            let later = if group == GroupId::COORDINATION { delay_commits(later) } else { later };
+            let requests = overdue.count(stream::iter([append_to(group, first)]).chain(later)).boxed();
             let answers = self.network().map_err(unreachable)?.append(self.to, false, requests).await;
             let answers = overdue.watch(to, answers.map_err(unreachable)?).map(move |answer| {
                 append_answer_from(answer.map_err(unreachable)?).map_err(|error| failed(to, error))
