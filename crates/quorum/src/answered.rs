@@ -1,7 +1,6 @@
 //! Calls to the consensus core, which may end before it answers.
 
 use crate::types::Raft;
-use openraft::async_runtime::WatchReceiver;
 use std::time::Duration;
 
 /// How long after the end of the core an answer may still arrive: the state machine may be applying its last batch.
@@ -9,9 +8,9 @@ const LATE: Duration = Duration::from_secs(1);
 
 /// Waits until the core has ended.
 pub(crate) async fn ended(raft: &Raft) {
-    // The core owns the sender of its metrics.
-    let mut metrics = raft.server_metrics();
-    while metrics.changed().await.is_ok() {}
+    // The core owns the sender. Its metrics would wake the caller at every heartbeat.
+    let mut votes = raft.watch_vote_progress();
+    while votes.changed().await.is_ok() {}
 }
 
 /// The answer to `call`, a request to the core, or `None` if the core ends without answering.

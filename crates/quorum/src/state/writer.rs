@@ -11,8 +11,8 @@ use milena_state::GroupId;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 const QUEUED_KIB: usize = 32 << 10;
 /// Applied batches are collected for this time before they are stored in sled: its cost is per key, and a busy group
 /// changes the same keys again and again. No caller waits for it.
-const STORE_AFTER: Duration = Duration::from_millis(50);
+const STORE_AFTER: Duration = Duration::from_millis(200);
 /// Changes stored in one batch of sled.
 const BATCH_BYTES: usize = 4 << 20;
 /// Applied entries are flushed at the latest this long after the last one. If the process crashes earlier, they are
@@ -58,6 +58,8 @@ pub(crate) struct StateWriter {
     jobs: Mutex<Sender<Job>>,
     /// The first job starts the thread, so a group that is never formed has none.
     unstarted: Mutex<Option<Worker>>,
+    /// It sleeps while it collects batches.
+    thread: OnceLock<thread::Thread>,
     queue: Arc<Semaphore>,
     current: Arc<Mutex<Option<SnapshotFile>>>,
     snapshot_due: watch::Receiver<bool>,
@@ -100,6 +102,7 @@ impl StateWriter {
         let state_writer = StateWriter {
             jobs: Mutex::new(jobs),
             unstarted: Mutex::default(),
+            thread: OnceLock::new(),
             queue: Arc::new(Semaphore::new(QUEUED_KIB)),
             current,
             snapshot_due,
@@ -198,9 +201,15 @@ impl StateWriter {
     fn give(&self, job: Job) -> io::Result<()> {
         if let Some(worker) = self.unstarted.lock().unwrap().take() {
             let name = format!("state-{}", worker.setup.group.0);
-            thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
+            let started =
+                thread::Builder::new().name(name).stack_size(1 << 20).spawn(move || worker.run())?;
+            self.thread.get_or_init(|| started.thread().clone());
         }
-        self.jobs.lock().unwrap().send(job).map_err(|_| self.gone())
+        let queued_bytes = (QUEUED_KIB - self.queue.available_permits()) << 10;
+        let is_urgent = !matches!(job, Job::Store(..)) || queued_bytes >= BATCH_BYTES;
+        self.jobs.lock().unwrap().send(job).map_err(|_| self.gone())?;
+        self.thread.get().filter(|_| is_urgent).inspect(|it| it.unpark());
+        Ok(())
     }
 
     fn gone(&self) -> io::Error {
@@ -313,16 +322,18 @@ impl Worker {
         let mut permits = vec![permit];
         let mut other = None;
         let until = Instant::now() + self.gathers_for;
-        while bytes < BATCH_BYTES
-            && let Ok(job) = self.received.recv_timeout(until.saturating_duration_since(Instant::now()))
-        {
-            match job {
-                Job::Store(batch, permit) => {
+        while bytes < BATCH_BYTES {
+            match self.received.try_recv() {
+                Err(TryRecvError::Empty) if Instant::now() < until => {
+                    thread::park_timeout(until.saturating_duration_since(Instant::now()))
+                }
+                Err(_) => break,
+                Ok(Job::Store(batch, permit)) => {
                     bytes += batch.bytes as usize;
                     batches.push(batch);
                     permits.push(permit);
                 }
-                job => {
+                Ok(job) => {
                     other = Some(job);
                     break;
                 }
