@@ -34,6 +34,8 @@ const OUTGOING: usize = 1;
 /// Longest time that a new high watermark waits for batches to be sent with. Consumers that read from followers see
 /// records this much later (KIP-392).
 const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
+/// Shortest time between such messages to a follower without a rack, from which no consumer reads.
+const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends batches to the followers of this broker's partitions.
 pub struct Feeder {
@@ -73,6 +75,7 @@ impl Leader for Feeder {
             refused: Vec::new(),
             notices: Vec::new(),
             notices_due: None,
+            earliest_notices: Instant::now(),
             held: Vec::new(),
             held_until: None,
             size: ResponseSize::default(),
@@ -125,6 +128,7 @@ struct FollowerStream {
     /// Slots whose follower has an outdated high watermark or log start offset.
     notices: Vec<usize>,
     notices_due: Option<Instant>,
+    earliest_notices: Instant,
     /// Slots of throttled replicas that wait for the quota, and until when.
     held: Vec<usize>,
     held_until: Option<Instant>,
@@ -320,6 +324,9 @@ impl FollowerStream {
         self.queue.drain(..looked_at);
         if self.notices_due.is_some_and(|due| due <= Instant::now()) {
             self.notices_due = None;
+            if self.partitions.view().rack(self.follower).is_none() {
+                self.earliest_notices = Instant::now() + NOTICE_INTERVAL;
+            }
             for at in std::mem::take(&mut self.notices) {
                 partitions.extend(self.notice(at));
             }
@@ -364,7 +371,8 @@ impl FollowerStream {
         if response.has_newer_offsets(&asked) && !slot.noticed {
             slot.noticed = true;
             self.notices.push(at);
-            self.notices_due.get_or_insert_with(|| Instant::now() + HIGH_WATERMARK_DELAY);
+            self.notices_due
+                .get_or_insert_with(|| self.earliest_notices.max(Instant::now() + HIGH_WATERMARK_DELAY));
         }
         None
     }
