@@ -34,7 +34,12 @@ impl Decoder {
             });
         }
         let Some(length) = self.expected.take_if(|length| *length <= self.len) else { return Ok(None) };
-        Batches::decode(self.take(length)).map(Some).map_err(|error| error.to_string())
+        // prost reads a single piece much faster.
+        let batches = match self.chunk().len() >= length {
+            true => Batches::decode(self.copy_to_bytes(length)),
+            false => Batches::decode(self.take(length)),
+        };
+        batches.map(Some).map_err(|error| error.to_string())
     }
 }
 
