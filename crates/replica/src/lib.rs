@@ -21,6 +21,7 @@ mod open;
 mod promotion;
 mod read;
 mod recall;
+mod recent;
 mod refusal;
 mod replica;
 mod retention;

@@ -12,6 +12,7 @@ use milena_records::{LeaderEpoch, Offset};
 use crate::copy::CopyState;
 use crate::flush::Unflushed;
 use crate::open::{Checkpointed, RecoveredLog, log_config};
+use crate::recent::RecentBatches;
 use crate::tier::TierState;
 
 /// The time of a call.
@@ -34,6 +35,7 @@ pub struct Replica {
     /// The producer state is that of a longer log, before a truncation; it must be rebuilt before the next append.
     pub(crate) producers_are_old: bool,
     pub(crate) unflushed: Unflushed,
+    pub(crate) recent: RecentBatches,
     /// When a batch was last refused with a retriable error, in monotonic milliseconds.
     pub(crate) retried_ms: i64,
     /// Whether the balancer is moving the leadership away, and enough replicas are in sync for `acks=all`.
@@ -66,6 +68,7 @@ impl Replica {
             producers,
             producers_are_old: false,
             unflushed: Unflushed::default(),
+            recent: RecentBatches::default(),
             retried_ms: i64::MIN,
             is_handing_over: false,
 

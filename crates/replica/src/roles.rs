@@ -33,6 +33,7 @@ impl Replica {
         }
         if transition.is_new_epoch() {
             self.producers.forget_verifications();
+            self.forget_recent();
         }
         self.commit_producers();
         transition

@@ -165,6 +165,13 @@ impl FetchRead {
             return Ok(Step::Done(self.finish()));
         }
         self.removals = replica.log.removals();
+        if let Some(records) = replica.read_recent(self.at..upper, from.max_bytes) {
+            return if self.take(records, upper) {
+                Ok(Step::Done(self.finish()))
+            } else {
+                self.try_plan(replica)
+            };
+        }
         let plan = replica.plan_read(self.at, from.max_bytes, upper, self.at_least_one)?;
         Ok(self.source.step(FetchPlan::Batches(plan)))
     }
@@ -179,15 +186,20 @@ impl FetchRead {
                     self.at = next;
                     return Ok(false);
                 }
-                self.fetched.records = slice.bytes;
-                self.stage = Stage::Aborted { end: slice.next_offset, next: Some(Offset(self.from.offset)) };
-                Ok(!self.read_committed)
+                Ok(self.take(slice.bytes, slice.next_offset))
             }
             FetchPlan::Aborted(index, end) => {
                 self.stage = Stage::Aborted { end, next: index.collect(end, &mut self.fetched.aborted)? };
                 Ok(false)
             }
         }
+    }
+
+    /// Takes the batches, which end at `end`. Returns whether the result is complete.
+    fn take(&mut self, records: Bytes, end: Offset) -> bool {
+        self.fetched.records = records;
+        self.stage = Stage::Aborted { end, next: Some(Offset(self.from.offset)) };
+        !self.read_committed
     }
 
     fn finish(&mut self) -> Result<Fetched, FetchRefusal> {

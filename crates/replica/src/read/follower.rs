@@ -37,8 +37,7 @@ impl FollowerRead {
         }
     }
 
-    /// `None` if there are no batches.
-    fn plan_batches(&mut self, replica: &mut Replica) -> Result<Option<ReadPlan>, Refusal> {
+    fn plan_batches(&mut self, replica: &mut Replica) -> Result<Step<Bytes, ReadPlan>, Refusal> {
         if let Some(error) = self.error.take() {
             replica.read_failed(&error, self.removals);
             return Err(storage_error(replica, &error));
@@ -51,15 +50,18 @@ impl FollowerRead {
             return Err(Refusal::StorageError);
         }
         if self.at >= replica.log_end() {
-            return Ok(None);
+            return Ok(Step::Done(Bytes::new()));
         }
         if self.at < replica.local_start() {
             let is_tiered = replica.remote_range().is_some();
             return Err(if is_tiered { Refusal::OffsetMovedToTier } else { Refusal::OffsetOutOfRange });
         }
+        if let Some(batches) = replica.read_recent(self.at..replica.log_end(), self.max_bytes) {
+            return Ok(Step::Done(batches));
+        }
         self.removals = replica.log.removals();
         let plan = replica.plan_read(self.at, self.max_bytes, replica.log_end(), true);
-        plan.map(Some).map_err(|error| storage_error(replica, &error))
+        plan.map(Step::Read).map_err(|error| storage_error(replica, &error))
     }
 }
 
@@ -72,8 +74,10 @@ impl Read for FollowerRead {
         let planned = self.plan_batches(replica);
         let response = |outcome| replica.response(&self.position, outcome);
         match planned {
-            Ok(Some(plan)) => self.source.step((plan, response(Outcome::Batches(Bytes::new())))),
-            Ok(None) => Step::Done(response(Outcome::Batches(Bytes::new()))),
+            Ok(Step::Read(plan) | Step::Scan(plan)) => {
+                self.source.step((plan, response(Outcome::Batches(Bytes::new()))))
+            }
+            Ok(Step::Done(batches)) => Step::Done(response(Outcome::Batches(batches))),
             Err(refusal) => Step::Done(response(Outcome::Refused(refusal))),
         }
     }
