@@ -76,6 +76,7 @@ impl Log {
             }
         }
         let (bytes, rolled) = result?;
+        self.bytes_since_snapshot += bytes;
         let covered: i64 = batches.iter().map(|it| it.extent.last_offset.0 + 1 - it.base_offset.0).sum();
         if before + covered < self.log_end {
             // Otherwise a start after a crash could not tell these gaps from damaged offsets.

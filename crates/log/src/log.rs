@@ -47,6 +47,10 @@ pub struct Log {
     pub(crate) latest_saved_epoch: LeaderEpoch,
     /// Offsets of the producer snapshots on disk, oldest first.
     pub(crate) snapshots: Vec<Offset>,
+    /// The newest one, if [`Log::take_interim_snapshot`] wrote it.
+    pub(crate) interim_snapshot: Option<Offset>,
+    /// See [`Log::bytes_since_snapshot`].
+    pub(crate) bytes_since_snapshot: u64,
     /// Bases of segments renamed to `.deleted`, with the time of it.
     pub(crate) deleted: Vec<(Offset, i64)>,
     pub(crate) flush: Arc<Mutex<FlushState>>,
@@ -105,6 +109,8 @@ impl Log {
             epochs_changed: false,
             latest_saved_epoch: LeaderEpoch::NONE,
             snapshots: Vec::new(),
+            interim_snapshot: None,
+            bytes_since_snapshot: 0,
             deleted: Vec::new(),
             flush: Arc::new(Mutex::new(FlushState::new(Offset::ZERO, true))),
             hints: Arc::default(),
@@ -207,6 +213,7 @@ impl Log {
         self.snapshots.retain(|known| *known != offset);
         self.snapshots.push(offset);
         self.snapshots.sort_unstable();
+        (self.interim_snapshot, self.bytes_since_snapshot) = (None, 0);
         self.summarize();
         // After a power failure the state after the recovery point is derived from the log again, open transactions
         // included, so the newest snapshot below it stays.

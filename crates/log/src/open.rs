@@ -38,8 +38,8 @@ pub struct OpenOptions {
     /// What to do about damage.
     pub damage: DamagePolicy,
     /// Bytes to verify at the end of each segment, starting with the recovery point's segment, even if they are below
-    /// the recovery point. After a process crash only these are verified, as only the last write can be torn. An owner
-    /// of very many partitions lowers it to bound the time of a restart.
+    /// the recovery point. After a process crash only the last write can be torn. Before the last 256 KiB, a batch is
+    /// then verified only if it is replayed and does not simply continue its producer's sequence.
     pub verify_tail_bytes: u64,
     /// Offset below which it has been compacted, from the checkpoint; 0 if never.
     pub cleaned_to: Offset,
@@ -172,6 +172,8 @@ impl Log {
             latest_saved_epoch: epochs.as_ref().map_or(LeaderEpoch::NONE, EpochCache::latest),
             epochs: epochs.clone().unwrap_or_default(),
             snapshots: files.snapshots.clone(),
+            interim_snapshot: None,
+            bytes_since_snapshot: 0,
             deleted: files.deleted.iter().map(|base| (*base, options.now_ms)).collect(),
             // The process that created the directory may have died before it was durable.
             flush: Arc::new(Mutex::new(FlushState::new(

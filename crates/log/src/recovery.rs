@@ -17,7 +17,7 @@ use crate::log_dir::LastShutdown;
 use crate::names::LOG;
 use crate::offset_sums::{OffsetSum, SumAt};
 use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
-use crate::replay::{ReplayEvent, newest_snapshot};
+use crate::replay::{ReplayEvent, Sequences, newest_snapshot};
 use crate::scan::{Found, Scanner};
 use crate::segment::{Place, Segment, TimestampOffset};
 use crate::summary::Summary;
@@ -221,7 +221,11 @@ impl Recovery<'_> {
         let file = segment.log_file(place)?;
         let end = segment.size;
         let rebuild = rebuild || !segment.last_entry_matches(&*file);
-        let tail = end.saturating_sub(options.verify_tail_bytes);
+        let long_tail = end.saturating_sub(options.verify_tail_bytes);
+        let tail = match options.shutdown {
+            LastShutdown::ProcessCrash => long_tail.max(end.saturating_sub(CRASH_TAIL_BYTES)),
+            _ => long_tail,
+        };
         let start = if rebuild {
             segment.reset(place)?;
             self.report.indexes_rebuilt.push(segment.base_offset);
@@ -237,12 +241,16 @@ impl Recovery<'_> {
             }
             start
         };
-        let verify = |header: &BatchHeader, position: u64| {
-            let undurable = header.base_offset >= options.recovery_point;
+        let verify = |header: &BatchHeader, position: u64, sequences: &Sequences| {
+            let undurable =
+                header.base_offset >= options.recovery_point && options.shutdown == LastShutdown::Unclean;
+            let is_replayed = header.base_offset >= transactions_from;
+            let is_news = is_replayed && position >= long_tail && !sequences.expect(header);
             // One bit of a marker decides between commit and abort.
-            (header.is_control() && header.base_offset >= transactions_from)
-                || (dirty && (position >= tail || (undurable && options.shutdown == LastShutdown::Unclean)))
+            (header.is_control() && is_replayed)
+                || (dirty && (position + header.total_size() as u64 > tail || undurable || is_news))
         };
+        let mut sequences = Sequences::default();
         let mut scanner = Scanner::new(&*file, start, end, segment.base_offset);
         // End of the previous batch. Unknown if the scan starts inside a segment.
         let mut previous_end = (start == 0).then_some(segment.base_offset);
@@ -253,7 +261,10 @@ impl Recovery<'_> {
         let sum = if start == 0 && known.is_none() { OffsetSum::EMPTY } else { OffsetSum::UNKNOWN };
         let walked = self.walked.entry(segment.base_offset).or_insert(SumAt { position: start, sum });
         loop {
-            match scanner.next(verify).map_err(Error::io("read", &path))? {
+            match scanner
+                .next(|header, position| verify(header, position, &sequences))
+                .map_err(Error::io("read", &path))?
+            {
                 Found::Batch { header, position } => {
                     if let Some(expected) = previous_end.filter(|it| dirty && *it < header.base_offset) {
                         let is_known = header.next_offset() <= options.recovery_point.max(self.summary.end);
@@ -269,8 +280,11 @@ impl Recovery<'_> {
                     walked.sum.add(header.last_offset());
                     walked.position = scanner.position();
                     self.report.batches_walked += 1;
-                    if verify(&header, position) {
+                    if verify(&header, position, &sequences) {
                         self.report.bytes_verified += header.total_size() as u64;
+                    }
+                    if dirty && position >= long_tail {
+                        sequences.add(&header);
                     }
                     if rebuild || (is_last && position >= segment.size) {
                         segment.note((&header).into(), interval);
@@ -298,6 +312,7 @@ impl Recovery<'_> {
                             .map_err(Error::io("read", &path))?;
                         segment.learn_transaction(&header, control, &mut self.transactions);
                         if header.base_offset >= self.replay_from {
+                            self.log.bytes_since_snapshot += header.total_size() as u64;
                             ReplayEvent::of(&header, control).into_iter().for_each(&mut *replay);
                         }
                     }
@@ -443,5 +458,7 @@ struct Walk {
     transactions_from: Offset,
 }
 
+/// See [`OpenOptions::verify_tail_bytes`].
+const CRASH_TAIL_BYTES: u64 = 256 << 10;
 /// A closed segment this small may rightly have no index entry.
 const MISSING_INDEX_TOLERATED: u64 = 2 << 20;

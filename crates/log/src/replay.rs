@@ -1,7 +1,9 @@
 //! Replays a snapshot and batch headers, from which the owner rebuilds its producer state.
 
+use std::collections::BTreeMap;
+
 use milena_partition::{ProducerEntry, Producers};
-use milena_records::{BatchHeader, ControlRecord, Offset, TransactionResult};
+use milena_records::{BatchHeader, ControlRecord, Offset, ProducerId, TransactionResult};
 
 use crate::aborted::read_control;
 use crate::error::Error;
@@ -12,7 +14,9 @@ use crate::snapshot;
 
 /// How far back the newest batches are looked for, step by step.
 const RECENT_BYTES: [u64; 4] = [64 << 10, 512 << 10, 8 << 20, 64 << 20];
-/// Most segments in which they are looked for.
+/// A greater distance between the timestamps of a batch may be damage, which would expire its producer early.
+const BATCH_SPAN_MS: u64 = 60_000;
+/// Most segments in which the newest batches are looked for.
 const RECENT_SEGMENTS: usize = 16;
 
 /// One step of rebuilding what is derived from the log.
@@ -50,7 +54,53 @@ impl<'a> ReplayEvent<'a> {
     }
 }
 
+/// The last header of each producer in a walk. A header that continues it has no damage in what a replay uses.
+#[derive(Default)]
+pub(crate) struct Sequences(BTreeMap<ProducerId, BatchHeader>);
+
+impl Sequences {
+    pub fn add(&mut self, header: &BatchHeader) {
+        self.0.insert(header.producer_id, *header);
+    }
+
+    pub fn expect(&self, header: &BatchHeader) -> bool {
+        self.0.get(&header.producer_id).is_some_and(|last| {
+            let next = if last.base_sequence < 0 {
+                last.base_sequence
+            } else {
+                last.last_sequence().wrapping_add(1)
+            };
+            (header.producer_epoch, header.attributes, header.base_sequence)
+                == (last.producer_epoch, last.attributes, next)
+                && header.record_count.wrapping_sub(1) == header.last_offset_delta
+                && header.max_timestamp.abs_diff(header.base_timestamp) <= BATCH_SPAN_MS
+        })
+    }
+}
+
 impl Log {
+    /// Bytes of batches that a start after a crash would replay.
+    pub fn bytes_since_snapshot(&self) -> u64 {
+        self.bytes_since_snapshot
+    }
+
+    /// Takes a snapshot at the log end that only shortens the next replay. It replaces the last one of this kind.
+    pub fn take_interim_snapshot(&mut self, entries: &[ProducerEntry]) -> Result<(), Error> {
+        self.check_online()?;
+        if self.snapshots.contains(&self.log_end) {
+            return Ok(());
+        }
+        let earlier = self.interim_snapshot;
+        self.take_snapshot(entries, self.log_end)?;
+        self.interim_snapshot = Some(self.log_end);
+        // The first one of a segment stays: a truncation or a loss of power may make the newest one useless.
+        let is_needless = |pair: &[Offset]| Some(pair[1]) == earlier && pair[0] >= self.active().base_offset;
+        match self.snapshots.windows(2).position(is_needless).filter(|_| earlier != self.interim_snapshot) {
+            Some(before) => self.remove_snapshot(before + 1),
+            None => Ok(()),
+        }
+    }
+
     /// Replays the newest snapshot and the batches after it again. Used after a truncation.
     pub fn replay(&self, replay: &mut dyn FnMut(ReplayEvent<'_>)) -> Result<(), Error> {
         // Not the log start, which DeleteRecords can move to any offset.

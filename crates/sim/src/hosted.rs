@@ -102,10 +102,12 @@ impl World {
             let _ = replica.begin_flush().map(|flush| flush.run());
         }
         if retains {
+            replica.forget_recent();
             let _ = replica.retain(now.unix_ms, i64::MAX);
             let _ = replica.take_removed(i64::MAX).unlink();
         }
         if checkpoints {
+            replica.shorten_recovery(0);
             it.disk.checkpoints[partition] = replica.checkpointed();
         }
         let is_silent = hosted.contact_ms.is_none_or(|at| now.monotonic_ms - at > FETCH_TIMEOUT_MS);
