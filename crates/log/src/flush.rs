@@ -152,14 +152,29 @@ impl Log {
             files.extend([(path.clone(), index), (path, times)]);
         }
         Ok(FlushHandle {
+            target: self.log_end,
+            files,
+            pending: state.pending.clone(),
+            ..self.empty_handle(&state)
+        })
+    }
+
+    /// Prepares to make only the directory of a new log durable, which its first append would do otherwise.
+    pub fn creation_handle(&self) -> Option<FlushHandle> {
+        let state = lock(&self.flush);
+        state.created.then(|| self.empty_handle(&state))
+    }
+
+    fn empty_handle(&self, state: &FlushState) -> FlushHandle {
+        FlushHandle {
             storage: Arc::clone(&self.storage),
             dir: self.dir.to_path_buf(),
             state: Arc::clone(&self.flush),
             generation: state.generation,
-            target: self.log_end,
-            files,
-            pending: state.pending.clone(),
-        })
+            target: Offset::ZERO,
+            files: Vec::new(),
+            pending: PendingSyncs::default(),
+        }
     }
 
     /// Makes everything durable, here and now. Returns the new recovery point.

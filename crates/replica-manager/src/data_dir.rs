@@ -27,12 +27,12 @@ use milena_replica::{OnDamage, RecoveredLog};
 use milena_server_common::clock;
 use milena_server_common::meters::Counter;
 use milena_wire::Uuid;
-use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
+use crate::flusher::Flusher;
 use crate::opened_log::OpenedLog;
 use crate::repair_sources::RepairSources;
-use crate::replica::{CONCURRENT_FLUSHES, Replica};
+use crate::replica::Replica;
 use crate::replication::PartitionKey;
 
 use existing_logs::{ExistingLog, ExistingLogs, Name, OpenState};
@@ -43,7 +43,7 @@ pub struct DataDir {
     root: LogDir,
     storage: Arc<Storage>,
     health: Arc<Health>,
-    flush_turns: Arc<Semaphore>,
+    flusher: Arc<Flusher>,
     last_run: LastRun,
     /// Logs left by the last run, until their partitions are opened.
     existing: Mutex<ExistingLogs>,
@@ -81,7 +81,7 @@ impl DataDir {
         Ok(Self {
             storage: Storage::new(fs, open_files),
             health,
-            flush_turns: Arc::new(Semaphore::new(CONCURRENT_FLUSHES)),
+            flusher: Arc::default(),
             last_run,
             partitions: AtomicI64::new(existing.count()),
             is_new: AtomicBool::new(false),
@@ -285,7 +285,7 @@ impl DataDir {
     }
 
     fn opened(&self, recovered: RecoveredLog) -> OpenedLog {
-        OpenedLog { recovered, disk: self.health(), flush_turns: Arc::clone(&self.flush_turns) }
+        OpenedLog { recovered, disk: self.health(), flusher: Arc::clone(&self.flusher) }
     }
 
     /// Opens a log left by the last run; `None` if the partition begins empty.

@@ -1,6 +1,7 @@
 //! Periodic work on partitions: flushes, retention, checkpoints, idle files, files that are gone. One task serves all
 //! partitions; the disk work runs on blocking threads.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,11 +10,11 @@ use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use milena_server_common::task;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
 
 use crate::data_dirs::DataDirs;
 use crate::partitions::Partitions;
 use crate::replica::Replica;
+use crate::replication::PartitionKey;
 
 /// Longest time between two rounds.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -23,6 +24,10 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LOW_SPACE_PAUSE: Duration = Duration::from_secs(1);
 /// How often descriptors of idle files are closed.
 const IDLE_FILES: Duration = Duration::from_secs(60);
+/// Longest time between the producer snapshots of a busy log.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
+/// A start reads fewer bytes than these faster than a snapshot is written.
+const SNAPSHOT_BYTES: u64 = 1 << 20;
 /// Idle logs whose files are looked for in [`LONGEST_PAUSE`], so that an idle broker's work does not grow with them.
 const IDLE_LOGS_CHECKED: usize = 200;
 
@@ -40,6 +45,10 @@ pub struct Housekeeping {
 struct NextRuns {
     retention: Instant,
     checkpoint: Instant,
+    /// Whether a replica has changed since the last checkpoint.
+    has_changes: bool,
+    /// The replicas that may need a producer snapshot, and when they first and last changed.
+    snapshots: HashMap<PartitionKey, (Instant, Instant)>,
     idle_files: Instant,
     idle_logs: Instant,
     /// Position of the next idle log among all partitions.
@@ -55,6 +64,8 @@ impl Housekeeping {
         let mut due = NextRuns {
             retention: now + initial,
             checkpoint: now,
+            has_changes: false,
+            snapshots: HashMap::new(),
             idle_files: now + IDLE_FILES,
             idle_logs: now,
             next_idle_log: 0,
@@ -77,7 +88,13 @@ impl Housekeeping {
         let touched: Vec<_> = all.iter().filter(|replica| replica.take_touched()).collect();
         let pause = pause(&all);
         check_files(&all, &touched, &mut due);
-        self.flush(&all, &touched, clock::monotonic_ms() + pause.as_millis() as i64);
+        let next_round_ms = clock::monotonic_ms() + pause.as_millis() as i64;
+        all.iter().for_each(|it| it.flush_by_time(next_round_ms));
+        for replica in &touched {
+            replica.forget_recent();
+            replica.flush_by_roll();
+        }
+        self.take_snapshots(&touched, &mut due);
         let config = self.settings.broker();
         let millis = |value: i64| Duration::from_millis(value.max(1) as u64);
         let is_short = all.iter().any(|replica| replica.disk_space() >= SpaceLevel::Scarce);
@@ -93,7 +110,8 @@ impl Housekeeping {
             let urgent = if replica.is_tiered() { SpaceLevel::Low } else { SpaceLevel::Full };
             replica.purge(if replica.disk_space() >= urgent { i64::MAX } else { unix_ms });
         }
-        if now >= due.checkpoint && !touched.is_empty() {
+        due.has_changes |= !touched.is_empty();
+        if now >= due.checkpoint && std::mem::take(&mut due.has_changes) {
             self.data_dirs.checkpoint(&self.partitions);
             due.checkpoint = now + millis(config.replica_high_watermark_checkpoint_interval_ms());
         }
@@ -106,17 +124,17 @@ impl Housekeeping {
         (due, if is_short || is_tiering { pause.min(LOW_SPACE_PAUSE) } else { pause })
     }
 
-    /// Flushes partitions whose `flush.ms` ends before the next round, and segments that were rolled.
-    fn flush(&self, all: &[Arc<Replica>], touched: &[&Arc<Replica>], next_round_ms: i64) {
-        let by_time = all.iter().filter_map(|replica| Some((replica, replica.flush_by_time(next_round_ms)?)));
-        let by_roll = touched
-            .iter()
-            .filter_map(|replica| Some((*replica, replica.flush_if(|state| state.owes_flush_by_roll())?)));
-        for (replica, flush) in by_time.chain(by_roll) {
-            if let Err(error) = flush.run() {
-                warn!(topic = %replica.topic, partition = replica.index, %error, "flush failed");
-            }
+    /// Takes producer snapshots of logs that have become idle, and of busy ones now and then.
+    fn take_snapshots(&self, touched: &[&Arc<Replica>], due: &mut NextRuns) {
+        let now = Instant::now();
+        touched.iter().for_each(|it| due.snapshots.entry(PartitionKey::of(it)).or_insert((now, now)).1 = now);
+        let is_due = |_: &_, (first, last): &mut (Instant, Instant)| {
+            now - *last >= LONGEST_PAUSE || now - *first >= SNAPSHOT_INTERVAL
+        };
+        for (key, _) in due.snapshots.extract_if(is_due) {
+            self.partitions.get(key.topic, key.index).inspect(|it| it.shorten_recovery(SNAPSHOT_BYTES));
         }
+        due.snapshots.shrink_to_fit();
     }
 
     fn retain(&self, all: &[Arc<Replica>], producer_expiration_ms: i64) {

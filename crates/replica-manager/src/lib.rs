@@ -8,6 +8,7 @@ pub mod data_dir;
 pub mod data_dirs;
 pub mod dir_moves;
 pub mod disk_space;
+mod flusher;
 pub mod housekeeping;
 pub mod in_parallel;
 pub mod longest_log;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use milena_disk::Health;
 use milena_replica::RecoveredLog;
-use tokio::sync::Semaphore;
+
+use crate::flusher::Flusher;
 
 /// A partition's log, and where it lies.
 pub(crate) struct OpenedLog {
     pub(crate) recovered: RecoveredLog,
     /// Health of the disk; it also identifies the data directory.
     pub(crate) disk: Arc<Health>,
-    pub(crate) flush_turns: Arc<Semaphore>,
+    pub(crate) flusher: Arc<Flusher>,
 }

@@ -40,7 +40,7 @@ impl DataDir {
         let guard = self.checkpoints.lock().unwrap();
         let mut rows = self.checkpointed(partitions);
         self.existing.lock().unwrap().complete(&mut rows);
-        let moved = replica.change_disk(self.health(), self.flush_turns.clone(), |state| {
+        let moved = replica.change_disk(self.health(), self.flusher.clone(), |state| {
             rows.push((Arc::clone(&replica.topic), replica.index, state.checkpointed()));
             self.existing.lock().unwrap().gone.insert(name.clone());
             self.write_rows(&rows)?;

@@ -108,6 +108,9 @@ impl Replica {
         let result = self.with_open(|open| append(&mut open.state).inspect(|_| open.settle_acks()))?;
         if let Ok(appended) = &result {
             self.touched.store(true, Ordering::Relaxed);
+            if appended.must_flush {
+                self.request_flush(true);
+            }
             if appended.replicated {
                 self.waiters.wake();
             } else {

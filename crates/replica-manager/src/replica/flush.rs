@@ -1,77 +1,131 @@
-//! Flushes a replica for those who wait for it, as leader and as follower. The replicas of a data directory flush at the
-//! same time, so that the file system can serve them with one write of its journal.
+//! Asks the flusher of a replica's data directory for a flush, and waits for it. Requests that arrive during a flush share
+//! the next one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use milena_replica::Appended;
-use milena_server_common::task;
 use milena_wire::ErrorCode;
 use tracing::error;
 
 use super::{Replica, State};
 
-/// Most flushes under way in one data directory. Each takes a thread.
-pub(crate) const CONCURRENT_FLUSHES: usize = 32;
+/// The flushes of a replica have ascending numbers. These are the latest ones.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Flushes {
+    wanted: u64,
+    /// The others only make a new log's directory durable.
+    with_records: u64,
+    begun: u64,
+    ended: u64,
+    failed: u64,
+}
 
 impl Replica {
-    /// Waits until a batch is flushed. Requests that arrive during a flush share the next one.
+    /// Waits for the flush that the append of a batch has asked for.
     pub async fn flushed(&self, appended: &Appended) -> ErrorCode {
-        let is_flushed = |state: &State| state.is_flushed_to(appended.end);
-        match self.flush_unless(is_flushed).await {
-            // The batch was truncated meanwhile.
-            ErrorCode::None if self.with(|state| is_flushed(state)) == Some(false) => {
-                ErrorCode::NotLeaderOrFollower
-            }
-            code => code,
+        let (number, is_flushed) = (self.flushes().wanted, || self.with(|it| it.is_flushed_to(appended.end)));
+        // A batch that is flushed must not wait for the flush of a later one.
+        let has_succeeded = self.await_flush(number, || is_flushed() != Some(false)).await;
+        match is_flushed() {
+            Some(true) => ErrorCode::None,
+            Some(false) if !has_succeeded => ErrorCode::KafkaStorageError,
+            // The replica was closed, or the batch truncated.
+            _ => ErrorCode::NotLeaderOrFollower,
         }
+    }
+
+    /// Whether the next append would sync the log's directory on the calling thread.
+    pub fn is_new(&self) -> bool {
+        self.is_new.load(Ordering::Relaxed)
+    }
+
+    /// Begins to sync the directory of a new log; the result is false if that has failed.
+    pub fn sync_creation(self: &Arc<Self>) -> impl Future<Output = bool> + use<> {
+        let (this, number) = (Arc::clone(self), self.request_flush(false));
+        async move { this.await_flush(number, || false).await }
     }
 
     /// Flushes everything; false if that has failed.
-    pub(crate) async fn flush(&self) -> bool {
-        self.flush_unless(|_| false).await == ErrorCode::None
+    pub(crate) async fn flush(self: &Arc<Self>) -> bool {
+        self.await_flush(self.request_flush(true), || false).await
     }
 
-    /// Flushes what the high watermark waits for, if no request does: its client has left, or another leader wrote it.
+    /// Flushes what the high watermark waits for, if no append has asked for that: a mirror or another leader wrote it.
     pub(crate) fn flush_if_owed(self: &Arc<Self>) {
-        if self.config.load().flush_messages() == 1 && self.flushing.try_lock().is_ok() {
-            let this = Arc::clone(self);
-            let flush =
-                async move { _ = this.flush_unless(|state| state.is_flushed_to(state.log_end())).await };
-            tokio::spawn(task::critical("ISR updater", flush));
+        let is_owed = |state: &mut State| {
+            state.note_flush();
+            !state.is_flushed_to(state.log_end())
+        };
+        if self.config.load().flush_messages() == 1 && self.change(is_owed) == Some(true) {
+            self.request_flush(true);
         }
     }
 
-    async fn flush_unless(&self, is_flushed: impl Fn(&State) -> bool) -> ErrorCode {
-        let is_flushed = || {
-            let noted = self.change(|state| {
-                state.note_flush();
-                is_flushed(state)
-            });
-            noted == Some(true)
-        };
-        // A batch that is flushed must not wait for the flush of a later one.
-        if is_flushed() {
-            return ErrorCode::None;
+    /// Begins the flush that `flush.ms` requires before `at_ms`, the next check on the monotonic clock.
+    pub(crate) fn flush_by_time(self: &Arc<Self>, at_ms: i64) {
+        if self.flush_ms() != i64::MAX && self.with(|state| state.owes_flush_by_time(at_ms)) == Some(true) {
+            self.request_flush(true);
         }
-        let _flushing = self.flushing.lock().await;
-        if is_flushed() {
-            return ErrorCode::None;
+    }
+
+    /// Returns the number of a flush that begins after this call.
+    pub(super) fn request_flush(self: &Arc<Self>, with_records: bool) -> u64 {
+        let mut flushes = self.flushes.lock().unwrap();
+        let (was_idle, number) = (flushes.wanted == flushes.ended, flushes.begun + 1);
+        flushes.wanted = number;
+        if with_records {
+            flushes.with_records = number;
         }
-        let turn = self.flush_turns.load_full().acquire_owned().await;
-        let code = match self.with(|state| (state.log().needs_flush(), state.begin_flush())) {
-            Some((_, Some(flush))) => {
-                let run = move || {
-                    let _turn = turn;
-                    flush.run().inspect_err(|error| error!(%error, "flush failed")).ok()
-                };
-                task::blocking(run).await.flatten().map_or(ErrorCode::KafkaStorageError, |_| ErrorCode::None)
-            }
-            // The flush by the periodic task has just finished.
-            Some((false, None)) => ErrorCode::None,
-            Some((true, None)) => ErrorCode::KafkaStorageError,
-            None => ErrorCode::NotLeaderOrFollower,
-        };
+        drop(flushes);
+        if was_idle {
+            self.flusher.load().add(Arc::clone(self));
+        }
+        number
+    }
+
+    /// Runs the next flush on the calling thread. Returns whether another one is wanted.
+    pub(crate) fn run_flush(&self) -> bool {
+        self.flushes.lock().unwrap().begun += 1;
+        let Flushes { begun, with_records, .. } = self.flushes();
+        let planned = self.with(|state| match with_records >= begun {
+            true => (state.log().needs_flush(), state.begin_flush()),
+            false => (false, state.log().creation_handle()),
+        });
+        let has_succeeded = planned.is_some_and(|(is_needed, flush)| {
+            flush.map_or(!is_needed, |flush| {
+                let log =
+                    |error: &_| error!(topic = %self.topic, partition = self.index, %error, "flush failed");
+                flush.run().inspect_err(log).is_ok()
+            })
+        });
         self.change(State::note_flush);
-        code
+        self.is_new.fetch_and(!has_succeeded, Ordering::Relaxed);
+        // The checkpoints must get the new recovery point.
+        self.touched.store(true, Ordering::Relaxed);
+        let mut flushes = self.flushes.lock().unwrap();
+        flushes.ended = begun;
+        if !has_succeeded {
+            flushes.failed = begun;
+        }
+        let is_wanted_again = flushes.wanted > begun;
+        drop(flushes);
+        self.flush_ended.notify_waiters();
+        is_wanted_again
+    }
+
+    /// False if the flush with this `number` or a later one has failed.
+    async fn await_flush(&self, number: u64, is_needless: impl Fn() -> bool) -> bool {
+        loop {
+            let (ended, flushes) = (self.flush_ended.notified(), self.flushes());
+            if flushes.ended >= number || is_needless() {
+                return flushes.failed < number;
+            }
+            ended.await;
+        }
+    }
+
+    fn flushes(&self) -> Flushes {
+        *self.flushes.lock().unwrap()
     }
 }

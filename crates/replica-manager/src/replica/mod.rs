@@ -28,16 +28,17 @@ use milena_replica::{Now, Replica as State, WaitingAcks};
 use milena_server_common::clock;
 use milena_server_common::meters::Traffic;
 use milena_wire::{ErrorCode, Uuid};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, oneshot};
 
 pub use copy::LeaderOffsets;
 pub use pending_acks::{PendingAck, wait_for_acks};
 pub use tier::{ReadPattern, RemoteReader};
 
 pub(crate) use damage::SUSPECTED;
-pub(crate) use flush::CONCURRENT_FLUSHES;
+use flush::Flushes;
 use moving::Moving;
 
+use crate::flusher::Flusher;
 use crate::opened_log::OpenedLog;
 use crate::replication::{IsrQueue, Side, Throttled};
 use crate::waiters::Waiters;
@@ -66,10 +67,12 @@ pub struct Replica {
     moving: Moving,
     /// `None` after the partition was deleted or closed for shutdown: no request is served any more.
     open: Mutex<Option<OpenReplica>>,
-    /// Held by the request that flushes; requests that waited for the lock find their batch flushed.
-    flushing: tokio::sync::Mutex<()>,
-    /// Limits the flushes of its data directory.
-    flush_turns: ArcSwap<Semaphore>,
+    flushes: Mutex<Flushes>,
+    flush_ended: Notify,
+    /// See [`Replica::is_new`].
+    is_new: AtomicBool,
+    /// The flusher of its data directory.
+    flusher: ArcSwap<Flusher>,
     /// Whether it has changed since the last round of retention, flushes and checkpoints.
     touched: AtomicBool,
     /// Queue for replicas whose ISR may have to change.
@@ -114,7 +117,7 @@ impl Replica {
         isr: Arc<IsrQueue>,
         (pointer, remote): (Option<Arc<TierPointer>>, Option<Arc<dyn RemoteReader>>),
     ) -> Self {
-        let OpenedLog { recovered, disk, flush_turns } = opened;
+        let OpenedLog { recovered, disk, flusher } = opened;
         let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
         Self {
             topic,
@@ -128,9 +131,11 @@ impl Replica {
             throttled: Throttled::new(&config, index, broker),
             moving: Moving::default(),
             config: ArcSwap::new(config),
+            is_new: AtomicBool::new(state.log().creation_handle().is_some()),
             open: Mutex::new(Some(OpenReplica { state, acks: WaitingAcks::default(), sweep_at: 0 })),
-            flushing: tokio::sync::Mutex::default(),
-            flush_turns: ArcSwap::new(flush_turns),
+            flushes: Mutex::default(),
+            flush_ended: Notify::new(),
+            flusher: ArcSwap::new(flusher),
             touched: AtomicBool::new(true),
             uncleanable: AtomicBool::new(false),
             is_changing_disk: AtomicBool::new(false),

@@ -8,10 +8,10 @@ use milena_disk::{Health, SpaceLevel};
 use milena_log::{Error, Expired, FlushHandle, Synced};
 use milena_records::Offset;
 use milena_replica::{Checkpointed, DeleteRefusal};
-use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use super::{Replica, State, now};
+use crate::flusher::Flusher;
 
 impl Replica {
     /// Moves the log start offset to `offset`; -1 deletes everything committed. Returns the new log start offset.
@@ -112,20 +112,22 @@ impl Replica {
         }
     }
 
-    /// The flush of everything, if the replica `owes` one; to be run without the lock.
-    pub(crate) fn flush_if(&self, owes: impl FnOnce(&State) -> bool) -> Option<FlushHandle> {
-        self.with(|state| owes(state).then(|| state.begin_flush())?)?
+    /// Flushes on the calling thread if a segment was rolled. That may take seconds, for which no request should wait.
+    pub(crate) fn flush_by_roll(&self) {
+        let flush = self.with(|state| state.owes_flush_by_roll().then(|| state.begin_flush())?).flatten();
+        if let Some(Err(error)) = flush.map(FlushHandle::run) {
+            warn!(topic = %self.topic, partition = self.index, %error, "flush failed");
+        }
     }
 
-    /// The flush that `flush.ms` requires before `at_ms`, the next check on the monotonic clock.
-    pub(crate) fn flush_by_time(&self, at_ms: i64) -> Option<FlushHandle> {
-        if self.flush_ms() == i64::MAX {
-            return None;
-        }
-        let flush = self.flush_if(|state| state.owes_flush_by_time(at_ms))?;
-        // The checkpoints must get the new recovery point.
-        self.touched.store(true, Ordering::Relaxed);
-        Some(flush)
+    /// See [`milena_replica::Replica::forget_recent`].
+    pub(crate) fn forget_recent(&self) {
+        self.with(State::forget_recent);
+    }
+
+    /// See [`milena_replica::Replica::shorten_recovery`].
+    pub(crate) fn shorten_recovery(&self, least_bytes: u64) {
+        self.with(|state| state.shorten_recovery(least_bytes));
     }
 
     /// Whether `flush.messages` requires a flush, even if it cannot start now because no file descriptor is free.
@@ -147,19 +149,20 @@ impl Replica {
     /// Records that the partition's directory is durable, so that the first append need not sync it.
     pub(crate) fn creation_is_durable(&self, synced: &Synced) {
         self.with(|state| state.creation_is_durable(synced));
+        self.is_new.store(false, Ordering::Relaxed);
     }
 
     /// Calls `relocate` under the lock. If it succeeds, the log is on `disk`.
     pub(crate) fn change_disk<T>(
         &self,
         disk: Arc<Health>,
-        flush_turns: Arc<Semaphore>,
+        flusher: Arc<Flusher>,
         relocate: impl FnOnce(&mut State) -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
         let moved = self.with(|state| {
             relocate(state).inspect(|_| {
                 self.disk.store(disk);
-                self.flush_turns.store(flush_turns);
+                self.flusher.store(flusher);
             })
         });
         self.touched.store(true, Ordering::Relaxed);

@@ -244,6 +244,12 @@ impl FetchSession<'_> {
         if is_full {
             answer.records.clear();
         }
+        if fetched.replica.is_new() && !answer.records.is_empty() {
+            // The leader sends these batches again.
+            let synced = fetched.replica.sync_creation();
+            self.flushes.spawn(async move { (key, synced.await) });
+            return None;
+        }
         let answer = decode_response(answer);
         let mut next = fetched.replica.follow(&answer);
         if next == FollowStep::LowerRecoveryPoint {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use milena_coordinators::transactions::{Support, TxnVerifier};
 use milena_disk::SpaceLevel;
 use milena_metadata::BrokerId;
@@ -76,7 +77,7 @@ struct Appender<'a> {
 /// Position of a partition in a response: index of its topic, and its index within the topic.
 pub(super) type Place = (usize, usize);
 
-/// Appends at once, unless the coordinator or the registry must be asked first; later requests of the connection then wait.
+/// Appends at once, unless it must wait for the coordinator, the registry or a new log; later requests then wait too.
 /// Responds at once unless replicas must be waited for.
 pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> Started {
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -96,11 +97,14 @@ pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> 
         Err(code) => return answer_all(context.respond, request, code),
     };
     let mut schemas = SchemaChecks::begin(registry, partitions, &context, &request);
-    if verification.is_none() && schemas.is_done() && partitions.may_lead() {
+    let new_logs = new_logs(partitions, &context, &request);
+    if new_logs.is_empty() && verification.is_none() && schemas.is_done() && partitions.may_lead() {
         return append(&context, request, (&guards, schemas), deadline);
     }
     Started::BlocksLater(Box::pin(async move {
         let (partitions, _, (verifier, registry)) = &context.parts;
+        // After a failure the append reports it.
+        join_all(new_logs.iter().map(Replica::sync_creation)).await;
         schemas.finish(registry, &context).await;
         let guards = match verification {
             Some(verification) => verification.ask(verifier).await,
@@ -109,6 +113,19 @@ pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> 
         partitions.may_lead_again().await;
         append(&context, request, (&guards, schemas), deadline)
     }))
+}
+
+/// The replicas whose directories must be synced before the append.
+fn new_logs(partitions: &Partitions, caller: &Caller, request: &ProduceRequest) -> Vec<Arc<Replica>> {
+    let replicas = request.topic_data.iter().flat_map(|topic| {
+        let name = topic_ref(caller, topic);
+        topic.partition_data.iter().filter_map(move |it| partitions.find(&name, it.index).ok())
+    });
+    replicas.filter(|it| it.is_new()).collect()
+}
+
+pub(super) fn topic_ref(caller: &Caller, topic: &TopicProduceData) -> TopicRef {
+    if caller.version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) }
 }
 
 /// Whether the client may write in the name of the request's transactional id.
@@ -176,11 +193,6 @@ fn append(
         respond.throttled(if is_scarce { THROTTLE_TIME } else { Duration::ZERO }).throttled(over_quota);
     let mut response = ProduceResponse { responses, ..Default::default() };
     name_leaders(partitions, context, &mut response);
-    // All flushes begin now, also if the client does not wait for them.
-    for it in parked.batches.iter().filter(|it| it.appended.must_flush) {
-        let (replica, appended) = (Arc::clone(&it.replica), it.appended);
-        tokio::spawn(async move { replica.flushed(&appended).await });
-    }
     match acks {
         Some(Acks::None) => {
             if !partitions.may_lead() {

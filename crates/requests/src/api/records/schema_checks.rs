@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_records::Prefixes;
 use milena_registry_manager::{Batch, RegistryManager, Verdict};
 use milena_replica::{Acks, ValidBatch};
-use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_security::{Operation, ResourceType};
 use milena_wire::Records;
@@ -35,11 +35,7 @@ impl SchemaChecks {
         let (mut checks, session) = (Self::default(), &caller.session);
         for (at, topic) in request.topic_data.iter().enumerate().take_while(|_| partitions.has_schema_rules())
         {
-            let name = if caller.version >= 13 {
-                TopicRef::Id(topic.topic_id)
-            } else {
-                TopicRef::Name(topic.name.clone())
-            };
+            let name = super::produce::topic_ref(caller, topic);
             for (place, data) in topic.partition_data.iter().enumerate() {
                 let Ok(replica) = partitions.find(&name, data.index) else { continue };
                 let may_write = |_: &_| {
