@@ -26,6 +26,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * <pre>
  * keyed BOOTSTRAP SECONDS RATE TOPIC...         all topics at once; the figures are of the first
  * transactions BOOTSTRAP SECONDS CLIENTS TOPIC
+ * close                                         closes the producers
  * </pre>
  */
 public class Usual {
@@ -48,6 +49,11 @@ public class Usual {
     }
 
     private static String round(String[] words) throws Exception {
+        if (words[0].equals("close")) {
+            PRODUCERS.values().forEach(KafkaProducer::close);
+            PRODUCERS.clear();
+            return "{}";
+        }
         int seconds = Integer.parseInt(words[2]), amount = Integer.parseInt(words[3]);
         if (words[0].equals("transactions")) {
             return transactions(words[1], words[4], amount, seconds);
@@ -123,6 +129,8 @@ public class Usual {
                     for (var it : producer.partitionsFor(topic)) {
                         producer.send(new ProducerRecord<>(topic, it.partition(), null, new byte[RECORD_BYTES]));
                     }
+                    // Otherwise a starved client can send EndTxn before the records.
+                    producer.flush();
                     producer.commitTransaction();
                     count++;
                 } while (System.nanoTime() < began + seconds * SECOND);

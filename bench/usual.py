@@ -48,6 +48,7 @@ def keyed(bench: Bench, sides: Sequence[Side], load: Load, name: str) -> None:
     bench.add(f"{what}: end to end p50", "ms", figures["p50_ms"])
     bench.add("  p99", "ms", figures["p99_ms"])
     bench.add("  broker CPU", "% core", figures["CPU"])
+    load("close")
     for side in sides:
         for topic in topics[side.kind]:
             bench.forget_topic(side, topic)
