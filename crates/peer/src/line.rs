@@ -1,6 +1,6 @@
 //! One connection to one node for one purpose; it reconnects with increasing pauses.
 
-use crate::network::PeerConfig;
+use crate::network::{PeerConfig, Purpose};
 use crate::purpose::Connector;
 use crate::security::PeerSecurity;
 use milena_quorum::{NodeId, Unreachable};
@@ -13,6 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 /// connecting again, because many tasks make calls.
 pub(crate) struct Line {
     node: NodeId,
+    purpose: Purpose,
     state: Mutex<State>,
 }
 
@@ -26,8 +27,8 @@ struct State {
 }
 
 impl Line {
-    pub(crate) fn new(node: NodeId) -> Line {
-        Line { node, state: Mutex::default() }
+    pub(crate) fn new(node: NodeId, purpose: Purpose) -> Line {
+        Line { node, purpose, state: Mutex::default() }
     }
 
     /// The channel to `address`; it connects at the first call.
@@ -55,7 +56,10 @@ impl Line {
             .keep_alive_timeout(config.keep_alive)
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(8 << 20)
-            .connect_with_connector_lazy(Connector::control(security, Some(self.node)));
+            .connect_with_connector_lazy(match self.purpose {
+                Purpose::Transactions => Connector::bulk(security, self.node),
+                _ => Connector::control(security, Some(self.node)),
+            });
         *state = State { channel: Some((address, channel.clone())), failures: 0, retry_at: None };
         Ok(channel)
     }

@@ -140,7 +140,7 @@ impl Peers {
 
     pub(crate) fn call(&self, to: NodeId, purpose: Purpose) -> Call {
         let mut lines = self.shared.lines.lock().unwrap();
-        let line = lines.entry((to, purpose)).or_insert_with(|| Arc::new(Line::new(to))).clone();
+        let line = lines.entry((to, purpose)).or_insert_with(|| Arc::new(Line::new(to, purpose))).clone();
         Call { shared: self.shared.clone(), line, to, purpose }
     }
 }

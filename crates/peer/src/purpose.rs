@@ -42,7 +42,7 @@ impl Connector {
         Self { security: security.clone(), to, is_bulk: false }
     }
 
-    /// For replication.
+    /// For replication and transactions.
     pub(crate) fn bulk(security: &PeerSecurity, to: NodeId) -> Self {
         Self { security: security.clone(), to: Some(to), is_bulk: true }
     }

@@ -1,6 +1,6 @@
 //! Both sides of `proto/transactions.proto`: requests between partition leaders and the transaction coordinator.
 //!
-//! They have a separate connection of the control kind, so that markers neither wait for replication nor delay Raft.
+//! They have a separate connection of the bulk kind, so that markers neither wait for replication nor delay Raft.
 //! The broker makes the decisions.
 
 use std::sync::Arc;

@@ -90,6 +90,9 @@ pub async fn run(mut queue: Queue, raft: Proposer<Applied>, shutdown: Cancellati
                 if count == 0 {
                     return;
                 }
+                // The end of a transaction wakes the requests of the next one, which should share its write.
+                tokio::task::yield_now().await;
+                taken.extend(std::iter::from_fn(|| queue.0.try_recv().ok()).take(BATCH - count));
                 in_flight.push(propose(&raft, std::mem::take(&mut taken)));
             }
         }

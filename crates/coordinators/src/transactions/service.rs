@@ -31,7 +31,7 @@ const APPENDS_AT_ONCE: usize = 64;
 pub struct TransactionService {
     partitions: Arc<Partitions>,
     coordinator: TransactionCoordinator,
-    /// Runs the requests of other brokers, which arrive on the control runtime: nothing there may take long.
+    /// Runs the requests. Those of release 0.9.0 arrive on the control runtime, where nothing may take long.
     runtime: Handle,
 }
 
