@@ -23,6 +23,7 @@ import fetchers  # noqa: E402
 import full_load  # noqa: E402
 import idle_clusters  # noqa: E402
 import partitions  # noqa: E402
+import restart  # noqa: E402
 import single  # noqa: E402
 import transactions  # noqa: E402
 from harness.broker import REPO  # noqa: E402
@@ -30,7 +31,7 @@ from table import Bench  # noqa: E402
 from warmth import MOST_ROUNDS  # noqa: E402
 
 # Parts that start what they need themselves, by their word for --only.
-SEPARATE = {"full load": full_load, "delay": delay, "fetchers": fetchers, "bare": bare, "brokers": idle_clusters, "partitions": partitions}
+SEPARATE = {"full load": full_load, "delay": delay, "fetchers": fetchers, "bare": bare, "brokers": idle_clusters, "partitions": partitions, "restart": restart}
 
 
 def numbers(least, step=1):

@@ -48,8 +48,12 @@ def children_cpu_seconds():
 
 def disk_read_bytes(brokers):
     """What the processes have read so far that was not in the page cache."""
+    return io_bytes(brokers, "read_bytes")
+
+
+def io_bytes(brokers, counter):
     counters = (pathlib.Path(f"/proc/{pid}/io").read_text().split() for pid in brokers.pids)
-    return sum(int(words[words.index("read_bytes:") + 1]) for words in counters)
+    return sum(int(words[words.index(f"{counter}:") + 1]) for words in counters)
 
 
 def memory_mib(brokers, field):

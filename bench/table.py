@@ -147,7 +147,8 @@ class Bench:
             objections.extend([it for it in seen if it not in objections])
 
         for round, step in enumerate([warm_up] + [count] * self.rounds):
-            for side in list(running):
+            # The side that goes second finds the machine in another state.
+            for side in running[:: 1 if round % 2 == 0 else -1]:
                 self.say(f"{what}: {side.kind}, {f'round {round} of {self.rounds}' if round else 'warming up'}")
                 try:
                     step(side)
