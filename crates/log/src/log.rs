@@ -205,16 +205,7 @@ impl Log {
     /// Wanted after an append that rolled (its `offset` is the log end then) and on a clean stop, which is
     /// [`Log::close`]. Not synced: a snapshot that a power failure destroys only means a longer replay.
     pub fn take_snapshot(&mut self, entries: &[ProducerEntry], offset: Offset) -> Result<(), Error> {
-        // Opening trusts what the epochs and the index of aborted transactions say of offsets below a snapshot.
-        self.save_epochs(Durability::Later)?;
-        self.write_aborted()?;
-        let path = names::file(&self.dir, offset, SNAPSHOT);
-        checkpoint::replace(&*self.storage.fs, &path, &snapshot::encode(entries), Durability::Later)?;
-        self.snapshots.retain(|known| *known != offset);
-        self.snapshots.push(offset);
-        self.snapshots.sort_unstable();
-        (self.interim_snapshot, self.bytes_since_snapshot) = (None, 0);
-        self.summarize();
+        self.write_snapshot(entries, offset)?;
         // After a power failure the state after the recovery point is derived from the log again, open transactions
         // included, so the newest snapshot below it stays.
         let recovery_point = self.recovery_point();
@@ -225,6 +216,24 @@ impl Log {
             self.remove_snapshot(0)?;
         }
         Ok(())
+    }
+
+    pub(crate) fn write_snapshot(&mut self, entries: &[ProducerEntry], offset: Offset) -> Result<(), Error> {
+        // Opening trusts what the epochs and the index of aborted transactions say of offsets below a snapshot.
+        self.save_epochs(Durability::Later)?;
+        self.write_aborted()?;
+        let path = names::file(&self.dir, offset, SNAPSHOT);
+        checkpoint::replace(&*self.storage.fs, &path, &snapshot::encode(entries), Durability::Later)?;
+        self.snapshots.retain(|known| *known != offset);
+        self.snapshots.push(offset);
+        self.snapshots.sort_unstable();
+        self.bytes_since_snapshot = 0;
+        self.summarize();
+        let interim = self.interim_snapshot.take().filter(|it| *it != offset);
+        self.snapshots
+            .iter()
+            .position(|it| Some(*it) == interim)
+            .map_or(Ok(()), |at| self.remove_snapshot(at))
     }
 
     /// Closes the active segment and begins a new one at the log end; nothing if the active one is empty.

@@ -84,21 +84,15 @@ impl Log {
         self.bytes_since_snapshot
     }
 
-    /// Takes a snapshot at the log end that only shortens the next replay. It replaces the last one of this kind.
+    /// Takes a snapshot at the log end that only shortens the next replay. It lasts until the next snapshot, and makes
+    /// no other one needless.
     pub fn take_interim_snapshot(&mut self, entries: &[ProducerEntry]) -> Result<(), Error> {
         self.check_online()?;
-        if self.snapshots.contains(&self.log_end) {
-            return Ok(());
+        if !self.snapshots.contains(&self.log_end) {
+            self.write_snapshot(entries, self.log_end)?;
+            self.interim_snapshot = Some(self.log_end);
         }
-        let earlier = self.interim_snapshot;
-        self.take_snapshot(entries, self.log_end)?;
-        self.interim_snapshot = Some(self.log_end);
-        // The first one of a segment stays: a truncation or a loss of power may make the newest one useless.
-        let is_needless = |pair: &[Offset]| Some(pair[1]) == earlier && pair[0] >= self.active().base_offset;
-        match self.snapshots.windows(2).position(is_needless).filter(|_| earlier != self.interim_snapshot) {
-            Some(before) => self.remove_snapshot(before + 1),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Replays the newest snapshot and the batches after it again. Used after a truncation.

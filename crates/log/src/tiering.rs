@@ -47,9 +47,12 @@ impl Log {
         self.keeps_snapshots = keeps;
     }
 
-    /// The offset of the newest producer snapshot up to `end`.
+    /// The offset of the newest lasting producer snapshot up to `end`.
     pub fn snapshot_up_to(&self, end: Offset) -> Option<Offset> {
-        self.snapshots.iter().copied().rfind(|offset| *offset <= end)
+        self.snapshots
+            .iter()
+            .copied()
+            .rfind(|offset| *offset <= end && Some(*offset) != self.interim_snapshot)
     }
 
     /// Sets the epochs of the offsets from `start` up to this log's first one. Retention and a restart drop them.

@@ -317,7 +317,7 @@ impl Producers {
         let producer = self.by_id.entry(id).or_insert_with(|| Producer::new(batch));
         producer.enter_epoch(batch.producer_epoch);
         let kept = if is_on(Bug::RememberOneBatch) { 1 } else { BATCHES_KEPT };
-        if producer.batches.len() == kept {
+        if producer.batches.len() >= kept {
             producer.batches.pop_front();
         }
         producer.batches.push_back(BatchMetadata::of(batch));
@@ -362,7 +362,9 @@ impl Producers {
     pub fn restore(&mut self, entries: &[ProducerEntry]) {
         *self = self.emptied();
         for entry in entries {
-            let batches = entry.last_batch().into_iter().collect();
+            let mut batches =
+                self.by_id.remove(&entry.producer_id.0).map(|it| it.batches).unwrap_or_default();
+            batches.extend(entry.last_batch());
             let open = entry.current_transaction_first_offset;
             if open.0 >= 0 && !is_on(Bug::DropOpenTxnsFromSnapshot) {
                 self.open.begin(entry.producer_id, open);
@@ -413,6 +415,20 @@ impl Producers {
                 }
             })
             .collect()
+    }
+
+    /// The same with an entry for each remembered batch, oldest first. Apache Kafka and earlier releases take the last
+    /// entry of a producer.
+    pub fn entries_of_all_batches(&self) -> Vec<ProducerEntry> {
+        let mut all = Vec::new();
+        for (last, producer) in self.entries().into_iter().zip(self.by_id.values()) {
+            all.extend(producer.batches.iter().rev().skip(1).rev().map(|batch| {
+                let BatchMetadata { last_sequence, last_offset, offset_delta, timestamp, .. } = *batch;
+                ProducerEntry { last_sequence, last_offset, offset_delta, timestamp, ..last }
+            }));
+            all.push(last);
+        }
+        all
     }
 
     /// Number of known producers.

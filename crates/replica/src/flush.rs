@@ -10,8 +10,8 @@ use crate::{Now, Replica};
 
 /// From this many bytes on, records copied outside the ISR count as a new copy of the log, not as a short lag.
 const LARGE_COPY: u64 = 8 << 20;
-/// Four times what a producer takes in a snapshot.
-const BYTES_PER_PRODUCER: u64 = 4 * 46;
+/// The most that a producer takes in a snapshot.
+const BYTES_PER_PRODUCER: u64 = 5 * 46;
 
 /// What was written since the last flush.
 #[derive(Debug, Default)]
@@ -98,14 +98,14 @@ impl Replica {
             && self.unflushed.is_large_copy(self.log.size_bytes())
     }
 
-    /// Writes a producer snapshot if a start after a crash would replay more than `least_bytes`, and much more than the
+    /// Writes a producer snapshot if a start after a crash would replay more than `least_bytes`, and more than the
     /// snapshot has.
     pub fn shorten_recovery(&mut self, least_bytes: u64) {
         let least_bytes = least_bytes.max(self.producers.len() as u64 * BYTES_PER_PRODUCER);
         if self.log.bytes_since_snapshot() > least_bytes
             && !self.producers_are_old
             && self.suspects.is_empty()
-            && let Err(error) = self.log.take_interim_snapshot(&self.producers.entries())
+            && let Err(error) = self.log.take_interim_snapshot(&self.producers.entries_of_all_batches())
         {
             warn!(%error, "producer snapshot not written");
         }
