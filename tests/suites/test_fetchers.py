@@ -31,20 +31,26 @@ def assert_acknowledged(peer):
 
 
 @pytest.mark.parametrize("slow", [1, 2], ids=["leader", "follower"])
-def test_flushes_run_together_and_hold_only_their_own_acknowledgements(tmp_path, slow):
+@pytest.mark.parametrize("file", [".log", "partition.metadata"], ids=["flushed", "new"])
+def test_syncs_run_together_and_hold_only_their_own_acknowledgements(tmp_path, slow, file):
     library, held, cluster = tmp_path / "syncs.so", tmp_path / "syncs", Cluster(tmp_path, SETTINGS)
     subprocess.run(["cc", "-shared", "-fPIC", "-o", library, REPO / "tests/harness/held_syncs.c"], check=True)
     leader, command = cluster.brokers[1], cluster.brokers[slow].milena_command
     cluster.brokers[slow].milena_command = lambda: ["env", f"LD_PRELOAD={library}", f"HELD_SYNCS={held}", *command()]
     with cluster, Peer(leader.address) as peer:
-        cluster.create("held", assignment=[[1, 2]] * PARTITIONS, flush_messages=1)
+        flushing = {"flush_messages": 1} if file == ".log" else {}
+        cluster.create("held", assignment=[[1, 2]] * PARTITIONS, **flushing)
+        if flushing:
+            send_to_all(peer, "held")
+            assert_acknowledged(peer)
+        committed = mirrors.offset(leader, "held")
         cluster.create("other", assignment=[[1, 2]], flush_messages=1)
         held.touch()
         try:
             send_to_all(peer, "held")
-            until(lambda: len(held.read_text().splitlines()) == PARTITIONS, 30, held.read_text)
+            until(lambda: held.read_text().count(f"{file}\n") == PARTITIONS, 30, held.read_text)
             mirrors.write(leader, "other", "a")
-            assert mirrors.offset(leader, "held") == 0
+            assert mirrors.offset(leader, "held") == committed
             assert select.select([peer.socket], [], [], 0)[0] == []
         finally:
             held.unlink()

@@ -5,10 +5,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::stream::{self, StreamExt};
 use milena_disk::SpaceLevel;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use milena_server_common::task;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::data_dirs::DataDirs;
@@ -28,6 +30,8 @@ const IDLE_FILES: Duration = Duration::from_secs(60);
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
 /// A start reads fewer bytes than these faster than a snapshot is written.
 const SNAPSHOT_BYTES: u64 = 1 << 20;
+/// Most flushes for `flush.ms` under way. The other threads of a flusher stay free for requests.
+const TIMED_FLUSHES: usize = 8;
 /// Idle logs whose files are looked for in [`LONGEST_PAUSE`], so that an idle broker's work does not grow with them.
 const IDLE_LOGS_CHECKED: usize = 200;
 
@@ -89,7 +93,8 @@ impl Housekeeping {
         let pause = pause(&all);
         check_files(&all, &touched, &mut due);
         let next_round_ms = clock::monotonic_ms() + pause.as_millis() as i64;
-        all.iter().for_each(|it| it.flush_by_time(next_round_ms));
+        let by_time = stream::iter(all.iter().filter(|it| it.owes_flush_by_time(next_round_ms)));
+        Handle::current().block_on(by_time.map(Replica::flush).buffer_unordered(TIMED_FLUSHES).count());
         for replica in &touched {
             replica.forget_recent();
             replica.flush_by_roll();

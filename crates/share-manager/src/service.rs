@@ -164,6 +164,7 @@ impl Shares {
             Ok(replica) => replica,
             Err(code) => return code,
         };
+        replica.sync_creation().await;
         match replica.append(request.batch, Acks::All, true, None) {
             Ok(appended) => replica.settled(&appended, Instant::now() + REPLICATION).await,
             Err(refusal) => refusal.code(),

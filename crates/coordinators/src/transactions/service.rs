@@ -70,6 +70,11 @@ fn numbers(codes: &[ErrorCode]) -> Vec<i32> {
 /// Appends all markers first and then waits for all of them, so that an append does not wait for the replication of the
 /// one before.
 async fn write_markers(partitions: &Partitions, request: WriteMarkersRequest) -> Vec<Vec<ErrorCode>> {
+    let named = request.markers.iter().flat_map(|it| &it.partitions);
+    let new_logs = Vec::from_iter(
+        named.filter_map(|it| partitions.get(topic_id(it), it.index).filter(|it| it.is_new())),
+    );
+    join_all(new_logs.iter().map(Replica::sync_creation)).await;
     let (mut count, mut markers) = (0_usize, Vec::with_capacity(request.markers.len()));
     for message in &request.markers {
         let mut appended = Vec::with_capacity(message.partitions.len());

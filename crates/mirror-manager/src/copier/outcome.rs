@@ -172,6 +172,9 @@ impl MirrorManager {
         response: &SourceResponse,
         permits: &CopyPermits,
     ) -> CopyStep {
+        if matches!(response, SourceResponse::Batches { bytes, .. } if !bytes.is_empty()) {
+            replica.sync_creation().await;
+        }
         let step = replica.copy(position, response, permits);
         if step != CopyStep::LowerRecoveryPoint {
             return step;

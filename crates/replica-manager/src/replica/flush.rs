@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use milena_log::FlushHandle;
 use milena_replica::Appended;
 use milena_wire::ErrorCode;
 use tracing::error;
@@ -40,10 +41,9 @@ impl Replica {
         self.is_new.load(Ordering::Relaxed)
     }
 
-    /// Begins to sync the directory of a new log; the result is false if that has failed.
-    pub fn sync_creation(self: &Arc<Self>) -> impl Future<Output = bool> + use<> {
-        let (this, number) = (Arc::clone(self), self.request_flush(false));
-        async move { this.await_flush(number, || false).await }
+    /// Syncs the directory of a new log; false if that has failed.
+    pub async fn sync_creation(self: &Arc<Self>) -> bool {
+        !self.is_new() || self.await_flush(self.request_flush(false), || false).await
     }
 
     /// Flushes everything; false if that has failed.
@@ -62,11 +62,9 @@ impl Replica {
         }
     }
 
-    /// Begins the flush that `flush.ms` requires before `at_ms`, the next check on the monotonic clock.
-    pub(crate) fn flush_by_time(self: &Arc<Self>, at_ms: i64) {
-        if self.flush_ms() != i64::MAX && self.with(|state| state.owes_flush_by_time(at_ms)) == Some(true) {
-            self.request_flush(true);
-        }
+    /// Whether `flush.ms` requires a flush before `at_ms`, the next check on the monotonic clock.
+    pub(crate) fn owes_flush_by_time(&self, at_ms: i64) -> bool {
+        self.flush_ms() != i64::MAX && self.with(|state| state.owes_flush_by_time(at_ms)) == Some(true)
     }
 
     /// Returns the number of a flush that begins after this call.
@@ -92,14 +90,13 @@ impl Replica {
             true => (state.log().needs_flush(), state.begin_flush()),
             false => (false, state.log().creation_handle()),
         });
-        let has_succeeded = planned.is_some_and(|(is_needed, flush)| {
-            flush.map_or(!is_needed, |flush| {
-                let log =
-                    |error: &_| error!(topic = %self.topic, partition = self.index, %error, "flush failed");
-                flush.run().inspect_err(log).is_ok()
-            })
-        });
-        self.change(State::note_flush);
+        let (is_needed, flush) = planned.unwrap_or((true, None));
+        let result = flush.map(FlushHandle::run);
+        let has_succeeded = result.as_ref().map_or(!is_needed, Result::is_ok);
+        // The files of a deleted topic may be gone.
+        if let (Some(()), Some(Err(error))) = (self.change(State::note_flush), result) {
+            error!(topic = %self.topic, partition = self.index, %error, "flush failed");
+        }
         self.is_new.fetch_and(!has_succeeded, Ordering::Relaxed);
         // The checkpoints must get the new recovery point.
         self.touched.store(true, Ordering::Relaxed);

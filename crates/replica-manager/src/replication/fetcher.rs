@@ -252,8 +252,8 @@ impl FetchSession<'_> {
         }
         if fetched.replica.is_new() && !answer.records.is_empty() {
             // The leader sends these batches again.
-            let synced = fetched.replica.sync_creation();
-            self.flushes.spawn(async move { (key, synced.await) });
+            let replica = Arc::clone(&fetched.replica);
+            self.flushes.spawn(async move { (key, replica.sync_creation().await) });
             return None;
         }
         let answer = decode_response(answer);
