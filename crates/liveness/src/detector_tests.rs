@@ -325,3 +325,26 @@ fn random_histories_keep_the_promises() {
         }
     }
 }
+
+#[test]
+fn every_second_heartbeat_is_left_out_until_an_answer_is_late() {
+    let mut run = Run::new();
+    let mut skipped_of = |beats: usize, delay_ms: u64| {
+        let skips = (0..beats).filter(|_| {
+            let skips = run.detector.skips_beat(A, run.now);
+            run.pass(ms(delay_ms));
+            if !skips {
+                run.hear(A);
+            }
+            run.pass(ms(25 - delay_ms));
+            assert_eq!(run.verdict(A), Verdict::Alive);
+            skips
+        });
+        skips.count()
+    };
+    assert_eq!(
+        [(40, 1), (100, 1), (100, 20), (40, 1), (2000, 1)].map(|(beats, delay)| skipped_of(beats, delay)),
+        [0, 50, 1, 0, 1000]
+    );
+    assert_eq!(run.detector.session(A), ms(200));
+}

@@ -15,7 +15,7 @@ fn failures_are_noticed_in_time_and_healthy_nodes_are_not_found_dead() {
 #[test]
 fn broker_of_a_cluster_of_200_sends_as_few_heartbeats_as_one_of_10() {
     // It answers the controller 20 times a second, and has slow streams to and from the voters.
-    let want = |size: u64| Heartbeats { of_controller: 160 + 21 * (size - 3), of_broker: 25 };
+    let want = |size: u64| Heartbeats { of_controller: 80 + 21 * (size - 3), of_broker: 25 };
     for (seed, size) in [(1, 10), (1, 200), (2, 200), (3, 200)] {
         assert_eq!(run(seed, size), Ok(want(size)), "seed={seed} size={size}");
     }
