@@ -459,3 +459,16 @@ def test_deleted_records_are_in_the_checkpoints_of_all_replicas_before_the_answe
             assert mirrors.delete_records(cluster.brokers[1], "t", start) == 0
             for broker in cluster.brokers.values():
                 assert f"t 0 {start}" in (broker.data / "log-start-offset-checkpoint").read_text()
+
+
+@pytest.mark.full
+def test_verify_does_not_call_a_partition_without_a_leader_sound(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        leader, stale, _ = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2]], min_insync_replicas=1)
+        stale.stop()
+        mirrors.write(leader, "t", "a")
+        leader.kill()
+        stale.start()
+        until(lambda: cluster.partitions("t")[0]["leader_id"] == -1, 60, lambda: cluster.partitions("t"))
+        assert "it has no leader" in str(verify(stale))
