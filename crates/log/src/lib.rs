@@ -43,6 +43,7 @@ mod recovery;
 mod recovery_of_aborted;
 mod relocation;
 mod replay;
+mod restore_end;
 mod retention;
 mod scan;
 mod scrub;
