@@ -1,10 +1,12 @@
 """One round of a measure, with what was seen beside its figures that makes a comparison unfair."""
 
+import contextlib
 import os
 import pathlib
 import re
+import signal
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import host
@@ -52,6 +54,21 @@ class LogWatch:
 
 def nodes_of(side: Side) -> list[Any]:
     return getattr(side, "nodes", [side])
+
+
+@contextlib.contextmanager
+def paused(sides: Iterable[Side]) -> Iterator[None]:
+    """Idle clusters differ by a tenth of a core, which the measured side would pay for."""
+    pids = [pid for it in sides for pid in it.pids]
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    # Their nodes find each other again.
+    time.sleep(1 if pids else 0)
 
 
 def take(measure: Measure, side: Side, sides: Sequence[Side], moves_replicas: bool) -> Round:

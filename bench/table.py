@@ -134,7 +134,9 @@ class Bench:
         figures, objections, running = {}, [], list(sides)
 
         def take(side):
-            return rounds.take(measure, side, sides, moves_replicas)
+            # Kafka would fence its brokers after a pause.
+            with rounds.paused(it for it in sides if it is not side and self.baseline and len(it.pids) > 1):
+                return rounds.take(measure, side, sides, moves_replicas)
 
         def warm_up(side):
             objections.extend(self.warm_up(what, side, take, costs))
