@@ -4,7 +4,7 @@
 //! The file is never synced, and is removed after a loss of power. It has 32 bytes for each log: a hash of its directory's
 //! name, half of its topic id, its end offset, the leader epoch of its last batch, and a CRC-32C.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const ENTRY_BYTES: usize = 32;
 const PAGE_ENTRIES: usize = 128;
 
 type Entry = [u8; ENTRY_BYTES];
-type NameHash = [u8; 8];
+type NameHash = u64;
 
 /// The content of the file.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(crate) struct LogEnds {
     file: Option<Arc<dyn File>>,
     entries: Vec<Entry>,
     /// The number of each log's entry.
-    numbers: HashMap<NameHash, usize>,
+    numbers: BTreeMap<NameHash, usize>,
     /// The numbers of empty and damaged entries.
     unused: Vec<usize>,
     /// The pages whose entries are newer than the file.
@@ -54,7 +54,7 @@ impl LogEnds {
         let mut ends = Self { file: Some(file), entries: bytes.as_chunks().0.to_vec(), ..Self::default() };
         for (nth, entry) in ends.entries.iter().enumerate() {
             let unused = match with_checksum(*entry) == *entry {
-                true => ends.numbers.insert(field(entry, 0), nth),
+                true => ends.numbers.insert(u64::from_be_bytes(field(entry, 0)), nth),
                 false => Some(nth),
             };
             ends.unused.extend(unused);
@@ -171,8 +171,8 @@ impl Log {
             return Ok(());
         }
         let epoch = self.epochs.epoch_of(self.log_end + -1).unwrap_or(LeaderEpoch::NONE);
-        let mut entry = Entry::default();
-        entry[..8].copy_from_slice(&name_hash(&self.dir));
+        let (name, mut entry) = (name_hash(&self.dir), Entry::default());
+        entry[..8].copy_from_slice(&name.to_be_bytes());
         entry[8..16].copy_from_slice(&self.topic_id.0[8..]);
         entry[16..24].copy_from_slice(&self.log_end.0.to_be_bytes());
         entry[24..28].copy_from_slice(&epoch.0.to_be_bytes());
@@ -182,7 +182,7 @@ impl Log {
             if ends.has_failed {
                 ends.save(&*self.storage.fs, &self.dir)?;
             }
-            ends.set(field(&entry, 0), entry);
+            ends.set(name, entry);
             Ok(())
         })
     }
@@ -190,7 +190,7 @@ impl Log {
 
 fn name_hash(log: &Path) -> NameHash {
     let name = log.file_name().unwrap_or_default();
-    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, name.as_encoded_bytes()).to_be_bytes()
+    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, name.as_encoded_bytes())
 }
 
 fn with_checksum(mut entry: Entry) -> Entry {
