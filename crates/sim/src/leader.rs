@@ -132,6 +132,11 @@ impl World {
         let Some(hosted) = &mut it.hosted[partition] else { return };
         let stream = &mut hosted.streams[follower];
         let (Some(position), follower_life) = (&mut stream.position, stream.newest.0) else { return };
+        let is_slow = position.fetch_offset < hosted.replica.log_end()
+            && self.random.per_mille(self.plan.slow_read_per_mille);
+        if is_slow {
+            hosted.replica.forget_recent();
+        }
         let mut read = FollowerRead::new(*position, RESPONSE_BYTES);
         let response = match read.plan(&mut hosted.replica) {
             Step::Done(response) if response.ends_position() => response,
@@ -142,7 +147,7 @@ impl World {
                 (position.high_watermark, position.log_start) = (response.high_watermark, response.log_start);
                 return self.respond_to(node, (follower, follower_life), partition, response);
             }
-            Step::Read(plan) | Step::Scan(plan) if self.random.per_mille(self.plan.slow_read_per_mille) => {
+            Step::Read(plan) | Step::Scan(plan) if is_slow => {
                 stream.position = None;
                 it.next_number += 1;
                 let (life, number) = (it.life, it.next_number);

@@ -105,7 +105,7 @@ impl Plan {
             flushes_each_batch: random.per_mille(100),
             compacts: Random::new(seed, 10).per_mille(250),
             drift_ppm: [0, 100, 50_000][random.below(3)],
-            replaced_per_mille: [0, 0, 0, 100][random.below(4)],
+            replaced_per_mille: [0, 0, 0, 600][random.below(4)],
             events,
             faults: Vec::new(),
         };

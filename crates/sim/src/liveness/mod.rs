@@ -116,7 +116,8 @@ pub fn shift_clocks(seed: u64) -> Result<(), String> {
 
 fn count_heartbeats(cluster: &mut Cluster) -> Heartbeats {
     const SECONDS: u64 = 2;
-    cluster.run(100 * MS);
+    // Until the voters have found each other punctual.
+    cluster.run(1_100 * MS);
     cluster.nodes.values_mut().for_each(|node| node.sent = 0);
     cluster.run(SECONDS * 1_000 * MS);
     let of_broker = cluster.nodes.range(NodeId(4)..).map(|(_, node)| node.sent / SECONDS).max().unwrap_or(0);
