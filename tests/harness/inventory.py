@@ -118,7 +118,7 @@ def partitions(bootstrap: str, isolation: str, patience_s: float = 60) -> dict:
         for name in topic_names(consumer):
             for number in topics[name].partitions:
                 where = TopicPartition(name, number)
-                bounds[name, number] = insist(consumer.get_watermark_offsets, where, 30)
+                bounds[name, number] = insist(watermarks, consumer, where)
         contents = {where: Contents(where[0]) for where in bounds}
         consumer.assign(
             [TopicPartition(*where, start) for where, (start, _) in bounds.items()]
@@ -173,6 +173,15 @@ class Contents:
         for record in self.records.values():
             digest.update(repr(record).encode())
         return len(self.records), digest.hexdigest()[:16]
+
+
+def watermarks(consumer: Consumer, where: TopicPartition) -> tuple[int, int]:
+    try:
+        return consumer.get_watermark_offsets(where, 30)
+    except KafkaException as error:
+        # librdkafka would go on with metadata from before the partition had a leader.
+        consumer.list_topics(where.topic, timeout=30)
+        raise KafkaException(f"{where}: {error}") from error
 
 
 def insist(ask: Callable[..., Answer], *arguments: Any) -> Answer:
