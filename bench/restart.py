@@ -24,7 +24,7 @@ def run(bench: Bench, folder: pathlib.Path) -> None:
 
 
 def measure(bench: Bench, folder: pathlib.Path, kind: str) -> Figures:
-    figures = {}
+    figures: Figures = {}
     with Broker(folder / kind, kind=kind, binary=bench.binary(kind)) as broker:
         bench.drive("ready-made", broker, bench.fresh_topic(broker, LOGS), size=1024, count=LOGS * KIB_EACH)
         for when, pause in PAUSES.items():
