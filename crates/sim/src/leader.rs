@@ -42,7 +42,7 @@ impl World {
     pub(crate) fn on_produce(&mut self, node: usize, request: Produce) {
         let (now, partition) = (self.clock(node), request.partition);
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
-            return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
+            return self.refuse_unhosted(node, request);
         };
         let acks = if request.all { Acks::All } else { Acks::Leader };
         let batch =
@@ -53,7 +53,7 @@ impl World {
             self.on_push(node);
         }
         let Some(hosted) = &mut self.nodes[node].hosted[partition] else {
-            return self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
+            return self.refuse_unhosted(node, request);
         };
         let replica = &mut hosted.replica;
         let end = replica.log_end();
@@ -81,6 +81,12 @@ impl World {
             self.acknowledge(&Unanswered { request, appended }, code);
         }
         self.settle(node, partition);
+    }
+
+    /// A broker tells the replica of such batches when it opens it, so that no later one overtakes them.
+    fn refuse_unhosted(&mut self, node: usize, request: Produce) {
+        self.nodes[node].retried.push(request);
+        self.answer(&request, ProduceAnswer::Refused(ErrorCode::NotLeaderOrFollower));
     }
 
     fn acknowledge(&mut self, unanswered: &Unanswered, code: ErrorCode) {

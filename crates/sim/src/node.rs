@@ -12,7 +12,7 @@ use milena_wire::Uuid;
 use crate::control::Proposal;
 use crate::disk::Disk;
 use crate::hosted::Hosted;
-use crate::message::{Event, Message};
+use crate::message::{Event, Message, Produce};
 use crate::queue::Time;
 use crate::world::{TOPIC, World};
 
@@ -45,6 +45,8 @@ pub(crate) struct Node {
     /// For the oracles: the log end offsets when the process stopped.
     pub(crate) ends: Vec<i64>,
     pub(crate) hosted: Vec<Option<Hosted>>,
+    /// Requests that were refused because their partition was not here.
+    pub(crate) retried: Vec<Produce>,
     pub(crate) lives: Lives,
     pub(crate) proposals: BTreeMap<u64, Proposal>,
     pub(crate) next_number: u64,
@@ -73,6 +75,7 @@ impl Node {
             tainted: false,
             disk,
             ends: vec![0; partitions],
+            retried: Vec::new(),
             hosted: (0..partitions).map(|_| None).collect(),
             lives: Lives::default(),
             proposals: BTreeMap::new(),
