@@ -88,7 +88,7 @@ impl World {
         check(is_same, || "the copy has other batches than the source".to_owned())
     }
 
-    /// After a planned promotion the leader has the source's batches up to `end`, and has aborted no transaction.
+    /// After a planned promotion the leader has the source's batches up to `end`, and has aborted none of them.
     pub(super) fn check_nothing_is_lost(&self, end: Offset) -> Result<(), String> {
         let ours = self.nodes[self.leader()].batches(Offset::ZERO);
         let lost = self.source.batches.iter().map(|it| it.header()).find(|it| {
@@ -96,7 +96,17 @@ impl World {
                 && !ours.iter().any(|ours| identity(ours) == identity(it))
         });
         check(lost.is_none(), || format!("the promotion has lost {lost:?}"))?;
-        let marker = ours.iter().find(|it| it.is_control() && !self.source.written.contains(&identity(it)));
+        // A producer may begin a transaction at the source after the last check. Its copy cannot stay open.
+        let began_later = |marker: &BatchHeader| {
+            let earlier = ours
+                .iter()
+                .rev()
+                .filter(|it| it.producer_id == marker.producer_id && it.base_offset < marker.base_offset);
+            earlier.take_while(|it| !it.is_control()).last().is_some_and(|first| first.base_offset >= end)
+        };
+        let marker = ours
+            .iter()
+            .find(|it| it.is_control() && !self.source.written.contains(&identity(it)) && !began_later(it));
         check(marker.is_none(), || format!("the promotion has aborted a transaction: {marker:?}"))
     }
 
