@@ -65,18 +65,10 @@ impl Subscription {
 
     /// Reports a change of the partition.
     pub(crate) fn wake(&self) {
-        if self.list() {
+        if !self.queued.swap(true, Ordering::AcqRel) {
+            self.ready.slots.lock().unwrap().push(self.slot);
             self.ready.notify.notify_one();
         }
-    }
-
-    /// The same for the reader itself, which need not be woken. False if the slot was listed already.
-    pub(crate) fn list(&self) -> bool {
-        let is_new = !self.queued.swap(true, Ordering::AcqRel);
-        if is_new {
-            self.ready.slots.lock().unwrap().push(self.slot);
-        }
-        is_new
     }
 
     /// Called before the reader checks the partition; later changes are reported again.

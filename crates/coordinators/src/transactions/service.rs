@@ -55,9 +55,6 @@ impl Transactional for TransactionService {
     }
 
     async fn enlist(&self, request: EnlistRequest) -> EnlistResponse {
-        if Handle::current().id() == self.runtime.id() {
-            return EnlistResponse { codes: numbers(&self.coordinator.enlist(request).await) };
-        }
         let count = request.partitions.len();
         let coordinator = self.coordinator.clone();
         let asked = self.runtime.spawn(async move { coordinator.enlist(request).await }).await;

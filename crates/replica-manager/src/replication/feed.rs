@@ -250,7 +250,7 @@ impl FollowerStream {
         match slot.replica.take_position(&follower, &position) {
             Some(PositionResult::Accepted { isr_may_change }) => {
                 slot.asked = Some(position);
-                slot.subscription.list();
+                slot.subscription.wake();
                 if isr_may_change {
                     self.isr.consider(&slot.replica);
                 }

@@ -38,9 +38,6 @@ const LONGEST_WAIT: Duration = Duration::from_millis(250);
 const OUTGOING: usize = 16;
 /// Bytes after which positions are sent, so that the leader need not wait until a long message is processed.
 const ACKNOWLEDGE_BYTES: usize = 1 << 20;
-/// With so many flushes under way, positions are collected for [`GATHER_TIME`]: a message costs more than a flush.
-const MANY_FLUSHES: usize = 8;
-const GATHER_TIME: Duration = Duration::from_millis(4);
 
 /// Fetches from one leader.
 pub(super) struct Fetcher {
@@ -96,8 +93,6 @@ struct FetchSession<'a> {
     unflushed: BTreeSet<PartitionKey>,
     /// The flushes that positions wait for, beside the stream. False if a flush failed.
     flushes: JoinSet<(PartitionKey, bool)>,
-    /// See [`GATHER_TIME`].
-    gathers_until: Option<Instant>,
     outgoing: mpsc::Sender<Positions>,
 }
 
@@ -165,7 +160,6 @@ impl Fetcher {
             waiting: Vec::new(),
             unflushed: BTreeSet::new(),
             flushes: JoinSet::new(),
-            gathers_until: None,
             outgoing,
         };
         session.begin().await;
@@ -177,7 +171,7 @@ impl Fetcher {
                 },
                 () = self.followed.changed() => session.update().await,
                 () = until(session.next_due()) => session.ask_again().await,
-                Some(ended) = next_flush(&mut session.flushes, session.gathers_until) => session.take_flushes(ended).await,
+                Some(ended) = session.flushes.join_next() => session.take_flushes(ended).await,
             }
         }
     }
@@ -319,7 +313,6 @@ impl FetchSession<'_> {
                 self.waiting.push((Instant::now() + LONGEST_WAIT, key));
             }
         }
-        self.gathers_until = (self.flushes.len() >= MANY_FLUSHES).then(|| Instant::now() + GATHER_TIME);
         self.send_positions(positions).await;
     }
 
@@ -353,16 +346,6 @@ impl FetchSession<'_> {
             let _ = self.outgoing.send(message).await;
         }
     }
-}
-
-async fn next_flush<T: 'static>(
-    flushes: &mut JoinSet<T>,
-    earliest: Option<Instant>,
-) -> Option<Result<T, JoinError>> {
-    if earliest.is_some() {
-        until(earliest).await;
-    }
-    flushes.join_next().await
 }
 
 fn longer(wait: Duration) -> Duration {
