@@ -39,6 +39,15 @@ pub(crate) async fn answer(
 ) -> WriteTxnMarkersResponse {
     let partitions = &context.parts;
     let deadline = Instant::now() + REPLICATION;
+    for topic in request.markers.iter().flat_map(|it| &it.topics) {
+        let name = TopicRef::Name(topic.name.clone());
+        for index in &topic.partition_indexes {
+            if let Ok(replica) = partitions.find(&name, *index) {
+                // After a failure the append reports it.
+                replica.sync_creation().await;
+            }
+        }
+    }
     let mut parked = Vec::new();
     let markers = request.markers.iter().enumerate();
     let markers = markers.map(|(at, marker)| append(partitions, at, marker, &mut parked)).collect();
