@@ -159,14 +159,16 @@ fn serve(loaded: Loaded) -> ExitCode {
         );
     }
     // Raft has a thread of its own, so that no amount of traffic can cost this broker a leadership.
-    let (control, data) =
-        match (runtime("control", 1, milena_broker::urgent_thread), runtime("data", threads(), || ())) {
-            (Ok(control), Ok(data)) => (control, data),
-            (Err(error), _) | (_, Err(error)) => {
-                error!("cannot start threads: {error}");
-                return failure(error);
-            }
-        };
+    let (control, data) = match (
+        runtime("control", 1, milena_broker::urgent_thread),
+        runtime("data", milena_broker::cores(), || ()),
+    ) {
+        (Ok(control), Ok(data)) => (control, data),
+        (Err(error), _) | (_, Err(error)) => {
+            error!("cannot start threads: {error}");
+            return failure(error);
+        }
+    };
     let handle = control.handle().clone();
     let code = data.block_on(async move {
         // One listener for both waits: a signal between two listeners would be lost.
@@ -221,10 +223,6 @@ fn announce(server: &Server) {
         true => info!(broker = node, cluster_id, %data, "Kafka Server started"),
         false => info!(controller = node, cluster_id, %data, "Kafka Server started"),
     }
-}
-
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(2, usize::from)
 }
 
 fn runtime(name: &str, threads: usize, begin: fn()) -> std::io::Result<Runtime> {

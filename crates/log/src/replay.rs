@@ -84,6 +84,11 @@ impl Log {
         self.bytes_since_snapshot
     }
 
+    /// The largest size of the entries in a snapshot of so many producers.
+    pub fn most_snapshot_bytes(producers: usize) -> u64 {
+        (producers * milena_partition::BATCHES_KEPT * snapshot::ENTRY) as u64
+    }
+
     /// Takes a snapshot at the log end that only shortens the next replay. It lasts until the next snapshot, and makes
     /// no other one needless.
     pub fn take_interim_snapshot(&mut self, entries: &[ProducerEntry]) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! `<offset>.snapshot`: the producers of a partition at an offset, in Kafka's format version 1.
 //!
-//! Version (int16), CRC-32C of the rest (uint32), count (int32), then 50 bytes per producer. A damaged file loses
+//! Version (int16), CRC-32C of the rest (uint32), count (int32), then 46 bytes per entry. A damaged file loses
 //! nothing: an older one is taken and more of the log replayed.
 
 use milena_partition::ProducerEntry;
@@ -8,7 +8,7 @@ use milena_records::{Offset, ProducerEpoch, ProducerId};
 
 const VERSION: i16 = 1;
 const HEADER: usize = 6;
-const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
+pub(crate) const ENTRY: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 
 /// The file's bytes.
 pub(crate) fn encode(entries: &[ProducerEntry]) -> Vec<u8> {

@@ -38,7 +38,9 @@ pub use leadership::{
 pub use markers::{Marker, MarkerFence, MarkerVerdict};
 pub use milena_records::Offset;
 pub use origin::Origin;
-pub use producers::{BatchMetadata, ProducerEntry, Producers, SequenceRefusal, SequenceVerdict};
+pub use producers::{
+    BATCHES_KEPT, BatchMetadata, ProducerEntry, Producers, SequenceRefusal, SequenceVerdict,
+};
 pub use replica::{LogBounds, ReplicaState};
 pub use transactions::{CompletedTransaction, OpenTransactions};
 pub use verification::Guard;

@@ -2,7 +2,7 @@
 //! before a new replica joins the ISR. The owner runs each flush without holding the replica.
 
 use milena_bugs::{Bug, is_on};
-use milena_log::{FlushHandle, Synced};
+use milena_log::{FlushHandle, Log, Synced};
 use milena_records::Offset;
 use tracing::warn;
 
@@ -10,8 +10,6 @@ use crate::{Now, Replica};
 
 /// From this many bytes on, records copied outside the ISR count as a new copy of the log, not as a short lag.
 const LARGE_COPY: u64 = 8 << 20;
-/// The most that a producer takes in a snapshot.
-const BYTES_PER_PRODUCER: u64 = 5 * 46;
 
 /// What was written since the last flush.
 #[derive(Debug, Default)]
@@ -101,7 +99,7 @@ impl Replica {
     /// Writes a producer snapshot if a start after a crash would replay more than `least_bytes`, and more than the
     /// snapshot has.
     pub fn shorten_recovery(&mut self, least_bytes: u64) {
-        let least_bytes = least_bytes.max(self.producers.len() as u64 * BYTES_PER_PRODUCER);
+        let least_bytes = least_bytes.max(Log::most_snapshot_bytes(self.producers.len()));
         if self.log.bytes_since_snapshot() > least_bytes
             && !self.producers_are_old
             && self.suspects.is_empty()

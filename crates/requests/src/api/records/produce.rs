@@ -118,14 +118,14 @@ pub(crate) fn start(context: Context<ProduceParts>, request: ProduceRequest) -> 
 /// The replicas whose directories must be synced before the append.
 fn new_logs(partitions: &Partitions, caller: &Caller, request: &ProduceRequest) -> Vec<Arc<Replica>> {
     let replicas = request.topic_data.iter().flat_map(|topic| {
-        let name = topic_ref(caller, topic);
+        let name = topic_ref(caller.version, topic);
         topic.partition_data.iter().filter_map(move |it| partitions.find(&name, it.index).ok())
     });
     replicas.filter(|it| it.is_new()).collect()
 }
 
-pub(super) fn topic_ref(caller: &Caller, topic: &TopicProduceData) -> TopicRef {
-    if caller.version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) }
+pub(super) fn topic_ref(version: i16, topic: &TopicProduceData) -> TopicRef {
+    if version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) }
 }
 
 /// Whether the client may write in the name of the request's transactional id.

@@ -35,7 +35,7 @@ impl SchemaChecks {
         let (mut checks, session) = (Self::default(), &caller.session);
         for (at, topic) in request.topic_data.iter().enumerate().take_while(|_| partitions.has_schema_rules())
         {
-            let name = super::produce::topic_ref(caller, topic);
+            let name = super::produce::topic_ref(caller.version, topic);
             for (place, data) in topic.partition_data.iter().enumerate() {
                 let Ok(replica) = partitions.find(&name, data.index) else { continue };
                 let may_write = |_: &_| {

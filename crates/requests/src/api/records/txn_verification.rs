@@ -10,10 +10,12 @@ use std::sync::Arc;
 use milena_coordinators::transactions::{Support, Target, TxnVerifier, VerificationRequest};
 use milena_partition::Guard;
 use milena_records::BatchHeader;
-use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_wire::produce::ProduceRequest;
 use milena_wire::{ErrorCode, Records};
+
+use super::produce::topic_ref;
 
 /// The coordinator's answers for the partitions of a request.
 pub(crate) struct Guards {
@@ -104,8 +106,7 @@ impl Verification {
         let support = Support::of_produce(version);
         let (mut asked, mut targets) = (Vec::new(), Vec::new());
         for (topic_place, topic) in request.topic_data.iter().enumerate() {
-            let reference =
-                if version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(topic.name.clone()) };
+            let reference = topic_ref(version, topic);
             for (place, data) in topic.partition_data.iter().enumerate() {
                 let Some(header) = transactional(data.records.as_ref()) else { continue };
                 let Ok(replica) = partitions.find(&reference, data.index) else { continue };
