@@ -6,6 +6,7 @@ pub mod output;
 pub mod outside;
 pub mod platform;
 pub mod progress;
+pub mod readiness;
 pub mod record;
 pub mod runtime;
 pub mod security;

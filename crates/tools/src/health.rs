@@ -6,9 +6,8 @@ use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{counted, time, topics};
 use milena_client::{Client, ClientOptions};
+use milena_tool_common::readiness;
 use milena_tool_common::security::SecurityArgs;
-use milena_transport::{connect, resolve};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::each::Each;
 
@@ -55,7 +54,7 @@ impl HealthArgs {
     /// Runs the command.
     pub async fn run(self) -> Outcome {
         if self.ready {
-            let message = self.check_ready().await?;
+            let message = readiness::ask(&self.http_listener, self.timeout).await?;
             return if self.quiet { Ok(()) } else { Each::new().done(&message) };
         }
         let options = ClientOptions {
@@ -70,17 +69,6 @@ impl HealthArgs {
         let late = || Failure::new(format!("no answer within {:?}", self.timeout));
         let message = checked.unwrap_or_else(|_| Err(late()))?;
         if self.quiet { Ok(()) } else { Each::new().done(&message) }
-    }
-
-    async fn check_ready(&self) -> Outcome<String> {
-        // A listener on all interfaces is reached through loopback.
-        let address = self.http_listener.replace("0.0.0.0", "127.0.0.1").replace("[::]", "[::1]");
-        let failed = |error: std::io::Error| Failure::new(format!("http://{address}/readyz: {error}"));
-        let answer = get(&address, "/readyz", self.timeout).await.map_err(failed)?;
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
-        let is_ready = head.split(' ').nth(1) == Some("200");
-        let message = body.trim_end().to_owned();
-        if is_ready { Ok(message) } else { Err(Failure::new(message)) }
     }
 
     async fn check(&self, options: ClientOptions) -> Outcome<String> {
@@ -104,16 +92,4 @@ impl HealthArgs {
         }
         Ok(format!("healthy: {}", counted(metadata.brokers.len(), "broker")))
     }
-}
-
-/// One request over HTTP/1.0: head and body of the answer, at most 64 KiB.
-async fn get(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
-    let mut stream = connect(&resolve(address).await?, timeout).await?;
-    let asked = async {
-        stream.write_all(format!("GET {path} HTTP/1.0\r\nhost: {address}\r\n\r\n").as_bytes()).await?;
-        let mut answer = String::new();
-        stream.take(64 * 1024).read_to_string(&mut answer).await?;
-        Ok(answer)
-    };
-    tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
 }
