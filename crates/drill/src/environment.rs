@@ -7,6 +7,8 @@ use milena_admin::failure::Outcome;
 
 use crate::cut::{Cut, Firewall};
 use crate::fault::EnvironmentKind;
+use crate::nodes::Place;
+use crate::port::Port;
 use crate::system::run;
 
 /// Size of each broker's ext4 image. Sparse: only what is written takes space.
@@ -59,18 +61,25 @@ impl Environment {
         }
     }
 
-    /// The broker's data directory.
-    pub fn data_dir(&self, id: i32) -> PathBuf {
-        self.disk(id).join("data")
-    }
-
-    /// The broker's log, never on the disk that a fault is about.
-    pub fn log(&self, id: i32) -> PathBuf {
-        self.home(id).join("broker.log")
+    /// Where the brokers run, on free ports.
+    pub fn places(&self) -> Outcome<Vec<Place>> {
+        let place = |id| {
+            Ok(Place {
+                wrapper: self.wrapper(id),
+                host: self.host(id),
+                client_port: Port::any()?,
+                peer_port: Port::any()?,
+                data_dir: self.disk(id).join("data"),
+                // Never on the disk that a fault is about.
+                log: self.home(id).join("broker.log"),
+                settings: vec!["milena.registry.listener=".to_owned(), "milena.rest.listener=".to_owned()],
+            })
+        };
+        (1..=self.count).map(place).collect()
     }
 
     /// The prefix of the broker's command. It ends in `exec`, so the process id stays the same.
-    pub fn wrapper(&self, id: i32) -> Vec<String> {
+    fn wrapper(&self, id: i32) -> Vec<String> {
         match self.kind {
             EnvironmentKind::Plain | EnvironmentKind::SmallDisks => Vec::new(),
             EnvironmentKind::Networks => {

@@ -15,6 +15,7 @@ mod load;
 mod member;
 mod nodes;
 mod plan;
+mod port;
 mod probe;
 mod reader;
 mod record;
@@ -148,11 +149,8 @@ impl DrillArgs {
             Some(bootstrap) => (None, self.find_cluster(bootstrap).await?),
             None => {
                 let environment = self.prepare()?;
-                let mut nodes = Nodes::start(self.own.brokers, &self.own.set, &environment)?;
-                // Otherwise a login in the environment, meant for another cluster, would fail the drill.
-                if self.own.set.iter().any(|pair| pair.starts_with("listener.security.protocol.map=")) {
-                    nodes.access.security = self.security.read()?;
-                }
+                let mut nodes = Nodes::start(environment.places()?, &self.own.set, |_| Ok(()))?;
+                nodes.log_in(&self.own.set, &self.security)?;
                 (Some(environment), nodes)
             }
         };
@@ -160,7 +158,7 @@ impl DrillArgs {
         let mut is_interrupted = false;
         let outcome = tokio::select! {
             outcome = self.rounds(&mut nodes, environment.as_ref()) => outcome,
-            () = interrupted() => {
+            () = system::interrupted() => {
                 is_interrupted = true;
                 Err(Failure::new("interrupted"))
             }
@@ -285,18 +283,6 @@ impl DrillArgs {
             "{} rounds on {brokers} brokers ({whose}), {} partitions, a record of {} bytes every {:?} and partition, acks=all, idempotent{beside}",
             self.count, self.partitions, self.record_size, self.every
         )
-    }
-}
-
-/// Completes on SIGINT, SIGTERM or SIGHUP.
-async fn interrupted() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let signals = (signal(SignalKind::terminate()), signal(SignalKind::hangup()));
-    let (Ok(mut terminate), Ok(mut hangup)) = signals else { return std::future::pending().await };
-    tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        _ = terminate.recv() => {}
-        _ = hangup.recv() => {}
     }
 }
 

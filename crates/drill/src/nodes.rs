@@ -1,17 +1,18 @@
-//! The broker processes: started by the drill, or part of an existing cluster.
+//! The broker processes: started by this program, or part of an existing cluster.
 
+use std::ffi::OsStr;
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
+use milena_tool_common::security::SecurityArgs;
 use rustix::process::Signal;
 
 use crate::access::Access;
-use crate::environment::Environment;
+use crate::port::Port;
 use crate::system::{self, wait_until};
 
 /// The longest time that a process may take to end after a signal that asks it to.
@@ -27,7 +28,7 @@ pub struct Node {
 
 enum Launch {
     /// A child of ours.
-    Own { command: Vec<String>, log: PathBuf },
+    Own { command: Box<Command>, log: PathBuf },
     /// Started by a shell command, with its process id in a file.
     Foreign { pid_file: PathBuf, start: Option<String> },
 }
@@ -38,43 +39,81 @@ pub struct Nodes {
     pub list: Vec<Node>,
     /// For clients.
     pub access: Access,
+    /// By id; empty for brokers that ran already.
+    pub places: Vec<Place>,
+}
+
+/// Where a broker of this binary runs.
+pub struct Place {
+    /// The prefix of its command, which ends in `exec`.
+    pub wrapper: Vec<String>,
+    pub host: String,
+    pub client_port: Port,
+    pub peer_port: Port,
+    pub data_dir: PathBuf,
+    pub log: PathBuf,
+    /// Settings of this broker alone, each as `name=value`.
+    pub settings: Vec<String>,
+}
+
+impl Place {
+    /// The address for Kafka's clients.
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.host, self.client_port)
+    }
+
+    /// The settings of broker `id`, which has the place with that number. They count from 1.
+    pub fn settings_of(id: i32, places: &[Self]) -> Vec<String> {
+        let (place, peer) = (&places[id as usize - 1], |it: &Self| format!("{}:{}", it.host, it.peer_port));
+        let voters: Vec<String> = (1..).zip(places).map(|(id, it)| format!("{id}@{}", peer(it))).collect();
+        let settings = [
+            format!("node.id={id}"),
+            "process.roles=broker,controller".to_owned(),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            format!("listeners=PLAINTEXT://{},CONTROLLER://{}", place.address(), peer(place)),
+            format!("advertised.listeners=PLAINTEXT://{}", place.address()),
+        ];
+        [&settings[..], &place.settings].concat()
+    }
 }
 
 impl Nodes {
-    /// Starts `count` brokers of this binary. They are not waited for.
-    pub fn start(count: i32, settings: &[String], environment: &Environment) -> Outcome<Self> {
-        let program = platform::own_program()?.display().to_string();
-        let ports = free_ports(2 * count as usize)?;
-        let port = |id: i32, which: usize| ports[2 * (id as usize - 1) + which];
-        let voters: Vec<String> =
-            (1..=count).map(|id| format!("{id}@{}:{}", environment.host(id), port(id, 1))).collect();
-        let mut nodes = Self { list: Vec::new(), access: Access::default() };
-        for id in 1..=count {
-            let host = environment.host(id);
-            let client = format!("{host}:{}", port(id, 0));
-            let mut command = environment.wrapper(id);
-            command.extend([program.clone(), "serve".into()]);
-            command.extend(["--data-dir".into(), environment.data_dir(id).display().to_string()]);
-            let mut set =
-                |key: &str, value: String| command.extend(["--set".into(), format!("{key}={value}")]);
-            set("node.id", id.to_string());
-            set("process.roles", "broker,controller".into());
-            set("controller.listener.names", "CONTROLLER".into());
-            set("controller.quorum.voters", voters.join(","));
-            set("listeners", format!("PLAINTEXT://{client},CONTROLLER://{host}:{}", port(id, 1)));
-            set("advertised.listeners", format!("PLAINTEXT://{client}"));
-            set("milena.registry.listener", String::new());
-            set("milena.rest.listener", String::new());
-            for pair in settings {
-                command.extend(["--set".into(), pair.clone()]);
+    /// Starts a broker of this binary at each place, with the command that `adjust` has seen. They are not waited for,
+    /// and end with the calling thread.
+    pub fn start(
+        places: Vec<Place>,
+        settings: &[String],
+        adjust: impl Fn(&mut Command) -> Outcome,
+    ) -> Outcome<Self> {
+        let (program, mut list) = (platform::own_program()?, Vec::new());
+        for (id, place) in (1..).zip(&places) {
+            let mut words = place.wrapper.iter().map(OsStr::new).chain([program.as_os_str()]);
+            let mut command = Command::new(words.next().expect("the program is one of them"));
+            command.args(words).arg("serve").arg("--data-dir").arg(&place.data_dir);
+            for pair in Place::settings_of(id, &places).iter().chain(settings) {
+                command.args(["--set", pair]);
             }
-            let log = environment.log(id);
-            let mut node = Node { id, launch: Launch::Own { command, log }, child: None };
+            let log = File::options().create(true).append(true).open(&place.log)?;
+            command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
+            platform::end_with_this_thread(&mut command);
+            adjust(&mut command)?;
+            let launch = Launch::Own { command: Box::new(command), log: place.log.clone() };
+            let mut node = Node { id, launch, child: None };
             node.start()?;
-            nodes.list.push(node);
-            nodes.access.bootstrap.push(client);
+            list.push(node);
         }
-        Ok(nodes)
+        let access = Access { bootstrap: places.iter().map(Place::address).collect(), ..Access::default() };
+        Ok(Self { list, access, places })
+    }
+
+    /// Lets clients log in as `security` says, if these `settings` give the brokers another protocol. Otherwise a login
+    /// in the environment is meant for another cluster.
+    pub fn log_in(&mut self, settings: &[String], security: &SecurityArgs) -> Outcome {
+        if settings.iter().any(|pair| pair.starts_with("listener.security.protocol.map=")) {
+            self.access.security = security.read()?;
+        }
+        Ok(())
     }
 
     /// Brokers that run already. `{id}` in both templates stands for the node id.
@@ -88,7 +127,7 @@ impl Nodes {
             },
             child: None,
         };
-        Self { list: ids.iter().map(|id| node(*id)).collect(), access }
+        Self { list: ids.iter().map(|id| node(*id)).collect(), access, places: Vec::new() }
     }
 
     /// The broker with this id.
@@ -102,12 +141,9 @@ impl Nodes {
 impl Node {
     /// Starts the process. A foreign one has started when its command has ended.
     pub fn start(&mut self) -> Outcome {
-        match &self.launch {
-            Launch::Own { command, log } => {
-                let log = File::options().create(true).append(true).open(log)?;
-                let mut process = Command::new(&command[0]);
-                process.args(&command[1..]).stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
-                self.child = Some(process.spawn()?);
+        match &mut self.launch {
+            Launch::Own { command, .. } => {
+                self.child = Some(command.spawn()?);
                 Ok(())
             }
             Launch::Foreign { start: Some(start), .. } => system::run("sh", &["-c", start]),
@@ -156,7 +192,7 @@ impl Node {
         }
     }
 
-    /// The last lines of its log; empty for a broker that the drill did not start.
+    /// The last lines of its log; empty for a broker that ran already.
     pub fn log_tail(&self) -> String {
         let Launch::Own { log, .. } = &self.launch else { return String::new() };
         let text = std::fs::read_to_string(log).unwrap_or_default();
@@ -167,23 +203,14 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
+        // The id of a process that was waited for may be another one's by now.
+        if let Some(child) = &mut self.child
+            && matches!(child.try_wait(), Ok(None))
+        {
             // Send SIGCONT first: a stopped process that is killed keeps its mount busy a little longer.
             let _ = system::signal(child.id(), Signal::CONT);
             let _ = child.kill();
             let _ = child.wait();
         }
     }
-}
-
-/// Ports of loopback that were free a moment ago.
-fn free_ports(count: usize) -> Outcome<Vec<u16>> {
-    let listeners: Result<Vec<_>, _> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    Ok(listeners?
-        .iter()
-        .map(TcpListener::local_addr)
-        .collect::<Result<Vec<_>, _>>()?
-        .iter()
-        .map(|it| it.port())
-        .collect())
 }

@@ -1,11 +1,14 @@
 //! What drills ask of the operating system: signals, and a few of its tools.
 
+use std::future::poll_fn;
 use std::process::{Command, Stdio};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
 use rustix::process::{Pid, Signal, geteuid, kill_process, test_kill_process};
+use tokio::signal::unix::SignalKind;
 
 /// Whether mounts and network namespaces can be made.
 pub fn is_root() -> bool {
@@ -62,4 +65,15 @@ pub async fn wait_until(timeout: Duration, mut holds: impl FnMut() -> bool) -> b
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+}
+
+/// Completes on SIGINT, SIGTERM or SIGHUP. From this call on they do not end the process.
+pub fn interrupted() -> impl Future<Output = ()> {
+    let hangup = (!platform::IS_LINUX || platform::hangup_ends_process()).then(SignalKind::hangup);
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+    let mut signals: Vec<_> = kinds.filter_map(|kind| tokio::signal::unix::signal(kind).ok()).collect();
+    poll_fn(move |context| match signals.iter_mut().any(|it| it.poll_recv(context).is_ready()) {
+        true => Poll::Ready(()),
+        false => Poll::Pending,
+    })
 }

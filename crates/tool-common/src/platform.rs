@@ -4,6 +4,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{fs, io};
 
 use rustix::event::{PollFd, PollFlags, Timespec};
@@ -40,6 +41,11 @@ pub fn reader_is_gone() -> bool {
     rustix::event::poll(&mut polled, Some(&no_wait)).is_ok() && polled[0].revents().contains(gone)
 }
 
+/// Whether standard input is a terminal that belongs to another job of the shell now.
+pub fn is_background_job() -> bool {
+    rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
+}
+
 /// Whether SIGHUP is known to end this process. It does not under `nohup`, nor as the first process of a container.
 pub fn hangup_ends_process() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -47,6 +53,27 @@ pub fn hangup_ends_process() -> bool {
         status.lines().find_map(|it| u64::from_str_radix(it.strip_prefix("SigIgn:")?.trim(), 16).ok());
     std::process::id() != 1 && ignored.is_some_and(|signals| signals & 1 == 0)
 }
+
+/// Lets the kernel kill the processes of `command` when the thread that starts them ends, also by SIGKILL.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "std has no safe way to make a system call between fork and exec")]
+pub fn end_with_this_thread(command: &mut Command) {
+    use std::os::unix::process::CommandExt;
+
+    use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal};
+    let parent = getpid();
+    let ask = move || {
+        set_parent_process_death_signal(Some(Signal::KILL))?;
+        // The parent may have died before that call.
+        if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) }
+    };
+    // SAFETY: `ask` makes two system calls. It allocates nothing and takes no lock.
+    unsafe { command.pre_exec(ask) };
+}
+
+/// Does nothing: such processes outlive a parent that is killed.
+#[cfg(not(target_os = "linux"))]
+pub fn end_with_this_thread(_: &mut Command) {}
 
 /// The other processes that run this program. It finds them only on Linux.
 pub fn processes_of_this_program() -> impl Iterator<Item = u32> {
