@@ -1,10 +1,12 @@
-//! `milena drill`: injects a fault into a cluster under load, and shows what its clients noticed.
+//! `milena drill`: injects a fault into a cluster under load, and shows what its clients noticed. `milena dev`
+//! runs such a cluster for a developer.
 
 mod access;
 pub mod check;
 mod cluster;
 mod committer;
 mod cut;
+pub mod dev;
 mod environment;
 mod fault;
 mod figures;

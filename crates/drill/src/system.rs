@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
-use rustix::process::{Pid, Signal, geteuid, kill_process, test_kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, geteuid, kill_process, test_kill_process, waitid};
 use tokio::signal::unix::SignalKind;
 
 /// Whether mounts and network namespaces can be made.
@@ -44,6 +44,13 @@ pub fn signal(pid: u32, signal: Signal) -> Outcome {
 pub fn is_alive(pid: u32) -> bool {
     let Ok(process) = process(pid) else { return false };
     test_kill_process(process).is_ok() && !platform::has_ended(pid)
+}
+
+/// Waits until a child of this process has stopped after SIGSTOP, or ended.
+pub fn await_stop(pid: u32) -> Outcome {
+    let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    let waited = waitid(WaitId::Pid(process(pid)?), options);
+    waited.map(drop).map_err(|error| Failure::new(format!("cannot wait for process {pid}: {error}")))
 }
 
 fn process(pid: u32) -> Outcome<Pid> {

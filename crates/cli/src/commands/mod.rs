@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use milena_admin::failure::Outcome;
-use milena_drill::{DrillArgs, check};
+use milena_drill::{DrillArgs, check, dev};
 use milena_tool_common::runtime::block_on;
 use milena_tools::{
     cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, schema, tier,
@@ -24,6 +24,7 @@ use crate::{kafka, serve};
 #[command(name = "milena", version, after_help = apache_tools(), disable_help_subcommand = true)]
 pub enum Milena {
     Serve(serve::ServeArgs),
+    Dev(dev::DevArgs),
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     Produce(produce::ProduceArgs),
@@ -82,6 +83,7 @@ fn apache_tools() -> String {
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let outcome = match Milena::parse_from(arguments) {
         Milena::Serve(it) => return serve::run(it),
+        Milena::Dev(it) => it.run(),
         Milena::Completions(it) => it.run(),
         Milena::Import(it) => it.run(),
         Milena::Export(it) => it.run(),
@@ -117,6 +119,7 @@ impl Milena {
             Milena::Doctor(it) => it.run().await,
             Milena::Debug(it) => it.run().await,
             Milena::Serve(_)
+            | Milena::Dev(_)
             | Milena::Completions(_)
             | Milena::Import(_)
             | Milena::Export(_)
