@@ -18,12 +18,15 @@ pub struct SettingsArgs {
     /// Directory for all data; created and formatted if it is not there.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
+    /// Port of localhost for Kafka's clients, in place of 9092; 0 is any free one.
+    #[arg(long)]
+    pub port: Option<u16>,
 }
 
 impl SettingsArgs {
     /// Whether there are any.
     pub fn is_empty(&self) -> bool {
-        self.config.is_none() && self.set.is_empty() && self.data_dir.is_none()
+        *self == Self::default()
     }
 
     /// The settings of these sources and of the environment. The error is for people.
@@ -33,14 +36,25 @@ impl SettingsArgs {
 
     /// The same with the variables of another process.
     pub fn load_with(self, environment: Vec<(String, String)>) -> Result<Loaded, String> {
-        load(Sources {
+        let mut sources = Sources {
             file: self.config.as_deref().map(read).transpose()?,
             environment,
             set: self.set,
             data_dir: self.data_dir,
             container: false,
             apache_volume: false,
-        })
+        };
+        if let Some(port) = self.port {
+            // A listener without encryption and login must not replace the configured ones.
+            let without = load(sources.clone())?.broker;
+            if let Some(name) =
+                ["listeners", "advertised.listeners"].into_iter().find(|it| without.is_set(it))
+            {
+                return Err(format!("--port and the setting {name} both name a port; write it into {name}"));
+            }
+            sources.set.push(format!("listeners=PLAINTEXT://localhost:{port}"));
+        }
+        load(sources)
     }
 }
 

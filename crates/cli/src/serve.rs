@@ -64,7 +64,7 @@ pub fn run_in_container(environment: Vec<(String, String)>) -> ExitCode {
 
 /// Runs the broker as `kafka-server-start` does: from a properties file, and `name=value` pairs that win over it.
 pub fn run_with_file(file: &Path, overrides: Vec<String>) -> ExitCode {
-    let settings = SettingsArgs { config: Some(file.to_owned()), set: overrides, data_dir: None };
+    let settings = SettingsArgs { config: Some(file.to_owned()), set: overrides, ..SettingsArgs::default() };
     run(ServeArgs { settings, log_format: LogFormat::Text })
 }
 

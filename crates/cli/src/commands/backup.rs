@@ -55,7 +55,8 @@ impl BackupCommand {
         let Self::Verify(VerifyArgs { backup, deep, max_age, config, mut set, format }) = self;
         let options = backup.options()?;
         set.push(format!("milena.tier.store={}", options.from));
-        let settings = SettingsArgs { config, set, data_dir: None }.load().map_err(Failure::new)?;
+        let settings =
+            SettingsArgs { config, set, ..SettingsArgs::default() }.load().map_err(Failure::new)?;
         let style = ProgressStyle::with_template("{bar:40} {bytes} of {total_bytes} verified, {eta} left");
         let (bar, told) = (
             ProgressBar::no_length().with_style(style.expect("the template is valid")),

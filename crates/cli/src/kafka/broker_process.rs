@@ -70,7 +70,11 @@ impl BrokerProcess {
                 _ => continue,
             };
             let call = Call::parse(arguments)?;
-            let flags = SettingsArgs { config: Some(call.file.into()), set: call.overrides, data_dir: None };
+            let flags = SettingsArgs {
+                config: Some(call.file.into()),
+                set: call.overrides,
+                ..SettingsArgs::default()
+            };
             return Some(Self { flags, ..Self::default() });
         }
         words.get(1).filter(|word| *word == "serve")?;
@@ -91,7 +95,7 @@ mod tests {
             let flags = SettingsArgs {
                 config: Some(file.into()),
                 set: set.into_iter().map(str::to_owned).collect(),
-                data_dir: None,
+                ..SettingsArgs::default()
             };
             Some(BrokerProcess { flags, ..BrokerProcess::default() })
         };
