@@ -206,6 +206,9 @@ impl ConsumeArgs {
     }
 
     async fn read(&self, client: &Client, consumer: impl Source, ends: Option<Ends>) -> Outcome {
+        if ends.is_none() && io::stdout().is_terminal() {
+            complain!("{}", self.says_it_waits());
+        }
         let limits = Limits { records: self.count, idle: self.idle, ends };
         let mut printer = Printer {
             format: self.writer(client),
@@ -214,6 +217,21 @@ impl ConsumeArgs {
         };
         let (_, stopped) = reading::read(consumer, &limits, &mut printer).await;
         conclude(stopped)
+    }
+
+    /// An empty screen looks like a command that hangs.
+    fn says_it_waits(&self) -> &'static str {
+        match self.begin() {
+            _ if self.group.is_some() || self.share_group.is_some() => {
+                "printing what the group has not read, then waiting for new records (Ctrl-C stops)"
+            }
+            OffsetSpec::End => {
+                "waiting for new records (Ctrl-C stops; --from-beginning also prints earlier ones)"
+            }
+            _ => {
+                "printing the records, then waiting for new ones (Ctrl-C stops; --exit-at-end does not wait)"
+            }
+        }
     }
 
     /// Reads the last `count` records of each partition and prints the last `count` of all.
