@@ -5,6 +5,7 @@ pub mod offset_file;
 pub mod output;
 pub mod outside;
 pub mod platform;
+pub mod profiles;
 pub mod progress;
 pub mod readiness;
 pub mod record;

@@ -14,24 +14,38 @@ use crate::outside::{Outside, read_text, variables};
 
 /// How connections are encrypted, and as whom the command logs in. A password never stands on the command line, where
 /// other users of the machine could read it.
-#[derive(Debug, Clone, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args, serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 #[command(next_help_heading = "Connection")]
 pub struct SecurityArgs {
     /// Properties file of a Kafka client: security.protocol, sasl.mechanism, sasl.jaas.config, ssl.*.
     #[arg(long, value_name = "FILE", env = "MILENA_COMMAND_CONFIG")]
-    command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
     /// Log in as this user.
     #[arg(long, value_name = "NAME", env = "MILENA_USER")]
-    user: Option<String>,
+    pub(crate) user: Option<String>,
     /// File with the user's password.
     #[arg(long, value_name = "FILE", env = "MILENA_PASSWORD_FILE")]
-    password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
     /// Encrypt connections, and trust the certificates in this file: PEM or PKCS12.
     #[arg(long, value_name = "FILE", env = "MILENA_CA_FILE")]
-    ca: Option<PathBuf>,
+    pub(crate) ca: Option<PathBuf>,
 }
 
 impl SecurityArgs {
+    /// The value of `--user`.
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    /// The same flags for any working directory.
+    pub fn with_absolute_paths(mut self) -> Outcome<Self> {
+        for path in [&mut self.command_config, &mut self.password_file, &mut self.ca].into_iter().flatten() {
+            *path = std::path::absolute(&*path)?;
+        }
+        Ok(self)
+    }
+
     /// Reads the files. Flags override the properties file.
     pub fn read(&self) -> Outcome<Security> {
         let mut properties = match &self.command_config {

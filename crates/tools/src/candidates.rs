@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{Args, Command, FromArgMatches};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use milena_admin::{groups, topics};
 use milena_client::Client;
 use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::profiles::flags;
 use milena_tool_common::runtime::block_on;
 
 /// The longest time that a shell waits for names from the cluster.
@@ -32,19 +33,14 @@ pub fn groups() -> ArgValueCandidates {
     })
 }
 
-/// The connection that the environment describes.
-#[derive(Debug, Parser)]
-struct Environment {
-    #[command(flatten)]
-    connection: ConnectionArgs,
-}
-
 /// Names from the cluster that the environment names; none if it does not answer at once.
 fn names(ask: impl AsyncFnOnce(Client) -> Vec<String>) -> Vec<CompletionCandidate> {
     let names = block_on(async {
         let asked = async {
-            // There are no flags, so the environment gives the cluster and the login.
-            let connection = Environment::try_parse_from(["milena"]).ok()?.connection;
+            // There are no flags, so the environment or the current profile gives the cluster and the login.
+            let command = ConnectionArgs::augment_args(Command::new("milena"));
+            let parsed = flags::parse(command, &["milena".into()]).ok()?;
+            let connection = ConnectionArgs::from_arg_matches(&parsed.matches).ok()?;
             Some(ask(connection.open().await.ok()?).await)
         };
         tokio::time::timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_default()

@@ -15,6 +15,7 @@ pub mod group;
 pub mod health;
 pub mod mirror;
 pub mod produce;
+pub mod profile;
 pub mod restore;
 pub mod schema;
 pub mod security;

@@ -7,17 +7,34 @@ mod security;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use milena_admin::failure::Outcome;
 use milena_drill::{DrillArgs, check, dev};
+use milena_tool_common::output::complain;
+use milena_tool_common::profiles::flags;
 use milena_tool_common::runtime::block_on;
 use milena_tools::{
-    cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, schema, tier,
-    topic, txn,
+    cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, profile,
+    schema, tier, topic, txn,
 };
 
 use crate::completion::CompletionsArgs;
 use crate::{kafka, serve};
+
+/// Words of commands that destroy nothing.
+const READING: [&str; 11] = [
+    "list",
+    "describe",
+    "status",
+    "health",
+    "events",
+    "get",
+    "check",
+    "explain",
+    "doctor",
+    "consume",
+    "export-offsets",
+];
 
 /// Kafka in one small binary: broker, metadata quorum and tools.
 #[derive(Debug, Parser)]
@@ -25,6 +42,8 @@ use crate::{kafka, serve};
 pub enum Milena {
     Serve(serve::ServeArgs),
     Dev(dev::DevArgs),
+    #[command(subcommand)]
+    Profile(profile::ProfileCommand),
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     Produce(produce::ProduceArgs),
@@ -81,9 +100,14 @@ fn apache_tools() -> String {
 
 /// Runs `milena` with its arguments, the program's name first.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
-    let outcome = match Milena::parse_from(arguments) {
+    let command = match parse(&arguments) {
+        Ok(command) => command,
+        Err(failure) => return failure.report(),
+    };
+    let outcome = match command {
         Milena::Serve(it) => return serve::run(it),
         Milena::Dev(it) => it.run(),
+        Milena::Profile(it) => it.run(),
         Milena::Completions(it) => it.run(),
         Milena::Import(it) => it.run(),
         Milena::Export(it) => it.run(),
@@ -95,6 +119,19 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
+}
+
+/// Applies the profile, and names its cluster before a command that can change it.
+fn parse(arguments: &[OsString]) -> Outcome<Milena> {
+    let parsed = flags::parse(Milena::command(), arguments)?;
+    if let Some(cluster) = parsed.cluster.filter(|_| parsed.is_redirected || !only_reads(&parsed.matches)) {
+        complain!("cluster: {cluster}");
+    }
+    Ok(Milena::from_arg_matches(&parsed.matches).unwrap_or_else(|error| error.exit()))
+}
+
+fn only_reads(matches: &ArgMatches) -> bool {
+    matches.subcommand().is_some_and(|(word, below)| READING.contains(&word) || only_reads(below))
 }
 
 impl Milena {
@@ -120,6 +157,7 @@ impl Milena {
             Milena::Debug(it) => it.run().await,
             Milena::Serve(_)
             | Milena::Dev(_)
+            | Milena::Profile(_)
             | Milena::Completions(_)
             | Milena::Import(_)
             | Milena::Export(_)
@@ -131,12 +169,10 @@ impl Milena {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_tree_is_consistent() {
-        Milena::command().debug_assert();
+        flags::add_to(Milena::command()).debug_assert();
     }
 }
