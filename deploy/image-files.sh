@@ -44,15 +44,34 @@ for tool in $(./milena --help | grep -oE '^ +(kafka-[a-z0-9-]+|cub)$'); do
 done
 mkdir -p "$image"/etc/kafka/docker "$image"/etc/confluent/docker "$image"/opt/bitnami/kafka
 ln -s /opt/kafka/bin/milena "$image"/etc/kafka/docker/run
-ln -s /opt/kafka/bin/milena "$image"/etc/confluent/docker/run
 ln -s /opt/kafka/bin "$image"/opt/bitnami/kafka/bin
 ln -s /opt/kafka/bin/milena "$image"/bin/milena
+
+# The scripts of Confluent's images. Testcontainers runs them, and edits `configure` and `ensure` before.
+cd "$image"/etc/confluent/docker
+for script in bash-config ensure; do echo '#!/bin/sh' >$script; done
+cat >configure <<'END'
+#!/bin/sh
+# Testcontainers adds a call of `kafka-storage format` below. It must not run: the broker formats its directory itself.
+exit 0
+END
+cat >run <<'END'
+#!/bin/bash
+# Testcontainers for Node names the user of its SASL listener only in the line that it adds to `configure`.
+pattern='--add-scram "[^[]*\[name=([^,]*),password=(.*)\]"'
+if [[ $(</etc/confluent/docker/configure) =~ $pattern ]]; then
+    export MILENA_BOOTSTRAP_USER=${BASH_REMATCH[1]}:${BASH_REMATCH[2]}
+fi
+exec /etc/kafka/docker/run "$@"
+END
+chmod 755 ./*
+ln -s run launch
 
 # Directories that are written to, by the user or by anybody of group 0. bitnami's volume holds a directory `data`.
 for directory in var/lib/kafka/data etc/kafka/secrets mnt/shared/config bitnami/kafka opt/kafka/config opt/kafka/logs home/appuser; do
     mkdir -p "$image/$directory"
 done
-for directory in var/lib/kafka etc/kafka mnt/shared bitnami opt/kafka home/appuser; do
+for directory in var/lib/kafka etc/kafka etc/confluent mnt/shared bitnami opt/kafka home/appuser; do
     chown -R $user:0 "$image/$directory"
     chmod -R g=u "$image/$directory"
 done

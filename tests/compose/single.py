@@ -169,6 +169,14 @@ def testcontainers_starts_it_as_it_starts_kafka(engine):
             round_trip(BROKER, "t")
 
 
+def confluent_s_start_script_passes_on_arguments_and_signals(engine):
+    with container(engine, "--read-only", *PUBLISHED, command=("/etc/confluent/docker/run", ADVERTISED, "KAFKA_LISTENERS=PLAINTEXT://:9092")) as name:
+        healthy(engine, name)
+        round_trip(BROKER, "t")
+        engine.docker("stop", name)
+        assert engine.inspect(name, ".State.ExitCode") == 0
+
+
 def metrics_are_served(engine):
     with container(engine) as name:
         healthy(engine, name)
@@ -186,5 +194,6 @@ TESTS = [
     the_compose_file_of_older_tutorials_needs_no_other_change_than_the_image,
     a_mounted_file_is_read_and_variables_win_over_it,
     testcontainers_starts_it_as_it_starts_kafka,
+    confluent_s_start_script_passes_on_arguments_and_signals,
     metrics_are_served,
 ]

@@ -1,5 +1,5 @@
 //! `/etc/kafka/docker/run` and `/etc/confluent/docker/run`: what the common images start a broker with, and what
-//! Testcontainers calls. In our image they are links to this binary.
+//! Testcontainers calls. In our image the first is a link to this binary, and the second runs the first.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
