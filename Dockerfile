@@ -9,6 +9,7 @@
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /milena
+# .dockerignore lets through only what the build reads, so that other edits cause no compilation.
 COPY . .
 RUN if [ -x prebuilt/milena ]; then \
         mkdir -p target/dist && cp prebuilt/milena target/dist/milena; \
@@ -22,7 +23,7 @@ RUN if [ -s prebuilt/licences.txt ]; then \
     else \
         apt-get update -q && \
         apt-get install -y -q --no-install-recommends python3 && \
-        deploy/licences print >target/licences.txt; \
+        python3 deploy/licences print >target/licences.txt; \
     fi && chmod 644 target/licences.txt
 
 # The file system of the image, put together from Debian's files: no package manager, nothing that only it needs.
