@@ -5,10 +5,13 @@
 #
 # Clients connect by TLS and log in; access control lists say what they may do. The service `files` makes certificates,
 # secrets and the first user, admin, before the first start. docs/security.md says how to go on.
+#
+# Only this machine reaches the ports, unless MILENA_BIND_ADDRESS and MILENA_ADVERTISED_HOST are set (docs/docker.md).
 
 x-broker: &broker
   image: milena
-  build: ..
+  # The service `files` builds the image.
+  pull_policy: never
   restart: unless-stopped
   depends_on:
     files: {condition: service_completed_successfully}
@@ -27,10 +30,11 @@ x-environment: &environment
 services:
   files:
     image: milena
+    pull_policy: never
     build: ..
     command: >
       milena security init --if-not-exists --dir /mnt/shared/config --user admin
-      --host kafka-1 --host kafka-2 --host kafka-3 --host localhost
+      --host kafka-1 --host kafka-2 --host kafka-3 --host localhost --host ${MILENA_ADVERTISED_HOST:-localhost}
     volumes: ["files:/mnt/shared/config"]
 
   kafka-1:
@@ -39,8 +43,8 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
-      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-1:9092,OUTSIDE://localhost:19092
-    ports: ["19092:19092"]
+      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-1:9092,OUTSIDE://${MILENA_ADVERTISED_HOST:-localhost}:19092
+    ports: ["${MILENA_BIND_ADDRESS:-127.0.0.1}:19092:19092"]
     volumes: ["files:/mnt/shared/config:ro", "kafka-1:/var/lib/kafka/data"]
 
   kafka-2:
@@ -49,8 +53,8 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
-      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-2:9092,OUTSIDE://localhost:29092
-    ports: ["29092:19092"]
+      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-2:9092,OUTSIDE://${MILENA_ADVERTISED_HOST:-localhost}:29092
+    ports: ["${MILENA_BIND_ADDRESS:-127.0.0.1}:29092:19092"]
     volumes: ["files:/mnt/shared/config:ro", "kafka-2:/var/lib/kafka/data"]
 
   kafka-3:
@@ -59,8 +63,8 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3
-      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-3:9092,OUTSIDE://localhost:39092
-    ports: ["39092:19092"]
+      KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-3:9092,OUTSIDE://${MILENA_ADVERTISED_HOST:-localhost}:39092
+    ports: ["${MILENA_BIND_ADDRESS:-127.0.0.1}:39092:19092"]
     volumes: ["files:/mnt/shared/config:ro", "kafka-3:/var/lib/kafka/data"]
 
 volumes:
