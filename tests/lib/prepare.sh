@@ -52,14 +52,16 @@ prepare_chromium() {
     return 2
 }
 
+# npm_install FOLDER MANIFEST
 npm_install() {
-    mkdir -p "$cache/kafkajs" && cp "$repo/tests/clients/kafkajs/package.json" "$cache/kafkajs/" &&
-        npm install --prefix "$cache/kafkajs" --no-audit --no-fund --ignore-scripts --loglevel=error
+    mkdir -p "$cache/$1" && cp "$2" "$cache/$1/" &&
+        npm install --prefix "$cache/$1" --no-audit --no-fund --ignore-scripts --loglevel=error
 }
 
 prepare_kafkajs() {
     command -v node >/dev/null && command -v npm >/dev/null || return 2
-    stamped kafkajs "$repo/tests/clients/kafkajs/package.json" -- npm_install
+    local manifest=$repo/tests/clients/kafkajs/package.json
+    stamped kafkajs "$manifest" -- npm_install kafkajs "$manifest"
 }
 
 # Not optimised: that takes minutes, and the suites send few records.
@@ -175,6 +177,30 @@ prepare_lint() {
     stamped venv-lint "$list" -- venv venv-lint "$list" && install_shellcheck
 }
 
+# What builds the wheel of deploy/python.
+prepare_wheel() {
+    local list=$repo/deploy/python/build-requirements.txt
+    command -v readelf >/dev/null || { echo "readelf is not installed (Debian: apt-get install binutils)"; return 2; }
+    stamped venv-wheel "$list" -- venv venv-wheel "$list"
+}
+
+# The compiler and the linter of deploy/npm.
+prepare_typescript() {
+    hash node npm || { echo "node and npm are not installed"; return 2; }
+    stamped typescript "$repo/deploy/npm/package.json" -- npm_install typescript "$repo/deploy/npm/package.json"
+}
+
+fetch_junit() {
+    rm -rf "$cache/junit"
+    from_maven copy-dependencies -f "$repo/deploy/java/pom.xml" -DoutputDirectory="$cache/junit"
+}
+
+# The jars that deploy/java is compiled against.
+prepare_junit() {
+    hash javac mvn || { echo "javac or mvn is not installed"; return 2; }
+    stamped junit "$repo/deploy/java/pom.xml" -- fetch_junit
+}
+
 # A container engine, running or to be started. Returns 3 where the kernel lets none run.
 prepare_engine() { "$cache/$clients_venv/bin/python" "$repo/tests/compose/run" --probe; }
 
@@ -212,3 +238,5 @@ prepare_garage() {
     command -v micromamba >/dev/null || { echo "micromamba is needed to install Garage from conda-forge"; return 2; }
     from_conda garage garage=2.2.0
 }
+
+source "$repo/tests/testcontainers/prepare.sh"
