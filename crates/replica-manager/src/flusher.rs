@@ -2,7 +2,7 @@
 //! one write of its journal.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_server_common::task;
 use tokio::runtime::Handle;
@@ -21,6 +21,8 @@ pub(crate) struct Flusher(Mutex<Queue>);
 struct Queue {
     replicas: VecDeque<Arc<Replica>>,
     threads: usize,
+    /// Whether one of them has not looked at the queue yet.
+    is_starting: bool,
 }
 
 impl Flusher {
@@ -28,29 +30,35 @@ impl Flusher {
     pub(crate) fn add(self: &Arc<Self>, replica: Arc<Replica>) {
         let mut queue = self.0.lock().unwrap();
         queue.replicas.push_back(replica);
-        if queue.threads < CONCURRENT_FLUSHES {
-            queue.threads += 1;
-            drop(queue);
-            let this = Arc::clone(self);
-            let work = move || task::critical_thread("flusher", || this.work())();
-            match Handle::try_current() {
-                Ok(runtime) => drop(runtime.spawn_blocking(work)),
-                Err(_) => in_background(work),
-            }
+        self.grow(queue);
+    }
+
+    /// Starts a thread if replicas wait. Threads start one after the other, each by the one before: waking one for every
+    /// partition of a request would cost the async worker more than its appends.
+    fn grow(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
+        if queue.replicas.is_empty() || queue.is_starting || queue.threads == CONCURRENT_FLUSHES {
+            return;
+        }
+        queue.threads += 1;
+        queue.is_starting = true;
+        drop(queue);
+        let this = Arc::clone(self);
+        let work = move || task::critical_thread("flusher", || this.work())();
+        match Handle::try_current() {
+            Ok(runtime) => drop(runtime.spawn_blocking(work)),
+            Err(_) => in_background(work),
         }
     }
 
-    fn work(&self) {
-        let mut again = None;
-        while let Some(replica) = self.next(again) {
-            again = replica.run_flush().then_some(replica);
-        }
-    }
-
-    fn next(&self, again: Option<Arc<Replica>>) -> Option<Arc<Replica>> {
+    fn work(self: &Arc<Self>) {
         let mut queue = self.0.lock().unwrap();
-        queue.replicas.extend(again);
-        queue.threads -= usize::from(queue.replicas.is_empty());
-        queue.replicas.pop_front()
+        queue.is_starting = false;
+        while let Some(replica) = queue.replicas.pop_front() {
+            self.grow(queue);
+            let again = replica.run_flush().then_some(replica);
+            queue = self.0.lock().unwrap();
+            queue.replicas.extend(again);
+        }
+        queue.threads -= 1;
     }
 }
