@@ -219,6 +219,10 @@ fn announce(server: &Server) {
         );
     }
     let (node, cluster_id, data) = (server.node_id(), server.cluster_id(), server.data_dir().display());
+    // Testcontainers waits for this line where it expects a Kafka with ZooKeeper.
+    if server.is_broker() && crate::container::is_in_image() {
+        info!("[KafkaServer id={node}] started");
+    }
     match server.is_broker() {
         true => info!(broker = node, cluster_id, %data, "Kafka Server started"),
         false => info!(controller = node, cluster_id, %data, "Kafka Server started"),
