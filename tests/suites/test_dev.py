@@ -96,7 +96,8 @@ def values(bootstrap, topic):
 
 def test_every_node_port_and_topic_is_ready_whatever_the_variables_say(start):
     foreign = {"KAFKA_PORT": "1", "KAFKA_COMPRESSION_TYPE": "none", "RUST_LOG": "off", "CLUSTER_ID": "wrong"}
-    dev = start("--topic", "orders:4", "--topic", "plain", "--set", "num.partitions=2", **foreign)
+    wanted = {"MILENA_LOG": "info", "AWS_REGION": "eu-north-1", "HOME": "/nowhere"}
+    dev = start("--topic", "orders:4", "--topic", "plain", "--set", "num.partitions=2", **foreign, **wanted)
     assert sorted(dev.ready) == ["bootstrap", "console", "http", "logs", "nodes", "registry"]
     assert [node["id"] for node in dev.ready["nodes"]] == [1, 2, 3]
     for node in dev.ready["nodes"]:
@@ -109,6 +110,8 @@ def test_every_node_port_and_topic_is_ready_whatever_the_variables_say(start):
             assert [len(it.isrs) for it in seen.topics[name].partitions.values()] == [3] * count
         assert "Kafka Server started" in pathlib.Path(node["log"]).read_text()
     assert listening_hosts(dev.children()) == ["0100007F"] * 15
+    variables = pathlib.Path(f"/proc/{dev.children()[-1]}/environ").read_text().split("\0")
+    assert {name for name, value in (foreign | wanted).items() if f"{name}={value}" in variables} == set(wanted)
 
 
 def listening_hosts(pids):

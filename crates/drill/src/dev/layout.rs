@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use milena_admin::failure::{Failure, Outcome};
+use milena_config::JavaProperties;
 use milena_config::environment::{self, Environment};
 use milena_config::load::Sources;
 use milena_tool_common::output::complain;
@@ -100,11 +101,13 @@ pub fn common_settings(of_user: &[String], places: &[Place]) -> Outcome<Vec<Stri
 
 /// The variables of this process that a broker would obey. They are meant for the program under test.
 pub fn foreign_variables() -> impl Iterator<Item = OsString> {
-    std::env::vars_os().filter_map(|(name, value)| {
+    // Java's properties alone change nothing, and HOME is one of them.
+    let is_empty = |it| Environment { java: JavaProperties::default(), ..it } == Environment::default();
+    std::env::vars_os().filter_map(move |(name, value)| {
         let (text, value) = (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned());
         let is_foreign = text.starts_with("KAFKA_")
             || text == "RUST_LOG"
-            || !environment::read([(text, value)]).is_ok_and(|it| it == Environment::default());
+            || !environment::read([(text, value)]).is_ok_and(is_empty);
         is_foreign.then_some(name)
     })
 }
