@@ -189,8 +189,9 @@ fn serve(loaded: Loaded) -> ExitCode {
                 return failure(error);
             }
         };
+        // `milena dev` takes an answer of the port for records as the sign that all pages are there.
+        console::add_to(&running, config.clone());
         rest::add_to(&mut running, &config);
-        console::add_to(&running, config);
         announce(&running);
         let code = tokio::select! {
             name = stop => {

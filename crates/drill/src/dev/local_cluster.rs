@@ -11,6 +11,7 @@ use milena_tool_common::readiness;
 use milena_transport::{connect, resolve};
 use milena_wire::ErrorCode;
 use rustix::process::Signal;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::DevArgs;
 use super::directory::Directory;
@@ -19,7 +20,7 @@ use super::layout::{self, HttpPorts};
 use crate::access::Access;
 use crate::cluster::{self, probing_options};
 use crate::nodes::{Node, Nodes};
-use crate::port::LOOPBACK;
+use crate::port::{LOOPBACK, Port};
 use crate::system;
 
 /// Longest wait for a cluster. After a loss of power a partition may wait 30 s for its replicas.
@@ -155,8 +156,7 @@ impl LocalCluster {
         }
         *state = State::Running;
         if !self.has_majority() {
-            let address = format!("{LOOPBACK}:{}", self.nodes.places[at].peer_port);
-            self.until(async |_| is_open(&address).await).await?;
+            self.until(async |this| answers(&this.http_ports[at].console).await).await?;
             return Ok("runs, and waits for a majority of the nodes");
         }
         self.until(Self::is_ready).await.map(|()| "is ready")
@@ -195,7 +195,7 @@ impl LocalCluster {
             let asked = async {
                 readiness::ask(&format!("{LOOPBACK}:{}", ports.console), ANSWER_TIME).await?;
                 for port in [&ports.registry, &ports.records] {
-                    is_open(&format!("{LOOPBACK}:{port}")).await?;
+                    answers(port).await?;
                 }
                 let known = self.client_of(at).await?.metadata();
                 let mut running = self.running().map(|at| self.nodes.list[at].id);
@@ -260,7 +260,12 @@ async fn end(node: &mut Node, state: &mut State, signal: Signal) -> Outcome {
     Ok(())
 }
 
-async fn is_open(address: &str) -> Outcome {
-    let connected = async { connect(&resolve(address).await?, ANSWER_TIME).await }.await;
-    connected.map(drop).map_err(|error| Failure::new(format!("{address}: {error}")))
+/// Succeeds if a port for HTTP reacts to a request in any way. It accepts connections before it has its pages.
+async fn answers(port: &Port) -> Outcome {
+    let asked = async {
+        let mut stream = connect(&resolve(format!("{LOOPBACK}:{port}")).await?, ANSWER_TIME).await?;
+        stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
+        tokio::time::timeout(ANSWER_TIME, stream.read(&mut [0])).await?
+    };
+    asked.await.map(drop).map_err(|error| Failure::new(format!("port {port}: {error}")))
 }
