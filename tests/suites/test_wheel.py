@@ -7,8 +7,8 @@ import subprocess
 import zipfile
 
 import pytest
-from harness import for_tests
-from harness.broker import KIND, MILENA
+from harness import for_tests, pages
+from harness.broker import KIND, MILENA, REPO
 from harness.for_tests import ENDS, LOG_TAIL, NAMES_THE_IMAGE, examples
 
 pytestmark = pytest.mark.skipif(KIND != "milena", reason="the wheel carries Milena")
@@ -99,7 +99,8 @@ def test_examples_of_the_page_pass_and_leave_nothing(project):
     tests, program = examples("Python", "python")
     project.write("test_page.py", tests)
     project.write("program.py", program)
-    assert "2 passed" in project.run("python -m pytest --strict-markers test_page.py")
+    project.write("test_readme.py", dict(pages.FENCE.findall((REPO / "README.md").read_text()))["python"])
+    assert "3 passed" in project.run("python -m pytest --strict-markers test_page.py test_readme.py")
     assert re.fullmatch(r"(127\.0\.0\.1:\d+[,\n]){3}", project.run("python -W error program.py"))
     assert project.leftovers() == []
 
