@@ -61,6 +61,10 @@ def test_flags_and_variables_win_over_the_current_profile(milena):
     assert topics(milena, "--profile", "prod", MILENA_PROFILE="test") == ["of-prod"]
     # This cluster would refuse the login of the current profile.
     assert topics(milena, "-b", milena.test) == topics(milena, MILENA_BOOTSTRAP_SERVERS=milena.test) == ["of-test"]
+    assert topics(milena, "-b", milena.test, MILENA_PROFILE="prod") == ["of-test"]
+    assert milena("--profile", "test", "topic", "list").stdout.splitlines()[1].startswith("of-test")
+    for words in (["--profile", "test", "profile", "list"], ["health", "--ready", "--profile", "test"]):
+        assert "takes no --profile" in milena(*words, code=1).stderr
     assert "password of user bob is missing" in milena("topic", "list", "--user", "bob", code=1).stderr
     assert "healthy" in milena("health").stdout
     completed = milena("--", "milena", "consume", "of-", MILENA_COMPLETE="fish").stdout
@@ -82,7 +86,10 @@ def test_command_that_destroys_names_the_cluster(milena):
     done = milena("topic", "delete", "old")
     assert (done.stdout, done.stderr) == ("topic old deleted\n", f"cluster: {milena.prod} (profile prod)\n")
     assert milena("group", "delete", "none", code=1).stderr.startswith(f"cluster: {milena.prod} (profile prod)\n")
+    assert "(profile prod)" in milena("consume", "of-prod", "-g", "billing", "-e").stderr
     assert milena("topic", "ls").stderr == ""
+    forgotten = milena("topic", "delete", "old", "--if-exists", MILENA_BOOTSTRAP_SERVERS=milena.test).stderr
+    assert forgotten.startswith(f"cluster: {milena.test} (") and "wins over profile prod" in forgotten
     assert milena("topic", "delete", "old", "--if-exists", "-b", milena.test).stderr == ""
     redirected = milena("topic", "list", "--profile", "test", MILENA_BOOTSTRAP_SERVERS=milena.test).stderr
     assert "wins over profile test" in redirected

@@ -126,7 +126,9 @@ fn list(all: &Profiles, format: Format) -> Outcome {
         }
         vec![table]
     })?;
-    if all.current.is_some() {
+    if let Some(current) = &all.current {
+        all.get(current)
+            .map_err(|failure| failure.at("the current profile").hint("run `milena profile use`"))?;
         warn_of_variables();
     }
     Ok(())

@@ -21,20 +21,9 @@ use milena_tools::{
 use crate::completion::CompletionsArgs;
 use crate::{kafka, serve};
 
-/// Words of commands that destroy nothing.
-const READING: [&str; 11] = [
-    "list",
-    "describe",
-    "status",
-    "health",
-    "events",
-    "get",
-    "check",
-    "explain",
-    "doctor",
-    "consume",
-    "export-offsets",
-];
+/// Words of commands that destroy nothing. `consume` is none: in a group it takes records away from the other members.
+const READING: [&str; 10] =
+    ["list", "describe", "status", "health", "events", "get", "check", "explain", "doctor", "export-offsets"];
 
 /// Kafka in one small binary: broker, metadata quorum and tools.
 #[derive(Debug, Parser)]

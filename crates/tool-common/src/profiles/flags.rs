@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
-use milena_admin::failure::Outcome;
+use milena_admin::failure::{Failure, Outcome};
 
 use super::{Profile, Profiles};
 use crate::output::printable;
@@ -13,12 +13,14 @@ use crate::output::printable;
 /// The ids of arguments.
 const BOOTSTRAP: &str = "bootstrap_server";
 const PROFILE: &str = "profile";
+/// `milena health --ready` asks the broker of this machine.
+const THIS_MACHINE: &str = "ready";
 
 /// A command line, with the values of its profile.
 pub struct Parsed {
     /// Its arguments.
     pub matches: ArgMatches,
-    /// The cluster in words, if a profile applies.
+    /// The cluster in words, if a profile applies or could be taken to.
     pub cluster: Option<String>,
     /// Whether a flag or variable has replaced the profile's addresses.
     pub is_redirected: bool,
@@ -37,41 +39,60 @@ pub fn add_to(command: Command) -> Command {
 
 /// Parses `arguments`, the program's name first. Like clap, it ends the process if they are wrong or ask for help.
 pub fn parse(command: Command, arguments: &[OsString]) -> Outcome<Parsed> {
-    let mut command = add_to(command);
+    // Users of kubectl and rpk write the flag before the command.
+    let early =
+        command.has_subcommands().then(|| Arg::new(PROFILE).long(PROFILE).value_name("NAME").hide(true));
+    let mut command = add_to(command).args(early);
     let matches = command.clone().get_matches_from(arguments);
     let mut last = &matches;
     while let Some((_, below)) = last.subcommand() {
         last = below;
     }
-    let Some((name, profile)) = chosen(last)? else {
+    let Some(Choice { name, profile }) = choose(&matches, last)? else {
         return Ok(Parsed { matches, cluster: None, is_redirected: false });
     };
-    let given = last.get_one::<String>(BOOTSTRAP).filter(|_| is_given(last, BOOTSTRAP));
-    let cluster = match given {
-        Some(given) => format!("{given} (-b or MILENA_BOOTSTRAP_SERVERS wins over profile {name})"),
-        None => format!("{} (profile {name})", profile.bootstrap_server),
+    let address = last.get_one::<String>(BOOTSTRAP).cloned().unwrap_or_default();
+    let cluster = match (&profile, is_given(last, BOOTSTRAP)) {
+        (Some(profile), false) => format!("{} (profile {name})", profile.bootstrap_server),
+        _ => format!("{address} (-b or MILENA_BOOTSTRAP_SERVERS wins over profile {name})"),
     };
-    for (id, value) in defaults(&profile, |id| is_given(last, id)) {
+    for (id, value) in profile.iter().flat_map(|it| defaults(it, |id| is_given(last, id))) {
         // clap keeps defaults for as long as the program runs.
         command = with_default(command, id, Box::leak(Box::<OsStr>::from(value)));
     }
-    let (cluster, is_redirected) = (Some(printable(&cluster)), given.is_some());
+    let (cluster, is_redirected) =
+        (Some(printable(&cluster)), profile.is_some() && is_given(last, BOOTSTRAP));
     Ok(Parsed { matches: command.get_matches_from(arguments), cluster, is_redirected })
 }
 
-/// The current profile is not for a command that names a cluster: its login must not go to another one.
-fn chosen(matches: &ArgMatches) -> Outcome<Option<(String, Profile)>> {
-    if !matches.ids().any(|it| it == BOOTSTRAP) {
-        return Ok(None);
+/// The profile that the user has chosen.
+struct Choice {
+    name: String,
+    /// `None` if a variable names the cluster instead.
+    profile: Option<Profile>,
+}
+
+/// Only the flag applies a profile to a command with addresses of its own: a login must not reach another cluster unasked.
+fn choose(first: &ArgMatches, last: &ArgMatches) -> Outcome<Option<Choice>> {
+    let has = |matches: &ArgMatches, id: &str| matches.ids().any(|it| it == id);
+    let is_typed = |matches: &ArgMatches, id| {
+        has(matches, id) && matches.value_source(id) == Some(ValueSource::CommandLine)
+    };
+    let typed = [last, first].into_iter().find(|it| is_typed(it, PROFILE));
+    if !has(last, BOOTSTRAP) || is_typed(last, THIS_MACHINE) {
+        return typed.map_or(Ok(None), |_| Err(Failure::new("this command takes no --profile")));
     }
     // An empty name, as from an unset variable of a script, is refused: it must not mean the current profile.
-    let named = matches.get_one::<String>(PROFILE);
-    if named.is_none() && is_given(matches, BOOTSTRAP) {
-        return Ok(None);
+    let named = typed.unwrap_or(last).get_one::<String>(PROFILE).cloned();
+    if typed.is_none() && is_given(last, BOOTSTRAP) {
+        // A variable is easily forgotten.
+        let name =
+            (!is_typed(last, BOOTSTRAP)).then(|| named.or_else(|| Profiles::load().ok()?.current)).flatten();
+        return Ok(name.map(|name| Choice { name, profile: None }));
     }
     let profiles = Profiles::load()?;
-    let Some(name) = named.or(profiles.current.as_ref()) else { return Ok(None) };
-    Ok(Some((name.clone(), profiles.get(name)?.clone())))
+    let Some(name) = named.or_else(|| profiles.current.clone()) else { return Ok(None) };
+    Ok(Some(Choice { profile: Some(profiles.get(&name)?.clone()), name }))
 }
 
 /// The values of a profile by the ids of their arguments, without those that would undo a given one.
