@@ -5,7 +5,9 @@ import contextlib
 import json
 import os
 import pathlib
+import pty
 import re
+import select
 import signal
 import socket
 import subprocess
@@ -14,7 +16,7 @@ import urllib.request
 import confluent_kafka
 import pytest
 from confluent_kafka.admin import AdminClient
-from harness.broker import KIND, MILENA, free_port
+from harness.broker import KIND, MILENA, REPO, free_port
 from harness.cluster import read_all
 from harness.drivers import until
 
@@ -235,3 +237,73 @@ def test_person_gets_commands_that_work_and_needs_no_input(launch):
     script = f'milena() {{ "{MILENA}" "$@"; }}; {" && ".join(commands)} --exit-at-end'
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, timeout=60, check=True)
     assert done.stdout.endswith("\nhello\n")
+
+
+def test_port_of_a_killed_node_is_kept_and_a_stranger_there_is_no_ready_node(start, launch, tmp_path):
+    port = free_port(1)
+    dev = start("-n", 1, "--port", port)
+    dev.do("kill 1")
+    assert f":{port}" in launch("--json", "-n", 1, "--port", port).process.communicate(timeout=60)[1]
+    (node,), log = dev.ready["nodes"], tmp_path / "stranger.log"
+    addresses = {"http": node["console"], "registry": node["registry"], "rest": node["http"]}
+    settings = [f"--set=milena.{name}.listener={url.removeprefix('http://')}" for name, url in addresses.items()]
+    command = [MILENA, "serve", "--port", str(port), "--data-dir", tmp_path / "stranger", *settings]
+    with log.open("w") as output, subprocess.Popen(command, stdout=output) as stranger:
+        try:
+            until(lambda: "Kafka Server started" in log.read_text(), 60, log.read_text)
+            error = dev.tell("start 1")["error"]
+        finally:
+            stranger.kill()
+    assert re.search("another cluster|in use", error) and "Kafka Server started" not in error
+
+
+def test_login_of_the_page_works_and_a_wrong_password_is_named(launch, tmp_path):
+    recipe = (REPO / "docs/dev.md").read_text().split("## With a login")[1].split("```")[1]
+    words = recipe.split("milena dev")[1].replace("\\\n", "").split()
+    words[words.index("password")] = password = tmp_path / "password"
+    password.write_text("secret-1234\n")
+    assert "bootstrap" in json.loads(launch("--json", *words, "--topic", "t").process.communicate(timeout=60)[0])
+    password.write_text("wrong\n")
+    assert "invalid credentials" in launch("--json", *words).process.communicate(timeout=50)[1]
+
+
+def test_slow_line_is_given_up_when_its_reader_has_ended(start):
+    dev = start("-n", 1)
+    dev.do("kill 1")
+    # The new process of the node blocks on this file.
+    properties = pathlib.Path(dev.ready["logs"], "node1/meta.properties")
+    properties.unlink()
+    os.mkfifo(properties)
+    before = dev.children()
+    print("start 1", file=dev.process.stdin, flush=True)
+    until(lambda: dev.children() != before, 30, "the node runs")
+    dev.process.stdout.close()
+    assert dev.process.wait(30) == 0 and not any(dev.temporary.iterdir())
+
+
+def test_job_in_the_background_of_a_shell_is_not_stopped(tmp_path):
+    screen, terminal = pty.openpty()
+    command = ["env", "--default-signal", "setsid", "--ctty", "bash", "--norc", "-i"]
+    variables = {"PATH": os.environ["PATH"], "TMPDIR": str(tmp_path), "TERM": "dumb"}
+
+    def after(keys, wanted):
+        os.write(screen, keys.encode())
+        shown = ""
+        while not re.search(wanted, shown):
+            assert select.select([screen], [], [], 60)[0], shown
+            shown += os.read(screen, 4096).decode()
+        return shown
+
+    with subprocess.Popen(command, stdin=terminal, stdout=terminal, stderr=terminal, env=variables):
+        try:
+            after(f"{MILENA} dev -n 1 --port 0\n", "Ctrl-C ends")
+            after("pause 1\n", "node 1 is paused")
+            after("\x1a", "Stopped")
+            after("bg\n", "&")
+            assert "Running" in after("sleep 1; jobs\n", "Running|Stopped")
+            after("fg\n", "--port 0")
+            after("resume 1\n", "node 1 is ready")
+        finally:
+            os.close(terminal)
+            os.close(screen)
+    until(lambda: not any(tmp_path.iterdir()), 30, "the closed terminal has ended the cluster")

@@ -27,8 +27,8 @@ pub struct Node {
 }
 
 enum Launch {
-    /// A child of ours.
-    Own { command: Box<Command>, log: PathBuf },
+    /// A child of ours. The lines of its latest start begin at the byte `log_start`.
+    Own { command: Box<Command>, log: PathBuf, log_start: usize },
     /// Started by a shell command, with its process id in a file.
     Foreign { pid_file: PathBuf, start: Option<String> },
 }
@@ -98,7 +98,7 @@ impl Nodes {
             command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log);
             platform::end_with_this_thread(&mut command);
             adjust(&mut command)?;
-            let launch = Launch::Own { command: Box::new(command), log: place.log.clone() };
+            let launch = Launch::Own { command: Box::new(command), log: place.log.clone(), log_start: 0 };
             let mut node = Node { id, launch, child: None };
             node.start()?;
             list.push(node);
@@ -142,7 +142,8 @@ impl Node {
     /// Starts the process. A foreign one has started when its command has ended.
     pub fn start(&mut self) -> Outcome {
         match &mut self.launch {
-            Launch::Own { command, .. } => {
+            Launch::Own { command, log, log_start } => {
+                *log_start = std::fs::metadata(log).map_or(0, |it| it.len() as usize);
                 self.child = Some(command.spawn()?);
                 Ok(())
             }
@@ -192,10 +193,11 @@ impl Node {
         }
     }
 
-    /// The last lines of its log; empty for a broker that ran already.
+    /// The last lines since its latest start; empty for a broker that ran already.
     pub fn log_tail(&self) -> String {
-        let Launch::Own { log, .. } = &self.launch else { return String::new() };
-        let text = std::fs::read_to_string(log).unwrap_or_default();
+        let Launch::Own { log, log_start, .. } = &self.launch else { return String::new() };
+        let bytes = std::fs::read(log).unwrap_or_default();
+        let text = String::from_utf8_lossy(bytes.get(*log_start..).unwrap_or_default());
         let lines: Vec<_> = text.lines().collect();
         lines[lines.len().saturating_sub(8)..].join("\n")
     }

@@ -1,7 +1,7 @@
 //! Ports of loopback that are kept for a broker, also while it is down.
 
 use std::fmt;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
@@ -14,6 +14,8 @@ pub struct Port {
     number: u16,
     /// Bound, but not listening. Only Linux lets a broker listen beside it.
     _socket: Option<TcpListener>,
+    /// The port of UDP with this number. It keeps out another process like this one, which could bind beside `_socket`.
+    _claim: Option<UdpSocket>,
 }
 
 impl Port {
@@ -26,7 +28,13 @@ impl Port {
     pub fn of(number: u16) -> Outcome<Self> {
         let refused = |error| Failure::new(format!("cannot listen on {LOOPBACK}:{number}: {error}"));
         let socket = milena_transport::bind(LOOPBACK, number).map_err(|it| refused(it.source))?.remove(0);
-        Ok(Self { number: socket.local_addr()?.port(), _socket: platform::IS_LINUX.then_some(socket) })
+        let _claim =
+            (number != 0).then(|| UdpSocket::bind((LOOPBACK, number))).transpose().map_err(refused)?;
+        Ok(Self {
+            number: socket.local_addr()?.port(),
+            _socket: platform::IS_LINUX.then_some(socket),
+            _claim,
+        })
     }
 }
 

@@ -30,20 +30,35 @@ pub fn own_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok(program) } else { program.canonicalize() }
 }
 
-/// Whether standard output is a pipe whose reader has closed it. A tool that only waits would not notice.
+/// Whether standard output is a pipe or socket whose reader has closed it. A tool that only waits would not notice.
 pub fn reader_is_gone() -> bool {
     // macOS reports nothing unless an event is asked for.
-    let (asked, gone) =
-        if IS_LINUX { (PollFlags::empty(), PollFlags::ERR) } else { (PollFlags::OUT, PollFlags::HUP) };
+    let (asked, gone) = if IS_LINUX {
+        (PollFlags::empty(), PollFlags::ERR | PollFlags::HUP)
+    } else {
+        (PollFlags::OUT, PollFlags::HUP)
+    };
     let stdout = io::stdout();
     let mut polled = [PollFd::new(&stdout, asked)];
     let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
-    rustix::event::poll(&mut polled, Some(&no_wait)).is_ok() && polled[0].revents().contains(gone)
+    rustix::event::poll(&mut polled, Some(&no_wait)).is_ok() && polled[0].revents().intersects(gone)
 }
 
-/// Whether standard input is a terminal that belongs to another job of the shell now.
-pub fn is_background_job() -> bool {
-    rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
+/// Waits until a terminal has a line for this process. A read would stop the process if its job is in the background of
+/// a shell, or goes there during the read. Other input is not waited for.
+pub fn await_terminal_line() {
+    let (stdin, interval) = (io::stdin(), Timespec { tv_sec: 0, tv_nsec: 200_000_000 });
+    loop {
+        let Ok(foreground) = rustix::termios::tcgetpgrp(&stdin) else { return };
+        let mut polled = [PollFd::new(&stdin, PollFlags::IN)];
+        let is_ours = |group| group == rustix::process::getpgrp();
+        let polled = if is_ours(foreground) { &mut polled[..] } else { &mut [] };
+        if rustix::event::poll(polled, Some(&interval)) == Ok(1)
+            && rustix::termios::tcgetpgrp(&stdin).is_ok_and(is_ours)
+        {
+            return;
+        }
+    }
 }
 
 /// Whether SIGHUP is known to end this process. It does not under `nohup`, nor as the first process of a container.

@@ -1,7 +1,6 @@
 //! Reads the lines that tell `milena dev` what to do with its nodes.
 
 use std::io::{self, BufRead, Read};
-use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_config::text;
@@ -13,8 +12,6 @@ use tokio::sync::mpsc;
 pub const USAGE: &str = "kill N, stop N, start N, pause N, resume N, or leader TOPIC PARTITION";
 /// More than any right line has: the name of a topic has at most 249 bytes.
 const LINE_BYTES: usize = 1024;
-/// How often a job in the background of a shell looks whether it may read the terminal.
-const BACKGROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What is done to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,10 +56,7 @@ pub fn lines() -> mpsc::Receiver<Option<String>> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
         loop {
-            // The terminal would stop this process.
-            while platform::is_background_job() {
-                std::thread::sleep(BACKGROUND_INTERVAL);
-            }
+            platform::await_terminal_line();
             let line = next_line(&mut io::stdin().lock());
             let is_last = line.is_none();
             if sender.blocking_send(line).is_err() || is_last {

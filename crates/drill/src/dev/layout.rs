@@ -17,7 +17,9 @@ use crate::port::{LOOPBACK, Port};
 const USUAL_PORT: u16 = 9092;
 
 /// The user's settings win over these.
-const DEFAULTS: [&str; 6] = [
+const DEFAULTS: [&str; 7] = [
+    // A node waits for a majority for as long as a person or a debugger takes.
+    "initial.broker.registration.timeout.ms=2147483647",
     // A test does not fill a disk, and should not wait for minutes.
     "milena.disk.ballast.bytes=0",
     "log.initial.task.delay.ms=0",

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, NewTopic};
-use milena_client::Client;
+use milena_client::{Client, ClientOptions};
 use milena_tool_common::output::complain;
 use milena_tool_common::readiness;
 use milena_transport::{connect, resolve};
@@ -18,7 +18,7 @@ use super::directory::Directory;
 use super::input::{Action, Order};
 use super::layout::{self, HttpPorts};
 use crate::access::Access;
-use crate::cluster::{self, probing_options};
+use crate::cluster;
 use crate::nodes::{Node, Nodes};
 use crate::port::{LOOPBACK, Port};
 use crate::system;
@@ -47,6 +47,8 @@ pub struct LocalCluster {
     pub nodes: Nodes,
     pub http_ports: Vec<HttpPorts>,
     states: Vec<State>,
+    /// `None` until a node has answered.
+    cluster_id: Option<String>,
     pub directory: Directory,
 }
 
@@ -67,12 +69,18 @@ impl LocalCluster {
             directory.outlast(command.process_group(0))
         })?;
         nodes.log_in(&settings, &args.security)?;
-        Ok(Self { states: vec![State::Running; nodes.list.len()], nodes, http_ports, directory })
+        Ok(Self {
+            states: vec![State::Running; nodes.list.len()],
+            cluster_id: None,
+            nodes,
+            http_ports,
+            directory,
+        })
     }
 
     /// Waits for the new cluster, and creates the topics that it lacks.
     pub async fn prepare(&mut self, wanted: &[NewTopic]) -> Outcome {
-        self.until(Self::is_ready).await?;
+        self.await_ready().await?;
         if wanted.is_empty() {
             return Ok(());
         }
@@ -92,7 +100,7 @@ impl LocalCluster {
                 created => created?,
             }
         }
-        self.until(Self::is_ready).await
+        self.await_ready().await
     }
 
     /// Returns when the order is done. One that does not fit the state of its node changes nothing.
@@ -159,7 +167,7 @@ impl LocalCluster {
             self.until(async |this| answers(&this.http_ports[at].console).await).await?;
             return Ok("runs, and waits for a majority of the nodes");
         }
-        self.until(Self::is_ready).await.map(|()| "is ready")
+        self.await_ready().await.map(|()| "is ready")
     }
 
     /// Waits until a running node leads the partition.
@@ -188,25 +196,41 @@ impl LocalCluster {
         .await
     }
 
-    /// Succeeds if each running node is ready, knows the others, and has all its ports open.
-    async fn is_ready(&self) -> Outcome {
-        for at in self.running() {
-            let (id, ports) = (self.nodes.list[at].id, &self.http_ports[at]);
-            let asked = async {
-                readiness::ask(&format!("{LOOPBACK}:{}", ports.console), ANSWER_TIME).await?;
-                for port in [&ports.registry, &ports.records] {
-                    answers(port).await?;
-                }
-                let known = self.client_of(at).await?.metadata();
-                let mut running = self.running().map(|at| self.nodes.list[at].id);
-                match running.find(|id| !known.brokers.contains_key(id)) {
-                    Some(other) => Err(Failure::new(format!("it does not know node {other}"))),
-                    None => Ok(()),
-                }
-            };
-            asked.await.map_err(|failure| failure.at(&format!("node {id} is not ready")))?;
+    /// Waits until each running node is ready, answers at all its ports, and knows the others.
+    async fn await_ready(&mut self) -> Outcome {
+        for at in Vec::from_iter(self.running()) {
+            let id = self.nodes.list[at].id;
+            self.await_node(at).await.map_err(|failure| failure.at(&format!("node {id} is not ready")))?;
         }
         Ok(())
+    }
+
+    async fn await_node(&mut self, at: usize) -> Outcome {
+        self.until(async |this| {
+            let ports = &this.http_ports[at];
+            readiness::ask(&format!("{LOOPBACK}:{}", ports.console), ANSWER_TIME).await?;
+            answers(&ports.registry).await?;
+            answers(&ports.records).await
+        })
+        .await?;
+        // Once only: a refused login stays refused.
+        let client = self.client_of(at).await?;
+        let found = client.metadata().cluster_id.clone().unwrap_or_default();
+        if *self.cluster_id.get_or_insert_with(|| found.clone()) != found {
+            return Err(Failure::new(format!(
+                "another cluster has taken {}",
+                self.nodes.places[at].address()
+            )));
+        }
+        self.until(async |this| {
+            // A new client asks this very node.
+            let known = this.client_of(at).await?.metadata();
+            match this.running().map(|at| this.nodes.list[at].id).find(|id| !known.brokers.contains_key(id)) {
+                Some(other) => Err(Failure::new(format!("it does not know node {other}"))),
+                None => Ok(()),
+            }
+        })
+        .await
     }
 
     /// Asks until that succeeds, a node ends, or [`PATIENCE`] is over.
@@ -249,7 +273,7 @@ impl LocalCluster {
 
     async fn client_of(&self, at: usize) -> Outcome<Client> {
         let access = Access { bootstrap: vec![self.nodes.places[at].address()], ..self.nodes.access.clone() };
-        Ok(access.connect(probing_options()).await?)
+        Ok(access.connect(ClientOptions::default()).await?)
     }
 }
 

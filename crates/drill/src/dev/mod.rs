@@ -8,9 +8,11 @@ mod output;
 
 use std::path::PathBuf;
 use std::pin::pin;
+use std::time::Duration;
 
-use milena_admin::failure::Outcome;
+use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::NewTopic;
+use milena_tool_common::platform;
 use milena_tool_common::runtime::block_on;
 use milena_tool_common::security::SecurityArgs;
 use tokio::signal::unix::{SignalKind, signal};
@@ -18,6 +20,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::system;
 use input::Order;
 use local_cluster::LocalCluster;
+
+const READER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs a cluster on this machine, for development and tests.
 ///
@@ -69,7 +73,7 @@ impl DevArgs {
 
     async fn serve(&self, cluster: &mut LocalCluster) -> Outcome {
         let mut children = signal(SignalKind::child())?;
-        cluster.prepare(&self.topics).await?;
+        while_awaited(cluster.prepare(&self.topics)).await?;
         output::announce(cluster, self)?;
         let mut lines = input::lines();
         loop {
@@ -79,7 +83,7 @@ impl DevArgs {
                     None => {}
                     Some("") if !self.json => {}
                     Some(line) => {
-                        let answer = async { cluster.obey(Order::parse(line)?).await }.await;
+                        let answer = while_awaited(async { cluster.obey(Order::parse(line)?).await }).await;
                         output::answer(answer, self.json)?;
                     }
                 },
@@ -87,6 +91,17 @@ impl DevArgs {
             }
         }
     }
+}
+
+/// Gives `work` up when the program that waits for its answer has ended.
+async fn while_awaited<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    let mut work = pin!(work);
+    while !platform::reader_is_gone() {
+        if let Ok(done) = tokio::time::timeout(READER_INTERVAL, &mut work).await {
+            return done;
+        }
+    }
+    Err(Failure::BrokenPipe)
 }
 
 fn topic(text: &str) -> Result<NewTopic, String> {
