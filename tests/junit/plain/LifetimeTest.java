@@ -35,6 +35,22 @@ class LifetimeTest {
         }
     }
 
+    @Nested
+    @MilenaTest
+    class WithoutParameter {
+        static long clusters;
+
+        @BeforeAll
+        static void count() {
+            clusters = ProcessHandle.current().children().count();
+        }
+
+        @Test
+        void ownClusterRunsBeforeAll() {
+            assertEquals(2, clusters);
+        }
+    }
+
     @RepeatedTest(2)
     @MilenaTest(brokers = 2)
     void annotatedMethodGetsItsOwn(Cluster kafka) {

@@ -12,6 +12,7 @@ import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestClassOrder;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.core.env.Environment;
 import org.springframework.test.annotation.DirtiesContext;
@@ -23,7 +24,8 @@ class CacheTest {
 
     static class Application {}
 
-    @SpringBootTest(classes = Application.class, properties = "spring.kafka.bootstrap-servers=replaced")
+    @SpringBootTest(classes = Application.class, properties = {
+        "spring.kafka.bootstrap-servers=replaced", "spring.kafka.producer.bootstrapServers=replaced"})
     @MilenaTest(topics = "t:1")
     abstract static class Base {}
 
@@ -36,6 +38,8 @@ class CacheTest {
             assertSame(bean, kafka);
             assertEquals(kafka.bootstrap(), environment.getProperty("spring.kafka.bootstrap-servers"));
             assertEquals(kafka.bootstrap(), environment.getProperty("spring.embedded.kafka.brokers"));
+            Binder binder = Binder.get(environment);
+            assertEquals(kafka.bootstrap(), binder.bind("spring.kafka.producer.bootstrap-servers", String.class).get());
             assertEquals(kafka.registry(), environment.getProperty("milena.registry"));
         }
     }

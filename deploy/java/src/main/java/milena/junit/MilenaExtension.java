@@ -7,6 +7,7 @@ import java.util.Arrays;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -15,7 +16,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 
 /** The extension behind {@link MilenaTest}. */
 final class MilenaExtension implements ParameterResolver,
-        BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
+        BeforeAllCallback, BeforeEachCallback, AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
     /** A name and no class, because Spring may be missing. */
     private static final String SPRING = "org.springframework.test.context.junit.jupiter.SpringExtension";
 
@@ -32,6 +33,11 @@ final class MilenaExtension implements ParameterResolver,
     }
 
     /** A test that knows its fixed port need not ask for the cluster. */
+    @Override
+    public void beforeAll(ExtensionContext context) {
+        cluster(context);
+    }
+
     @Override
     public void beforeEach(ExtensionContext context) {
         cluster(context);

@@ -1,5 +1,6 @@
 package milena.junit;
 
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -20,6 +21,16 @@ import org.springframework.test.context.junit.jupiter.SpringExtension;
  */
 final class SpringSupport implements ContextCustomizerFactory {
     private static final String BEAN = "milenaCluster";
+
+    /** The later ones win over the first, so an application's own value would send a test to its real cluster. */
+    private static final List<String> ADDRESSES = List.of(
+            "spring.kafka.bootstrap-servers",
+            "spring.embedded.kafka.brokers",
+            "spring.kafka.producer.bootstrap-servers",
+            "spring.kafka.consumer.bootstrap-servers",
+            "spring.kafka.streams.bootstrap-servers",
+            "spring.kafka.properties.bootstrap.servers",
+            "spring.cloud.stream.kafka.binder.brokers");
 
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> test, List<ContextConfigurationAttributes> attributes) {
@@ -44,10 +55,8 @@ final class SpringSupport implements ContextCustomizerFactory {
             beans.registerSingleton(BEAN, cluster);
             // Spring destroys its first bean last, so the application's clients close while the brokers still run.
             beans.registerDisposableBean(BEAN, cluster::close);
-            Map<String, Object> properties = Map.of(
-                    "spring.kafka.bootstrap-servers", cluster.bootstrap(),
-                    "spring.embedded.kafka.brokers", cluster.bootstrap(),
-                    "milena.registry", cluster.registry());
+            Map<String, Object> properties = new HashMap<>(Map.of("milena.registry", cluster.registry()));
+            ADDRESSES.forEach(name -> properties.put(name, cluster.bootstrap()));
             context.getEnvironment().getPropertySources().addFirst(new MapPropertySource(BEAN, properties));
         }
     }
