@@ -23,7 +23,7 @@ use crate::nodes::{Node, Nodes};
 use crate::port::{LOOPBACK, Port};
 use crate::system;
 
-/// Longest wait for a cluster. After a loss of power a partition may wait 30 s for its replicas.
+/// Longest wait for the start or for one order. After a loss of power a partition may wait 30 s for its replicas.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Longest wait for one answer of a node.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -49,6 +49,8 @@ pub struct LocalCluster {
     states: Vec<State>,
     /// `None` until a node has answered.
     cluster_id: Option<String>,
+    /// When the start or the current order began.
+    began: Instant,
     pub directory: Directory,
 }
 
@@ -72,6 +74,7 @@ impl LocalCluster {
         Ok(Self {
             states: vec![State::Running; nodes.list.len()],
             cluster_id: None,
+            began: Instant::now(),
             nodes,
             http_ports,
             directory,
@@ -105,6 +108,7 @@ impl LocalCluster {
 
     /// Returns when the order is done. One that does not fit the state of its node changes nothing.
     pub async fn obey(&mut self, order: Order) -> Outcome<Done> {
+        self.began = Instant::now();
         self.report_deaths();
         match order {
             Order::Node(action, node) => {
@@ -241,7 +245,7 @@ impl LocalCluster {
             if let Some(death) = self.next_death() {
                 return Err(Failure::new(death));
             }
-            if answer.is_ok() || began.elapsed() > PATIENCE {
+            if answer.is_ok() || self.began.elapsed() > PATIENCE {
                 return answer.map_err(|failure| failure.at(&format!("after {} s", PATIENCE.as_secs())));
             }
             tokio::time::sleep(POLL_INTERVAL.max(began.elapsed() / 50)).await;
