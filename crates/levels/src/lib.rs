@@ -62,6 +62,8 @@ pub enum Ability {
     Transfers,
     /// The stored locks of ordered share groups, and the call that passes acknowledgements to a new leader.
     ShareLocks,
+    /// Deleted topics that keep their logs, offsets from before a reset, and the setting `milena.protected`.
+    Undo,
 }
 
 /// What a level is made of.
@@ -172,6 +174,10 @@ pub static LEVELS: &[Row] = &[
             (
                 Ability::ShareLocks,
                 "locks of ordered share groups that outlast a leader, which an earlier release could not read",
+            ),
+            (
+                Ability::Undo,
+                "protected topics, and the undo of deletions and resets, which an earlier release would carry out for good",
             ),
         ],
     },

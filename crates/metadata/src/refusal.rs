@@ -22,6 +22,11 @@ pub enum Refusal {
     #[error("Creation of internal topic {0} is prohibited.")]
     ProhibitedTopic(String),
     #[error(
+        "Topic '{topic}' is protected against {act}. Set milena.protected=false on it first: milena topic alter {topic} \
+         --set milena.protected=false"
+    )]
+    Protected { topic: String, act: &'static str },
+    #[error(
         "Topic '{topic}' follows its source through the mirror {mirror}. Change it there, or promote it first."
     )]
     Mirrored { topic: String, mirror: String },
@@ -258,7 +263,7 @@ impl Refusal {
             | Self::ConfigTooLong { .. }
             | Self::NotAList { .. }
             | Self::BrokerMinIsr => ErrorCode::InvalidConfig,
-            Self::Mirrored { .. } => ErrorCode::PolicyViolation,
+            Self::Mirrored { .. } | Self::Protected { .. } => ErrorCode::PolicyViolation,
             Self::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,

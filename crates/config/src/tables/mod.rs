@@ -63,7 +63,7 @@ pub fn is_always_shown(name: &str) -> bool {
 }
 
 /// Settings that DescribeConfigs lists only if they are set. They are Kafka's internal ones, those of its authorizer
-/// and of the list of remote segments, and the replication quotas.
+/// and of the list of remote segments, the replication quotas, and the protection of a topic.
 pub static SHOWN_WHEN_SET: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "follower.replication.throttled.rate",
@@ -73,6 +73,7 @@ pub static SHOWN_WHEN_SET: &[&str] = &[
     "group.streams.task.offset.interval.ms",
     "leader.imbalance.per.broker.percentage",
     "leader.replication.throttled.rate",
+    "milena.protected",
     "log.initial.task.delay.ms",
     "producer.id.expiration.check.interval.ms",
     "replica.alter.log.dirs.io.max.bytes.per.second",

@@ -93,6 +93,8 @@ settings! { TopicConfig part 0 TOPIC:
     /// Longest that a record waits for its upload while its segment is active; -1 waits until that is closed.
     tier_max_delay_ms: "milena.tier.max.delay.ms", Long = 600_000, AtLeast(-1),
         Resource(&[same("milena.tier.max.delay.ms")]), Now;
+    /// Refuses the deletion of the topic, DeleteRecords, and settings that would remove records earlier.
+    is_protected: "milena.protected", Boolean = false, Any, Resource(&[]), Now;
     /// Each key must name a schema of its subject.
     confluent_key_validation: "confluent.key.schema.validation", Boolean = false, Any, Resource(&[]), Now;
     /// The subject of a key: `TopicNameStrategy` (if unset), `RecordNameStrategy` or `TopicRecordNameStrategy`.

@@ -117,6 +117,7 @@ fn topics_have_the_settings_of_kafka_4_4() {
         "milena.tier.max.delay.ms",
         "milena.schema.validation",
         "milena.schema.validation.action",
+        "milena.protected",
     ]);
     // Those of other brokers.
     wanted.extend([

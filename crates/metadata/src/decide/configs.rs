@@ -4,7 +4,7 @@ use milena_config::{
     BrokerConfig, ClientMetricsConfig, ConfigType, GroupConfig, Overrides, Setting, TopicConfig, tables,
 };
 
-use crate::decide::{Decision, mirrors, safe_default, tiers};
+use crate::decide::{Decision, mirrors, protection, safe_default, tiers};
 use crate::election::PartitionChange;
 use crate::records::{ConfigSet, PartitionSet};
 use crate::{BrokerId, Image, Record, Refusal, Resource, names};
@@ -116,16 +116,18 @@ pub fn replace(
     validate_only: bool,
 ) -> Decision<AlterConfigsAnswer> {
     let targets: Vec<&Target> = replacements.iter().map(|it| &it.target).collect();
-    alter_each(image, config, receiver, &targets, validate_only, |at, _, _| {
+    alter_each(image, config, receiver, &targets, validate_only, |at, _, now| {
         let replacement = &replacements[at];
         check_keys(replacement.configs.iter().map(|(name, _)| name))?;
         let nulls = replacement.configs.iter().filter(|(_, value)| value.is_none());
         check_nulls(nulls.map(|(name, _)| name.clone()).collect())?;
-        Ok(replacement
+        let mut next = replacement
             .configs
             .iter()
             .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
-            .collect())
+            .collect();
+        protection::keep(config, now, &mut next);
+        Ok(next)
     })
 }
 
@@ -174,6 +176,7 @@ fn alter_one(
     check_lengths(next.values())?;
     validate(config, &resource, &now, &next)?;
     check_exists(image, &resource)?;
+    protection::check_settings(image, config, &resource, &next)?;
     if let Resource::Topic(topic) = &resource
         && mirrors::settings::copied(&now).ne(mirrors::settings::copied(&next))
     {

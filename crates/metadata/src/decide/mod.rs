@@ -19,6 +19,7 @@ pub mod mirrors;
 pub mod moves;
 pub mod partitions;
 pub mod placement;
+pub(crate) mod protection;
 pub mod quotas;
 pub mod reassign;
 pub mod recovery;

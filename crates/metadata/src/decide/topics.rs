@@ -7,7 +7,7 @@ use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::partitions::{active, check_assignment};
-use crate::decide::{Decision, Random, configs, placement, safe_default};
+use crate::decide::{Decision, Random, configs, placement, protection, safe_default};
 use crate::records::{ConfigSet, PartitionSet, TopicCreated, TopicDeleted};
 use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
 
@@ -331,6 +331,7 @@ pub fn delete(
             Err(if topic.name.is_some() { Refusal::DuplicateTopicName } else { Refusal::DuplicateTopicId })
         } else {
             find_to_delete(image, topic, topics)
+                .and_then(|it| protection::check_deletion(image, config, &it.0).map(|()| it))
         };
         answer.push(match found {
             Ok((name, id)) => {

@@ -8,6 +8,7 @@ use milena_levels::{Ability, whole};
 use milena_state::Changes;
 
 use super::{Kind, Record};
+use crate::decide::protection;
 use crate::stored::{DecodeError, encoded, proto, text};
 use crate::{Image, Resource};
 
@@ -29,6 +30,9 @@ impl Kind for ConfigSet {
         let value = self.value.as_ref()?;
         match self.resource {
             _ if self.name == milena_config::DEFAULT_MIN_ISR => Some(Ability::DefaultMinIsr),
+            _ if self.name == protection::SETTING || self.name.starts_with("milena.undo.") => {
+                Some(Ability::Undo)
+            }
             // An earlier release cannot read such a number.
             _ if kind::with_suffix(value).is_some() && tables::is_double(&self.name) => Some(Ability::Import),
             // An earlier release would refuse every further change of the group's settings.

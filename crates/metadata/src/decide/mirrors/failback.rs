@@ -7,6 +7,7 @@ use milena_wire::Uuid;
 
 use super::source::{self, SourceTopic, SourceTopics};
 use super::{MirrorRefusal, commands, durability, mirror_set, settings};
+use crate::decide::protection;
 use crate::decide::topics::MAX_PARTITIONS;
 use crate::decide::{Decision, Random};
 use crate::mirror::{Mirror, MirrorState};
@@ -42,6 +43,8 @@ pub fn replace(
     for theirs in &source.topics {
         let ours = image.topic(&theirs.name).filter(|it| replaced.get(&theirs.name) == Some(&it.id));
         let Some(ours) = ours.filter(|_| records.len() < MAX_PARTITIONS) else { continue };
+        protection::check_deletion(image, config, &ours.name)
+            .map_err(|why| MirrorRefusal::NotReplaced { topic: theirs.name.clone(), why: why.to_string() })?;
         let local = image.overrides(&Resource::Topic(theirs.name.clone()));
         let mut overrides = theirs.overrides.as_ref().map(|it| settings::with_local(it, &local));
         if let Some(it) = overrides.as_mut().filter(|it| TopicConfig::resolve(it, config).compacts()) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use milena_cluster::Cluster;
+use milena_metadata::Refusal;
 use milena_records::Offset;
 use milena_replica::DeleteRefusal;
 use milena_replica_manager::copies::checkpoint_followers;
@@ -122,7 +123,14 @@ fn one(
         Err(ErrorCode::InvalidTopicException)
     } else {
         let replica = partitions.find(&TopicRef::Name(topic.clone()), asked.partition_index);
-        replica.and_then(|replica| replica.delete_records(asked.offset).map_err(DeleteRefusal::code))
+        replica.and_then(|replica| {
+            if replica.config().is_protected() && replica.is_leader() {
+                // The response has no field for a message.
+                warn!("{}", Refusal::Protected { topic: topic.to_string(), act: "DeleteRecords" });
+                return Err(ErrorCode::PolicyViolation);
+            }
+            replica.delete_records(asked.offset).map_err(DeleteRefusal::code)
+        })
     };
     DeleteRecordsPartitionResult {
         partition_index: asked.partition_index,
