@@ -314,7 +314,7 @@ fn elections(before: &Image, records: &[Record]) -> Vec<Election> {
         let Record::PartitionSet(PartitionSet { topic, index, partition }) = record else { return None };
         let from = before.partition(*topic, *index)?.leader;
         (from != partition.leader).then(|| Election {
-            topic: before.topic_by_id(*topic).map(|topic| topic.name.to_string()).unwrap_or_default(),
+            topic: before.stored_topic(*topic).map(|topic| topic.name.to_string()).unwrap_or_default(),
             partition: *index,
             from,
             to: partition.leader,

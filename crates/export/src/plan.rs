@@ -16,6 +16,7 @@ pub(crate) fn of(state: &State, release: Release) -> Plan {
     let mut source = ClusterState::new(Access::of(!acls.is_empty(), false), |kind| match kind {
         Kind::Topics
         | Kind::DeletedTopics
+        | Kind::HiddenTopics
         | Kind::ClusterSettings
         | Kind::Users
         | Kind::Acls

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::Vector;
 use milena_records::LeaderEpoch;
 
-use crate::Topic;
+use crate::{Topic, names};
 
 /// Most topics that are remembered.
 const TOPICS: usize = 1_000;
@@ -17,6 +17,9 @@ pub(crate) struct DeletedEpochs(Vector<(Arc<str>, LeaderEpoch)>);
 
 impl DeletedEpochs {
     pub(crate) fn add(&mut self, topic: &Topic) {
+        if names::is_hidden(&topic.name) {
+            return;
+        }
         if let Some(highest) = topic.iter().map(|(_, it)| it.leader_epoch).max().filter(|it| it.0 > 0) {
             self.0.push_front((Arc::clone(&topic.name), highest));
         }

@@ -15,6 +15,8 @@ pub struct Delta {
     pub created: Vec<Topic>,
     /// Topics that are gone; apply these before anything else (a topic of the same name may be among the new).
     pub deleted: Vec<Topic>,
+    /// Topics that have another name, because they are hidden or restored. All their partitions have a new leader epoch.
+    pub renamed: Vec<Uuid>,
     /// Partitions that are new or changed, by topic and number.
     pub partitions: Vec<PartitionChanged>,
     /// Resources whose overrides changed.
@@ -50,7 +52,10 @@ impl Delta {
                     delta.created.push(topic.clone());
                     delta.push_partitions(None, topic);
                 }
-                DiffItem::Update { old: (_, old), new: (_, new) } => delta.push_partitions(Some(old), new),
+                DiffItem::Update { old: (_, old), new: (_, new) } => {
+                    delta.renamed.extend((old.name != new.name).then_some(new.id));
+                    delta.push_partitions(Some(old), new);
+                }
                 DiffItem::Remove(_, topic) => delta.deleted.push(topic.clone()),
             }
         }

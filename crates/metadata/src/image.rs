@@ -11,6 +11,7 @@ use milena_state::Changes;
 use milena_wire::Uuid;
 
 use crate::deleted_epochs::DeletedEpochs;
+use crate::deletion::Deletion;
 use crate::mirror::Mirrors;
 use crate::tier::Tiers;
 use crate::{Broker, BrokerId, DedicatedController, Partition, Record, Resource, names};
@@ -40,6 +41,7 @@ pub struct Image {
     pub(crate) registry: crate::registry::RegistryStage,
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
     pub(crate) deleted_epochs: DeletedEpochs,
+    pub(crate) deletions: OrdMap<Uuid, Arc<Deletion>>,
 }
 
 /// A topic of an [`Image`].
@@ -140,7 +142,7 @@ impl Image {
 
     /// Number of topics.
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.names.len()
     }
 
     /// The topic with this name.
@@ -150,7 +152,7 @@ impl Image {
 
     /// The topic with this id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Topic> {
-        self.topics.get(&id.0)
+        self.stored_topic(id).filter(|_| !self.deletions.contains_key(&id))
     }
 
     /// The partition `index` of the topic `id`.
@@ -163,9 +165,9 @@ impl Image {
         self.configs.get(resource).cloned().unwrap_or_default()
     }
 
-    /// All resources with overrides.
+    /// All resources with overrides, but for hidden topics.
     pub fn resources(&self) -> impl Iterator<Item = &Resource> {
-        self.configs.keys()
+        self.configs.keys().filter(|it| !matches!(it, Resource::Topic(name) if names::is_hidden(name)))
     }
 
     /// Finalized features with their levels, in the order of their names.

@@ -12,6 +12,7 @@ mod command;
 mod controller;
 pub mod decide;
 mod deleted_epochs;
+pub mod deletion;
 mod delta;
 pub mod election;
 mod ids;

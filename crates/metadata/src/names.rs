@@ -42,3 +42,14 @@ pub fn fault(name: &str) -> Option<String> {
 pub fn unified(name: &str) -> String {
     name.replace('.', "_")
 }
+
+/// The name under which a deleted topic keeps its logs. No client can create it, and no other topic has it.
+pub fn hidden(name: &str, id: milena_wire::Uuid) -> String {
+    // The rest of a file name is for the partition, and for the suffix of a stray log.
+    format!("{name:.160}~{id}")
+}
+
+/// Whether [`hidden`] has made this name.
+pub fn is_hidden(name: &str) -> bool {
+    name.contains('~')
+}

@@ -21,6 +21,15 @@ pub enum Refusal {
     TopicExists(String),
     #[error("Creation of internal topic {0} is prohibited.")]
     ProhibitedTopic(String),
+    #[error("The deleted topic is erased, or restored already.")]
+    NotRestorable,
+    #[error(
+        "Partition {partition} of '{topic}' lacks the end of a transaction. Try again when its replicas on the brokers \
+         {replicas:?} are running."
+    )]
+    OwesMarker { topic: String, partition: i32, replicas: Vec<i32> },
+    #[error("Topic '{0}' is not replaced, because its deletion could not be undone. Delete it first.")]
+    NotReplaceable(String),
     #[error(
         "Topic '{topic}' is protected against {act}. Set milena.protected=false on it first: milena topic alter {topic} \
          --set milena.protected=false"
@@ -238,7 +247,8 @@ impl Refusal {
             | Self::NoPartitionToElectFor { .. }
             | Self::NoTopicToReassign(_)
             | Self::NoPartitionToReassign { .. } => ErrorCode::UnknownTopicOrPartition,
-            Self::UnknownTopicId(_) => ErrorCode::UnknownTopicId,
+            Self::UnknownTopicId(_) | Self::NotRestorable => ErrorCode::UnknownTopicId,
+            Self::OwesMarker { .. } => ErrorCode::NotEnoughReplicas,
             Self::DeletionDisabled => ErrorCode::TopicDeletionDisabled,
             Self::NonPositiveReplicationFactor
             | Self::TooFewBrokers { .. }
@@ -263,7 +273,9 @@ impl Refusal {
             | Self::ConfigTooLong { .. }
             | Self::NotAList { .. }
             | Self::BrokerMinIsr => ErrorCode::InvalidConfig,
-            Self::Mirrored { .. } | Self::Protected { .. } => ErrorCode::PolicyViolation,
+            Self::Mirrored { .. } | Self::Protected { .. } | Self::NotReplaceable(_) => {
+                ErrorCode::PolicyViolation
+            }
             Self::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredLeaderNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::EligibleLeadersNotAvailable => ErrorCode::EligibleLeadersNotAvailable,

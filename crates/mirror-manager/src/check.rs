@@ -108,8 +108,11 @@ impl MirrorManager {
             Kind::Quotas | Kind::GroupSettings => followed.settings.part(kind),
             Kind::Schemas => examine_schemas(&followed, asked, plan),
             // Only a Milena has these.
-            Kind::DeletedTopics | Kind::Mirrors if followed.schemas.is_absent => Part::Read(0),
+            Kind::DeletedTopics | Kind::HiddenTopics | Kind::Mirrors if followed.schemas.is_absent => {
+                Part::Read(0)
+            }
             Kind::DeletedTopics
+            | Kind::HiddenTopics
             | Kind::Mirrors
             | Kind::Defaults
             | Kind::ClusterSettings

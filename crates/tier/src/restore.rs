@@ -147,6 +147,7 @@ impl Restore {
             |kind| match kind {
                 Kind::Topics
                 | Kind::DeletedTopics
+                | Kind::HiddenTopics
                 | Kind::ClusterSettings
                 | Kind::Users
                 | Kind::Acls
@@ -247,7 +248,7 @@ impl Restore {
             Vec::new(),
             kept_defaults(&self.backup.defaults(), &milena_config::describe::topic_defaults(config)),
         );
-        for topic in topics.iter().filter(|it| image.topic_by_id(it.id).is_none()) {
+        for topic in topics.iter().filter(|it| image.stored_topic(it.id).is_none()) {
             let stored = || topic.iter().filter_map(|(index, _)| self.partitions.get(&(topic.id, index)));
             let mut was = self.old.outline_of(topic);
             was.leader_epoch = stored().map(|it| it.leader_epoch).fold(was.leader_epoch, i32::max);

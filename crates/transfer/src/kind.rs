@@ -35,6 +35,7 @@ macro_rules! kinds {
 kinds! {
     Topics "topics",
     DeletedTopics "deleted topics in the store",
+    HiddenTopics "deleted topics on the disks",
     Defaults "defaults of topics",
     ClusterSettings "dynamic settings of brokers",
     Users "users",
@@ -57,6 +58,7 @@ impl Kind {
             RaftGroup::Cluster => &[
                 Topics,
                 DeletedTopics,
+                HiddenTopics,
                 Defaults,
                 ClusterSettings,
                 Users,
@@ -81,6 +83,7 @@ impl Kind {
             TopicCreated(_) | TopicDeleted(_) | PartitionSet(_) | TierFolderSet(_) | TierPointerSet(_) => {
                 Self::Topics
             }
+            TopicHidden(_) | TopicRestored(_) => Self::HiddenTopics,
             ConfigSet(it) => Self::of_settings(&it.resource),
             ScramCredentialSet(_) => Self::Users,
             AclAdded(_) | AclRemoved(_) => Self::Acls,
@@ -124,6 +127,7 @@ impl Kind {
         match self {
             Self::Topics => image.topics().filter(|it| !it.is_internal()).count(),
             Self::DeletedTopics => image.tiers().deleted().count(),
+            Self::HiddenTopics => image.deletions().len(),
             Self::Tokens => image.delegation_tokens().count(),
             Self::Mirrors => image.mirrors().all().count(),
             Self::ClusterSettings | Self::Users | Self::Acls | Self::Quotas | Self::GroupSettings => {
@@ -146,6 +150,7 @@ impl Kind {
             Self::Quotas => Vec::from_iter(image.quotas().iter().map(|(entity, kind, limit)| {
                 QuotaSet { entity: entity.clone(), kind, limit: Some(limit) }.into()
             })),
+            Self::HiddenTopics => Vec::new(),
             // They depend on secrets of their cluster.
             Self::Tokens | Self::Mirrors => Vec::new(),
             Self::Defaults | Self::Offsets | Self::ShareProgress | Self::Transactions | Self::Schemas => {

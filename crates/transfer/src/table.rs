@@ -23,7 +23,8 @@ impl Transfer {
         match (kind, self) {
             (Topics | Quotas | Offsets | GroupSettings, Import | Export | Mirror | Restore) => Ok(""),
             (DeletedTopics, Restore) => Ok(""),
-            (DeletedTopics, Import | Export | Mirror) => Err("restore them first"),
+            (DeletedTopics, Import | Export | Mirror)
+            | (HiddenTopics, Import | Export | Mirror | Restore) => Err("restore them first"),
             (Defaults, Mirror | Restore) => Ok("where they differ"),
             (Defaults, Import | Export) => Err("keep them in the brokers' file"),
             (ClusterSettings, Import | Export | Restore) => Ok(""),

@@ -26,6 +26,10 @@ settings! { BrokerConfig part 9 MILENA:
     /// Size of a file in the data directory that is deleted when the disk is full, so that metadata, retention and
     /// DeleteRecords have room; a sixteenth of the volume at most. It is made again when there is room. 0 for none.
     disk_ballast_bytes: "milena.disk.ballast.bytes", Long = 67_108_864, AtLeast(0), ReadOnly, Now;
+    /// How long a deleted topic, a deleted group and a reset of offsets can be undone. With 0 they are final at once.
+    undo_ms: "milena.undo.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now;
+    /// Most deleted topics that are kept, with ten times as many partitions in all. The oldest are erased first.
+    undo_max_topics: "milena.undo.max.topics", Int = 1_000, AtLeast(1), ClusterWide, Now;
     /// Longest that the disk may finish no write and no flush before other brokers take over, if their disks work: the
     /// broker hands over its leaderships and is fenced until the disk works again. Shorter standstills only delay answers;
     /// disks of healthy machines have them for seconds.

@@ -350,7 +350,7 @@ pub(super) fn move_minimum(
 ) -> Vec<Record> {
     let topics: Vec<_> = match resource {
         Resource::Topic(name) => image.topic(name).into_iter().collect(),
-        Resource::Broker(name) if name.is_empty() => image.topics().collect(),
+        Resource::Broker(name) if name.is_empty() => image.stored_topics().collect(),
         _ => return Vec::new(),
     };
     let future = match resource {

@@ -88,7 +88,7 @@ pub fn found_corrupt(
             it.leader.is_some_and(|leader| leader != id)
                 && (is_enough(it) || !(it.isr.contains(&id) || it.elr.contains(&id)))
         };
-        let Some(before) = image.partition(topic, index).filter(follows) else { continue };
+        let Some(before) = image.stored_partition(topic, index).filter(follows) else { continue };
         let mut change = PartitionChange::new(before, &is_active);
         step_out(&mut change, id);
         // The new epoch makes the leader forget how far the follower had fetched.

@@ -59,7 +59,7 @@ fn alter_one(
     wanted: &NewIsr,
     records: &mut Vec<Record>,
 ) -> Result<Partition, Refusal> {
-    let topic = image.topic_by_id(wanted.topic).ok_or(Refusal::UnknownTopicId(wanted.topic))?;
+    let topic = image.stored_topic(wanted.topic).ok_or(Refusal::UnknownTopicId(wanted.topic))?;
     let partition = topic.partition(wanted.index).ok_or(Refusal::UnknownTopic)?;
     check(image, partition, sender, wanted)?;
     let is_active = |id| image.is_active(id);

@@ -41,7 +41,7 @@ pub fn candidates(image: &Image, partition: &Partition) -> Vec<BrokerId> {
 /// Adds to the registration of a broker that has crashed: its partitions without a leader compare their logs.
 pub fn compare_after_crash(image: &Image, id: BrokerId, registration: &mut Decision<()>) {
     let image = registration.preview(image);
-    for topic in image.topics().filter(|_| !is_on(Bug::TrustLogEndAfterCrash)) {
+    for topic in image.stored_topics().filter(|_| !is_on(Bug::TrustLogEndAfterCrash)) {
         for (index, before) in topic.iter().filter(|(_, it)| !it.recovering && it.elr.contains(&id)) {
             let partition_epoch = PartitionEpoch(before.partition_epoch.0 + 1);
             let partition = Partition { recovering: true, partition_epoch, ..Partition::clone(before) };

@@ -10,6 +10,7 @@ pub mod brokers;
 pub mod configs;
 pub mod controllers;
 pub mod delegation_tokens;
+pub mod deletions;
 pub mod directories;
 pub mod elect;
 pub mod features;

@@ -47,7 +47,9 @@ pub fn recover(image: &Image, me: BrokerId, directory: Uuid, lost: &BTreeSet<Bro
         false => ControllerUnregistered { id: it.id }.into(),
     }));
     let mut losses = Losses::default();
-    for (topic, (index, before)) in image.topics().flat_map(|topic| topic.iter().map(move |it| (topic, it))) {
+    for (topic, (index, before)) in
+        image.stored_topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)))
+    {
         let remains =
             |id: &BrokerId| !lost.contains(id) && image.broker(*id).is_some() && !before.is_lost(*id);
         let was_in_sync = |id: &BrokerId| {

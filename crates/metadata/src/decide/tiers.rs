@@ -10,7 +10,7 @@ use milena_wire::Uuid;
 
 use super::mirrors::in_epoch;
 use super::topics::{self, NewTopic};
-use super::{Decision, Random, tier_ownership};
+use super::{Decision, Random, deletions, tier_ownership};
 use crate::records::{ConfigSet, TierFolderSet, TierPointerSet, TierStoreSet};
 use crate::tier::{DeletedTier, TierFolder, TierPointer};
 use crate::{Image, Record, Refusal, Resource};
@@ -105,8 +105,8 @@ pub fn age_deleted(image: &Image, now_ms: i64, keep_ms: i64) -> Decision<()> {
     Decision { records: aged.collect(), answer: () }
 }
 
-/// Makes the topic `new_name` of the folder that was last deleted under `name`. It has a new id, so that no broker takes
-/// files of the deleted topic for its own. Returns that id.
+/// Makes the topic `new_name` of the folder that was last deleted under `name`, and returns its id. Unless the topic is
+/// still hidden the id is new, so that no broker takes files of the deleted topic for its own.
 pub fn restore_deleted(
     image: &Image,
     config: &BrokerConfig,
@@ -118,6 +118,10 @@ pub fn restore_deleted(
     let has_records = |folder: &TierFolder| image.tiers().pointers_in(folder.id).next().is_some();
     let newest = kept.max_by_key(|(folder, it)| (has_records(folder), it.since_ms.unwrap_or(i64::MAX)));
     let (folder, deleted) = newest.ok_or(Refusal::UnknownTopic)?;
+    if image.deletion(folder.topic).is_some_and(|it| it.folder == Some(folder.id)) {
+        let records = deletions::restore(image, folder.topic, new_name)?.records;
+        return Ok(Decision { records, answer: folder.topic });
+    }
     let deleted = DeletedTier { name: new_name.to_owned(), ..deleted.clone() };
     let topic = topics::topic_id(random);
     let mut records = create_again(image, config, (topic, &deleted), random)?;

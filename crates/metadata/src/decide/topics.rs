@@ -171,7 +171,11 @@ pub(super) fn create_one(
     Ok(created)
 }
 
-fn check_name(image: &Image, name: &str, unified: &BTreeMap<String, String>) -> Result<(), Refusal> {
+pub(super) fn check_name(
+    image: &Image,
+    name: &str,
+    unified: &BTreeMap<String, String>,
+) -> Result<(), Refusal> {
     if name == names::CLUSTER_METADATA {
         return Err(Refusal::ProhibitedTopic(name.to_owned()));
     }
@@ -310,7 +314,7 @@ pub struct DeletedTopic {
     pub outcome: Result<(), Refusal>,
 }
 
-/// Deletes topics, each independently. The name may be used again at once: a new topic has another id.
+/// Deletes topics for good, each independently. The name may be used again at once: a new topic has another id.
 pub fn delete(
     image: &Image,
     config: &BrokerConfig,

@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 50, 51, 52"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -92,6 +92,10 @@ pub mod record {
         RegistryStageSet(super::RegistryStage),
         #[prost(message, tag = "50")]
         TierOwnershipSet(super::TierOwnership),
+        #[prost(message, tag = "51")]
+        TopicHidden(super::TopicHidden),
+        #[prost(message, tag = "52")]
+        TopicRestored(super::TopicCreated),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -164,6 +168,41 @@ pub struct TopicCreated {
 pub struct Topic {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+}
+/// A deleted topic that keeps its logs. Also its stored form. Level 10, as is `topic_restored`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicHidden {
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    /// The name that it had.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+    /// Orders deletions, whatever the clocks say.
+    #[prost(uint64, tag = "4")]
+    pub sequence: u64,
+    /// Its folder in tiered storage.
+    #[prost(bytes = "vec", optional, tag = "5")]
+    pub folder: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    #[prost(message, repeated, tag = "6")]
+    pub markers: ::prost::alloc::vec::Vec<OwedMarker>,
+}
+/// The end of a transaction that a partition of a deleted topic does not have yet.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OwedMarker {
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "3")]
+    pub producer_epoch: i32,
+    #[prost(int32, tag = "4")]
+    pub coordinator_epoch: i32,
+    #[prost(bool, tag = "5")]
+    pub is_committed: bool,
+    #[prost(int32, tag = "6")]
+    pub transaction_version: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Partition {

@@ -12,6 +12,7 @@ mod cluster;
 mod config;
 mod controller;
 mod delegation_token;
+mod deletion;
 mod feature;
 mod import;
 mod mirror;
@@ -131,6 +132,7 @@ records! {
     config b"c/": ConfigSet;
     controller b"d/": ControllerRegistered, ControllerUnregistered;
     delegation_token b"k/": DelegationTokenSet, DelegationTokenRemoved;
+    deletion b"x/": TopicHidden, TopicRestored;
     feature b"f/": FeatureSet;
     import b"i/": ImportNoteSet;
     mirror_acl b"ra/": MirroredAclSet;

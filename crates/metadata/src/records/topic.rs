@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::Vector;
+use milena_config::Overrides;
 use milena_levels::whole;
 use milena_state::Changes;
 use milena_wire::Uuid;
 
 pub use super::partition::PartitionSet;
-use super::{Kind, Record, TierFolderSet, config, mirror, partition};
+use super::{ConfigSet, Kind, Record, TierFolderSet, config, deletion, mirror, partition};
 use crate::stored::{DecodeError, encoded, proto, uuid};
 use crate::{Image, Resource, Topic, names};
 
@@ -35,10 +36,7 @@ impl Kind for TopicCreated {
 
     fn replay(&self, image: &mut Image, changes: &mut Changes) {
         let name: Arc<str> = self.name.as_str().into();
-        image.collisions.insert(names::unified(&name).into(), name.clone());
-        image.names.insert(name.clone(), self.id);
-        image.topics.insert(self.id.0, Topic { name, id: self.id, partitions: Vector::new() });
-        changes.set(key(self.id), || Some(encoded(&proto::Topic { name: self.name.clone() })));
+        insert(image, Topic { name, id: self.id, partitions: Vector::new() }, changes);
     }
 }
 
@@ -61,22 +59,49 @@ impl Kind for TopicDeleted {
     }
 
     fn replay(&self, image: &mut Image, changes: &mut Changes) {
-        if let Some(folder) = image.deleted_folder(self.id) {
-            TierFolderSet(folder).replay(image, changes);
-        }
-        let Some(topic) = image.topics.remove(&self.id.0) else { return };
+        let Some((topic, _)) = remove(image, self.id, changes) else { return };
         changes.remove(key(topic.id));
         for (index, _) in topic.iter() {
             changes.remove(partition::key(topic.id, index));
             mirror::forget_partition(image, topic.id, index, changes);
         }
-        image.deleted_epochs.add(&topic);
-        image.names.remove(&topic.name);
-        image.collisions.remove(names::unified(&topic.name).as_str());
-        let settings = Resource::Topic(topic.name.to_string());
-        image.configs.remove(&settings);
-        changes.remove(config::key(&settings));
     }
+}
+
+/// Gives a topic and its settings another name.
+pub(super) fn rename(image: &mut Image, id: Uuid, name: &str, changes: &mut Changes) {
+    let Some((topic, settings)) = remove(image, id, changes) else { return };
+    insert(image, Topic { name: name.into(), ..topic }, changes);
+    let resource = Resource::Topic(name.to_owned());
+    for (name, value) in Arc::unwrap_or_clone(settings) {
+        ConfigSet { resource: resource.clone(), name, value: Some(value) }.replay(image, changes);
+    }
+}
+
+fn insert(image: &mut Image, topic: Topic, changes: &mut Changes) {
+    if !names::is_hidden(&topic.name) {
+        image.collisions.insert(names::unified(&topic.name).into(), topic.name.clone());
+        image.names.insert(topic.name.clone(), topic.id);
+    }
+    changes.set(key(topic.id), || Some(encoded(&proto::Topic { name: topic.name.to_string() })));
+    image.topics.insert(topic.id.0, topic);
+}
+
+/// Frees the name of a topic, and returns it with its settings. Its own pairs stay in the store.
+fn remove(image: &mut Image, id: Uuid, changes: &mut Changes) -> Option<(Topic, Arc<Overrides>)> {
+    if let Some(folder) = image.deleted_folder(id) {
+        TierFolderSet(folder).replay(image, changes);
+    }
+    if image.deletions.remove(&id).is_some() {
+        changes.remove(deletion::key(id));
+    }
+    let topic = image.topics.remove(&id.0)?;
+    image.deleted_epochs.add(&topic);
+    image.names.remove(&topic.name);
+    image.collisions.remove(names::unified(&topic.name).as_str());
+    let settings = Resource::Topic(topic.name.to_string());
+    changes.remove(config::key(&settings));
+    Some((topic, image.configs.remove(&settings).unwrap_or_default()))
 }
 
 pub(super) fn key(id: Uuid) -> Vec<u8> {

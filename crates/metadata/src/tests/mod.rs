@@ -4,6 +4,7 @@ mod broker_life;
 mod configs;
 mod controllers;
 mod delegation_tokens;
+mod deletions;
 mod deltas;
 mod directories;
 mod elections;

@@ -88,6 +88,9 @@ fn one_of_each() -> Vec<Record> {
         TierOwnershipSet::Earlier(Uuid([4; 16]), None).into(),
         TierFolderSet(TierFolder { id: folder, topic: to_delete, deleted: None }).into(),
         TierPointerSet(TierPointer::empty(Uuid([3; 16]), folder, 0).into()).into(),
+        hidden(kept, "kept", None).into(),
+        TopicRestored { id: kept, name: "other".into() }.into(),
+        hidden(to_delete, "doomed", Some(folder)).into(),
         TopicDeleted { id: to_delete }.into(),
         TierFolderRemoved(folder).into(),
         FeatureSet { name: "f".into(), level: 1 }.into(),
@@ -120,6 +123,11 @@ fn mirror(name: &str) -> Mirror {
         replication_factor: -1,
         ..Mirror::default()
     }
+}
+
+fn hidden(id: Uuid, name: &str, folder: Option<Uuid>) -> TopicHidden {
+    let markers = vec![super::deletions::MARKER];
+    TopicHidden(crate::deletion::Deletion { id, name: name.into(), time_ms: 5, sequence: 7, folder, markers })
 }
 
 fn point() -> ConsistentPoint {

@@ -73,7 +73,14 @@ fn of_record(before: &Image, record: &Record) -> Option<(&'static str, String)> 
             ("fencing", format!("broker {} {}", it.id, absence(it).unwrap_or("is unfenced")))
         }
         Record::TopicCreated(it) => ("topic", format!("topic {} created", it.name)),
-        Record::TopicDeleted(it) => ("topic", format!("topic {} deleted", before.topic_by_id(it.id)?.name)),
+        Record::TopicDeleted(it) => match before.deletion(it.id) {
+            Some(it) => ("topic", format!("deleted topic {} erased", it.name)),
+            None => ("topic", format!("topic {} deleted", before.topic_by_id(it.id)?.name)),
+        },
+        Record::TopicHidden(it) => ("topic", format!("topic {} deleted", before.topic_by_id(it.0.id)?.name)),
+        Record::TopicRestored(it) => {
+            ("topic", format!("topic {} restored as {}", before.deletion(it.id)?.name, it.name))
+        }
         Record::ConfigSet(it) => ("setting", setting(before, it)),
         Record::FeatureSet(it) => ("setting", format!("feature {} set to level {}", it.name, it.level)),
         Record::QuotaSet(it) => {

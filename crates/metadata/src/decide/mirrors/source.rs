@@ -133,7 +133,7 @@ pub(super) fn create(
 /// Whether the copy may have the id of the source's topic. It must not if this cluster may have had a topic with that
 /// id: a broker that has missed the deletion would take its old log for the copy, and join the ISR with it.
 fn may_keep_id(image: &Image, mirror: &Mirror, theirs: &SourceTopic) -> bool {
-    let was_used = image.topic_by_id(theirs.id).is_some()
+    let was_used = image.stored_topic(theirs.id).is_some()
         || image.mirrors().topic(theirs.id).is_some()
         || image.tiers().deleted().any(|(folder, _)| folder.topic == theirs.id);
     // A mirror and a restore raise the leader epochs. An import and an export keep the cluster id.
