@@ -104,6 +104,21 @@ impl Storage {
         })
     }
 
+    /// Renames the directory of a closed log. Its end is noted under one of the names at every moment.
+    pub fn rename_log(&self, from: &Path, to: &Path) -> Result<(), Error> {
+        self.forget_end(to)?;
+        self.with_ends(from, |ends| {
+            let Some(mut entry) = ends.get(from) else { return Ok(()) };
+            entry[..8].copy_from_slice(&name_hash(to).to_be_bytes());
+            ends.set(name_hash(to), with_checksum(entry));
+            ends.save(&*self.fs, to)
+        })?;
+        self.fs.rename(from, to).map_err(Error::io("rename", from))?;
+        // Otherwise the next log of that name does so.
+        let _ = self.forget_end(from);
+        Ok(())
+    }
+
     /// The base offset of the last segment of a log that cannot be opened, if its end is noted.
     pub fn last_base_before_noted_end(&self, log: &Path) -> Option<Offset> {
         self.with_ends(log, |ends| Ok(ends.get(log))).ok()??;

@@ -82,7 +82,7 @@ impl Reading {
     }
 
     fn of(services: &Services) -> Self {
-        let partitions = services.partitions.all().into_iter().filter_map(|replica| {
+        let partitions = services.partitions.visible().into_iter().filter_map(|replica| {
             let counts = TrafficCounts {
                 count: replica.traffic.messages_in.get(),
                 bytes_in: replica.traffic.bytes_in.get(),

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -79,6 +80,7 @@ impl Applier {
         let image = self.committed.image();
         self.apply_settings(&image);
         self.data_dirs.write_at(image.level());
+        self.data_dirs.follow_names(&image);
         let delta = Delta::between(&self.view.image(), &image);
         let lives = lives(&image);
         in_parallel(&delta.partitions, |change| self.apply_partition(&image, &lives, change));
@@ -136,9 +138,10 @@ impl Applier {
         let waiting = self.unopened.lock().unwrap().clone();
         let image = self.view.image();
         let lives = lives(&image);
+        self.data_dirs.follow_names(&image);
         for key in waiting {
             let PartitionKey { topic: id, index } = key;
-            let topic = image.topic_by_id(id);
+            let topic = image.stored_topic(id);
             let after = topic
                 .and_then(|topic| topic.partition(index))
                 .filter(|it| it.replicas.contains(&self.broker));
@@ -163,7 +166,7 @@ impl Applier {
         // Before the roles: a new leader compares its log with the tier.
         for (topic, index) in image.tiers().changed_since(self.view.image().tiers()) {
             if let Some(replica) = self.partitions.get(topic, index) {
-                replica.set_tier(image.tiers().pointer(topic, index).cloned());
+                replica.set_tier(image.stored_pointer(topic, index).cloned());
             }
         }
         if delta.is_empty() {
@@ -180,6 +183,10 @@ impl Applier {
         for topic in &delta.deleted {
             removed_dirs.extend(self.drop_topic(topic));
         }
+        if !delta.renamed.is_empty() {
+            delta.renamed.iter().for_each(|id| self.release_topic(*id));
+            self.data_dirs.follow_names(&image);
+        }
         delta.partitions.iter().for_each(|change| self.partitions.changes.count(self.broker, change));
         let lives = lives(&image);
         if !delta.brokers.is_empty() {
@@ -195,6 +202,7 @@ impl Applier {
         }
         delta.configs.iter().for_each(|resource| self.configure(&image, resource));
         self.make_durable(&delta);
+        self.data_dirs.removals.fetch_add(removed_dirs.len(), Ordering::Relaxed);
         self.view.publish(image);
         debug!(
             index = self.view.image().index(),
@@ -204,7 +212,10 @@ impl Applier {
         );
         if !removed_dirs.is_empty() {
             let data_dirs = Arc::clone(&self.data_dirs);
-            in_background(move || removed_dirs.iter().for_each(|path| data_dirs.remove(path)));
+            in_background(move || {
+                removed_dirs.iter().for_each(|path| data_dirs.remove(path));
+                data_dirs.removals.fetch_sub(removed_dirs.len(), Ordering::Relaxed);
+            });
         }
         delta.deleted.iter().map(|topic| TopicId(topic.id.0)).collect()
     }
@@ -220,6 +231,20 @@ impl Applier {
         }
         let data_dirs = Arc::clone(&self.data_dirs);
         in_background(move || data_dirs.make_durable(&replicas));
+    }
+
+    /// Closes the replicas of a topic that has another name. The changes of its partitions open them again.
+    fn release_topic(&self, id: Uuid) {
+        for replica in self.partitions.of_topic(id) {
+            self.fetchers.stop(PartitionKey::of(&replica));
+            if replica.has_failed() || self.data_dirs.of(&replica).has_failed() {
+                self.partitions.mark_lost(id, replica.index, Loss::InThisRun);
+                self.data_dirs.of(&replica).give_up(&replica);
+                replica.abandon();
+            }
+            self.data_dirs.release(&replica);
+        }
+        self.partitions.remove_replicas(id);
     }
 
     fn drop_topic(&self, topic: &Topic) -> Vec<PathBuf> {
@@ -270,7 +295,7 @@ impl Applier {
             }
             None => self.open_partition(image, lives, change)?,
         };
-        if let Some(topic) = image.topic_by_id(change.topic) {
+        if let Some(topic) = image.stored_topic(change.topic) {
             replica.set_origin(origin(image, topic, change.index));
         }
         let transition = replica.apply(&change.after);
@@ -316,7 +341,7 @@ impl Applier {
                     config,
                     opened,
                     Arc::clone(&self.isr),
-                    (image.tiers().pointer(change.topic, change.index).cloned(), self.remote.clone()),
+                    (image.stored_pointer(change.topic, change.index).cloned(), self.remote.clone()),
                 ));
                 replica.see_brokers(lives);
                 self.partitions.insert(Arc::clone(&replica));
@@ -375,7 +400,7 @@ impl Applier {
                 }
             }
             // Broker settings contain the defaults of topics.
-            Resource::Broker(_) => image.topics().for_each(|topic| self.configure_topic(image, topic)),
+            Resource::Broker(_) => image.stored_topics().for_each(|topic| self.configure_topic(image, topic)),
             Resource::ClientMetrics(_) | Resource::Group(_) => {}
         }
     }

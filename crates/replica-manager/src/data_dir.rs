@@ -5,6 +5,7 @@ mod across_dirs;
 mod checkpoints;
 mod existing_logs;
 mod moves;
+mod renaming;
 mod strays;
 
 use std::io;
@@ -236,13 +237,11 @@ impl DataDir {
     /// Takes a partition offline whose log failed or is damaged while the directory is still in use. Its offsets stay
     /// in the checkpoints, and the next start checks the whole log.
     pub(crate) fn give_up(&self, replica: &Replica) {
-        let name = (replica.topic.to_string(), replica.index);
-        let (path, offsets) =
-            (self.root.partition_path(&name.0, name.1), replica.checkpointed().unwrap_or_default());
+        let offsets = replica.checkpointed().unwrap_or_default();
         // A concurrent checkpoint still lists this partition among the open ones.
         let _guard = self.checkpoints.lock().unwrap();
         let state = if replica.is_damaged() { OpenState::Damaged } else { OpenState::Failed };
-        self.existing.lock().unwrap().give_up(name, path, offsets, state);
+        self.existing.lock().unwrap().put_back((replica, &self.root), offsets, LastShutdown::Unclean, state);
         if let Err(error) = self.note_unrecovered() {
             warn!(%error, "log not marked for a check at the next start");
             self.mark_suspect();
@@ -381,6 +380,7 @@ impl DataDir {
     /// Frees the directory name of a deleted partition whose log could not be opened, if there is one. Returns the
     /// directory to remove.
     pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32) -> Option<PathBuf> {
+        let topic = &self.name_on_disk(topic, index);
         let path = self.existing.lock().unwrap().unopened(&(topic.to_owned(), index))?;
         if self.root.topic_id(&path).is_ok_and(|found| found == TopicId(id.0)) {
             return self.rename_deleted(topic, index);

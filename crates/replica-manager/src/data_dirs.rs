@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
 use milena_config::TopicConfig;
@@ -35,6 +36,8 @@ pub struct DataDirs {
     /// Held while a directory is chosen for a new partition, so that the next choice counts it.
     placing: Mutex<()>,
     pub(crate) move_queue: MoveQueue,
+    /// Logs whose files are being deleted.
+    pub(crate) removals: AtomicUsize,
 }
 
 impl DataDirs {
@@ -47,6 +50,7 @@ impl DataDirs {
             first_is_apart: apart,
             placing: Mutex::default(),
             move_queue: MoveQueue::default(),
+            removals: AtomicUsize::new(0),
         }
     }
 
@@ -75,7 +79,7 @@ impl DataDirs {
     }
 
     /// The first directory, and the others that have not failed.
-    fn in_use(&self) -> impl Iterator<Item = &Arc<DataDir>> {
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = &Arc<DataDir>> {
         let others = self.dirs[1..].iter().filter(|dir| !dir.has_failed());
         std::iter::once(self.first()).chain(others)
     }
@@ -86,7 +90,7 @@ impl DataDirs {
     }
 
     /// Calls `act` for each directory. If a directory other than the first fails, the call continues without it.
-    fn in_each(&self, act: impl Fn(&DataDir) -> Result<(), Error>) -> Result<(), Error> {
+    pub(crate) fn in_each(&self, act: impl Fn(&DataDir) -> Result<(), Error>) -> Result<(), Error> {
         self.in_use().try_for_each(|dir| match act(dir) {
             Err(error) if dir.has_failed() && !self.is_first(dir) => {
                 warn!(dir = %dir.root().display(), %error, "data directory failed");
@@ -174,7 +178,7 @@ impl DataDirs {
         // empty.
         let has_only_one = self.dirs.len() == 1 && registered.is_none_or(|it| it.log_dirs.len() <= 1);
         let begins_anew = |partition: &Partition| has_only_one && partition.replicas == [id];
-        let all = image.topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)));
+        let all = image.stored_topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)));
         let own = all.filter(|(_, (_, partition))| partition.replicas.contains(&id));
         // Otherwise the broker crashed before it created the partition's directory.
         let doubtful = own.filter(|(topic, (index, partition))| {
@@ -184,7 +188,10 @@ impl DataDirs {
         });
         let absent = doubtful
             .filter(|(topic, (index, _))| !self.dirs.iter().any(|dir| dir.has_found(&topic.name, *index)));
-        absent.map(|(topic, (index, _))| (topic.id, index)).collect()
+        let mut absent: BTreeSet<_> = absent.map(|(topic, (index, _))| (topic.id, index)).collect();
+        // The topic may have got another name while this broker was down.
+        self.dirs.iter().flat_map(|dir| dir.closed_logs()).for_each(|it| _ = absent.remove(&it));
+        absent
     }
 
     /// Records that this process is about to request a broker epoch.
@@ -220,6 +227,7 @@ impl DataDirs {
         on_damage: OnDamage,
         cordoned: &[String],
     ) -> Result<OpenedLog, Error> {
+        self.check_renamed(topic, index)?;
         let open = |dir: &DataDir| dir.open_partition(topic, id, index, config, on_damage);
         if let [only] = &self.dirs[..] {
             return open(only);

@@ -74,7 +74,7 @@ impl LongestLog {
     async fn ask(&self, image: &Image) -> Ends {
         let mut requests = BTreeMap::<BrokerId, EndsRequest>::new();
         for (topic, (index, partition)) in
-            image.topics().flat_map(|topic| topic.iter().map(|it| (topic.id, it)))
+            image.stored_topics().flat_map(|topic| topic.iter().map(|it| (topic.id, it)))
         {
             let candidates = longest_log::candidates(image, partition);
             let asked = if partition.compares_logs() { &partition.replicas } else { &candidates };
@@ -121,7 +121,7 @@ impl LongestLog {
         let config = self.settings.broker().clone();
         let decide = |image: &Image| {
             let elect = |(key, ends): (&PartitionKey, _)| {
-                let topic = image.topic_by_id(key.topic)?;
+                let topic = image.stored_topic(key.topic)?;
                 let before = topic.partition(key.index)?;
                 let has_waited = waited(key) >= self.wait_of(before);
                 let record =

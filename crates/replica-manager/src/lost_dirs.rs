@@ -177,7 +177,7 @@ impl LostDirs {
         let image = self.partitions.view().image();
         let mut lost = self.partitions.lost();
         lost.retain(|(topic, index)| {
-            let partition = image.topic_by_id(*topic).and_then(|topic| topic.partition(*index));
+            let partition = image.stored_partition(*topic, *index);
             partition.is_some_and(|it| it.replicas.contains(&self.broker) && !it.is_lost(self.broker))
         });
         lost

@@ -166,14 +166,16 @@ impl Partitions {
     /// The replica, or the error code for clients. If another broker leads the partition, the code makes clients
     /// refresh their metadata and go there.
     pub fn find(&self, topic: &TopicRef, index: i32) -> Result<Arc<Replica>, ErrorCode> {
-        self.replica(topic, index).ok_or_else(|| match (self.leader(topic, index), topic) {
-            // No other broker has taken over yet.
-            (Some(_), _) if self.is_lost_here(topic, index) => ErrorCode::KafkaStorageError,
-            (Some(_), _) => ErrorCode::NotLeaderOrFollower,
-            (None, TopicRef::Id(id)) if self.view.image().topic_by_id(*id).is_none() => {
-                ErrorCode::UnknownTopicId
+        self.replica(topic, index).filter(|it| !it.is_hidden).ok_or_else(|| {
+            match (self.leader(topic, index), topic) {
+                // No other broker has taken over yet.
+                (Some(_), _) if self.is_lost_here(topic, index) => ErrorCode::KafkaStorageError,
+                (Some(_), _) => ErrorCode::NotLeaderOrFollower,
+                (None, TopicRef::Id(id)) if self.view.image().topic_by_id(*id).is_none() => {
+                    ErrorCode::UnknownTopicId
+                }
+                (None, _) => ErrorCode::UnknownTopicOrPartition,
             }
-            (None, _) => ErrorCode::UnknownTopicOrPartition,
         })
     }
 
@@ -319,13 +321,19 @@ impl Partitions {
 
     /// Removes a topic and returns its partitions.
     pub(crate) fn remove_topic(&self, id: Uuid) -> Vec<Arc<Replica>> {
+        self.map.write().unwrap().lost.retain(|(topic, _), _| *topic != id);
+        self.remove_replicas(id)
+    }
+
+    /// The same, but lost replicas stay lost.
+    pub(crate) fn remove_replicas(&self, id: Uuid) -> Vec<Arc<Replica>> {
         let mut map = self.map.write().unwrap();
-        map.lost.retain(|(topic, _), _| *topic != id);
         let replica: Vec<_> = map.topics.remove(&id).into_iter().flatten().flatten().collect();
-        if let Some(first) = replica.first()
-            && map.ids.get(&first.topic) == Some(&id)
+        // The name may be left of replicas that have moved away or failed.
+        if let Some(topic) = self.view.image().stored_topic(id)
+            && map.ids.get(&topic.name) == Some(&id)
         {
-            map.ids.remove(&first.topic);
+            map.ids.remove(&topic.name);
         }
         replica
     }
@@ -349,9 +357,14 @@ impl Partitions {
         Some(self.map.read().unwrap().topics.get(&id)?.iter().flatten().next()?.config())
     }
 
-    /// One partition by topic id.
+    /// One partition by topic id, even if the topic is hidden.
     pub fn get(&self, id: Uuid, index: i32) -> Option<Arc<Replica>> {
-        self.find(&TopicRef::Id(id), index).ok()
+        self.replica(&TopicRef::Id(id), index)
+    }
+
+    /// The partitions that clients may know of: those of hidden topics are left out.
+    pub fn visible(&self) -> Vec<Arc<Replica>> {
+        self.all().into_iter().filter(|it| !it.is_hidden).collect()
     }
 
     /// All partitions, in no particular order.

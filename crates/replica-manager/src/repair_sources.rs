@@ -53,7 +53,7 @@ impl RepairSources {
             topic_name: topic.to_owned(),
         };
         let image = self.committed.image();
-        let replicas = image.partition(key.topic, key.index).into_iter().flat_map(|it| &it.replicas);
+        let replicas = image.stored_partition(key.topic, key.index).into_iter().flat_map(|it| &it.replicas);
         let reads = replicas.filter(|id| **id != self.broker).map(|id| self.read_one(*id, &request));
         self.runtime.block_on(join_all(reads)).into_iter().flatten().collect()
     }

@@ -71,7 +71,7 @@ impl TierManager {
     /// Uploads what this broker leads and writes a backup, before it stops. Every broker does, because the last one has no
     /// majority any more.
     pub async fn complete_backup(self: Arc<Self>) {
-        let all = self.partitions.all().into_iter().map(|it| {
+        let all = self.partitions.visible().into_iter().map(|it| {
             let end = it.log_end();
             (it, end)
         });

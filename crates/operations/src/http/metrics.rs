@@ -272,7 +272,7 @@ fn cleaner(page: &mut Page, services: &Services) {
     let help = "Milliseconds since the cleaner last looked at partitions.";
     page.gauge(&name("time_since_last_run_ms"), help, meters.since_last_run_ms(clock::unix_ms()));
     let set_aside: Vec<_> =
-        services.partitions.all().into_iter().filter(|replica| replica.is_uncleanable()).collect();
+        services.partitions.visible().into_iter().filter(|replica| replica.is_uncleanable()).collect();
     let of_dirs: Vec<_> = services
         .data_dirs
         .of_partitions()

@@ -2,6 +2,7 @@
 //!
 //! A checkpoint file is always replaced as a whole, so it must also contain the partitions that are not open yet.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_log::{Checkpoint, CheckpointEntry, Error};
@@ -75,6 +76,28 @@ impl DataDir {
         }
         self.write_cleaner_checkpoint(keep(Checkpoint::Cleaner)?)?;
         self.existing.lock().unwrap().gone.retain(|name| !gone.contains(name));
+        Ok(())
+    }
+
+    /// Lists logs also under the names that they are about to get, so that a start after a crash finds their offsets
+    /// under either. The caller holds the lock of the checkpoints.
+    pub(super) fn copy_checkpoints(&self, renames: &BTreeMap<Name, Name>) -> Result<(), Error> {
+        use Checkpoint::{Cleaner, HighWatermark, LogStart, RecoveryPoint, Unrecovered};
+        let taken = BTreeSet::from_iter(renames.values());
+        for kind in [RecoveryPoint, LogStart, HighWatermark, Cleaner, Unrecovered] {
+            let before = self.root.sound_checkpoint(kind)?.unwrap_or_default();
+            let mut entries = Vec::new();
+            for it in &before {
+                let name = (it.topic.clone(), it.partition);
+                entries.extend((!taken.contains(&name)).then(|| it.clone()));
+                entries.extend(renames.get(&name).map(|to| CheckpointEntry { topic: to.0.clone(), ..*it }));
+            }
+            match kind {
+                _ if entries == before => {}
+                Cleaner => self.write_cleaner_checkpoint(entries)?,
+                _ => self.root.write_checkpoint(kind, &entries)?,
+            }
+        }
         Ok(())
     }
 

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use milena_log::{Checkpoint, CheckpointEntry, DirEntryKind, Error, LastShutdown, LogDir, apache};
 use milena_records::Offset;
 use milena_replica::Checkpointed;
+use milena_wire::Uuid;
 use tracing::warn;
 
 use crate::in_parallel::in_parallel;
+use crate::replica::Replica;
 
 /// Topic name and partition index, as in names of directories and in checkpoints.
 pub(super) type Name = (String, i32);
@@ -31,12 +33,16 @@ pub(super) struct ExistingLogs {
     pub(super) gone: HashSet<Name>,
     /// Old checkpoints of those partitions: an operator may have moved them to another data directory.
     pub(super) moved: HashMap<Name, Checkpointed>,
+    /// Logs that could not be renamed, with the names that they should have.
+    pub(super) misnamed: Vec<(Name, Name)>,
 }
 
 /// One partition found in the data directory.
 #[derive(Debug, Clone)]
 pub(super) struct ExistingLog {
     pub(super) path: PathBuf,
+    /// `None` if it cannot be read.
+    topic_id: Option<Uuid>,
     pub(super) offsets: Checkpointed,
     /// How the last run that had the log open ended.
     pub(super) shutdown: LastShutdown,
@@ -83,15 +89,19 @@ impl ExistingLogs {
         let unrecovered: HashSet<Name> =
             unrecovered.into_iter().flatten().map(|it| (it.topic, it.partition)).collect();
         let mut found = Self::default();
-        let kept = in_parallel(&root.folders()?, |dir| Ok(root.keeps(dir)?.then(|| dir.clone())));
+        let topic_id = |path: &Path| root.topic_id(path).ok().map(|it| Uuid(it.0));
+        let kept = in_parallel(&root.folders()?, |dir| {
+            Ok(root.keeps(dir)?.then(|| (dir.clone(), topic_id(&dir.path))))
+        });
         for dir in kept.into_iter().filter_map(Result::<_, Error>::transpose) {
-            let dir = dir?;
+            let (dir, topic_id) = dir?;
             match dir.kind {
                 DirEntryKind::Partition { topic, partition } => {
                     let name = (topic, partition);
                     let is_recovered = !unrecovered.contains(&name);
                     let left = ExistingLog {
                         path: dir.path,
+                        topic_id,
                         offsets: known.remove(&name).unwrap_or_default(),
                         shutdown: if is_recovered { shutdown } else { LastShutdown::Unclean },
                         state: OpenState::None,
@@ -148,10 +158,32 @@ impl ExistingLogs {
         }
     }
 
-    /// Records that an open log has failed and will not be used again by this process.
-    pub(super) fn give_up(&mut self, name: Name, path: PathBuf, offsets: Checkpointed, state: OpenState) {
-        let shutdown = LastShutdown::Unclean;
-        self.partitions.insert(name, ExistingLog { path, offsets, shutdown, state, is_listed: true });
+    /// Records a log that was open in this run.
+    pub(super) fn put_back(
+        &mut self,
+        (replica, root): (&Replica, &LogDir),
+        offsets: Checkpointed,
+        shutdown: LastShutdown,
+        state: OpenState,
+    ) {
+        let (path, topic_id) = (root.partition_path(&replica.topic, replica.index), Some(replica.topic_id));
+        let log = ExistingLog { path, topic_id, offsets, shutdown, state, is_listed: true };
+        self.partitions.insert((replica.topic.to_string(), replica.index), log);
+    }
+
+    /// The logs that are not open, with the ids of their topics.
+    pub(super) fn closed(&self) -> impl Iterator<Item = (&Name, Uuid)> {
+        let closed = self.partitions.iter().filter(|(_, it)| it.state != OpenState::Opened);
+        closed.filter_map(|(name, it)| Some((name, it.topic_id?)))
+    }
+
+    /// Records that a log has another directory, and checkpoints under that name.
+    pub(super) fn rename(&mut self, from: &Name, to: &Name, path: PathBuf) {
+        if let Some(log) = self.partitions.remove(from) {
+            self.gone.insert(from.clone());
+            self.gone.remove(to);
+            self.partitions.insert(to.clone(), ExistingLog { path, is_listed: true, ..log });
+        }
     }
 
     /// The directory of an assigned partition that could not be opened.

@@ -20,8 +20,8 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use milena_config::TopicConfig;
 use milena_disk::{Health, SpaceLevel};
-use milena_metadata::Partition;
 use milena_metadata::tier::TierPointer;
+use milena_metadata::{Partition, names};
 use milena_partition::{Lives, ProducerEntry, Transition};
 use milena_records::Offset;
 use milena_replica::{Now, Replica as State, WaitingAcks};
@@ -51,6 +51,8 @@ pub struct Replica {
     pub topic_id: Uuid,
     /// Partition index.
     pub index: i32,
+    /// Whether its topic is deleted for clients.
+    pub(crate) is_hidden: bool,
     /// Id of this broker.
     broker: i32,
     /// Requests that wait for records, for replicas or for the log start.
@@ -120,6 +122,7 @@ impl Replica {
         let OpenedLog { recovered, disk, flusher } = opened;
         let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
         Self {
+            is_hidden: names::is_hidden(&topic),
             topic,
             topic_id,
             index,

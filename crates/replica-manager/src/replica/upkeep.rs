@@ -183,6 +183,17 @@ impl Replica {
         Ok(Some(offsets))
     }
 
+    /// As [`Replica::close`], for a caller that does not sync. `is_wanted` is asked under the lock.
+    pub(crate) fn release_if(&self, is_wanted: impl FnOnce() -> bool) -> Option<Checkpointed> {
+        let open = self.open.lock().unwrap().take_if(|_| is_wanted())?;
+        let offsets = open.state.checkpointed();
+        if let Err(error) = open.state.close(now()) {
+            warn!(topic = %self.topic, partition = self.index, %error, "log not closed; it is recovered as after a crash");
+        }
+        self.waiters.wake();
+        Some(offsets)
+    }
+
     /// Closes the replica without writing, because its topic was deleted or its log has failed. Returns its directory.
     pub(crate) fn abandon(&self) -> Option<PathBuf> {
         let open = self.open.lock().unwrap().take()?;

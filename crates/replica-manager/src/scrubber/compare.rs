@@ -83,7 +83,7 @@ impl Scrubber {
     }
 
     fn leader_of(&self, replica: &Replica) -> Option<BrokerId> {
-        self.partitions.view().image().partition(replica.topic_id, replica.index)?.leader
+        self.partitions.view().image().stored_partition(replica.topic_id, replica.index)?.leader
     }
 
     /// Lets broker `id` read these offsets of its replica. It repairs the damage that it meets.
@@ -98,7 +98,9 @@ impl Scrubber {
     /// The other replicas on active brokers, in the order of the assignment.
     pub(super) fn other_replicas(&self, replica: &Replica, only_in_sync: bool) -> Vec<BrokerId> {
         let image = self.partitions.view().image();
-        let Some(partition) = image.partition(replica.topic_id, replica.index) else { return Vec::new() };
+        let Some(partition) = image.stored_partition(replica.topic_id, replica.index) else {
+            return Vec::new();
+        };
         let is_wanted = |id: &BrokerId| {
             *id != self.broker && image.is_active(*id) && (!only_in_sync || partition.isr.contains(id))
         };

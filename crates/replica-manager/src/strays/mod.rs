@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_log::{Stray, StrayLog};
-use milena_metadata::BrokerId;
+use milena_metadata::{BrokerId, names};
 use milena_peer::Peers;
 use milena_peer::replica::message::{CompareRequest, CompareResponse, Coverage, StrayEnd};
 use milena_quorum::NodeId;
@@ -112,6 +112,12 @@ impl StrayReview {
                     let (positions, request) = by_leader.entry(leader).or_default();
                     positions.push(at);
                     request.ends.push(end_of(&log));
+                }
+                // The name proves that its topic was deleted, and that was erased while this broker was down.
+                Err(Reason::UnknownTopic)
+                    if stray.path.file_name().is_some_and(|it| names::is_hidden(&it.to_string_lossy())) =>
+                {
+                    reasons[at] = None;
                 }
                 Err(reason) => reasons[at] = Some(reason),
             }

@@ -43,7 +43,7 @@ impl Reason {
 
 /// The leader that must confirm a stray log of the broker `me`.
 pub(super) fn leader_to_ask(image: &Image, me: BrokerId, log: &StrayLog) -> Result<BrokerId, Reason> {
-    let topic = image.topic_by_id(Uuid(log.topic_id.0));
+    let topic = image.stored_topic(Uuid(log.topic_id.0));
     healthy_leader(topic.and_then(|it| it.partition(log.partition)).ok_or(Reason::UnknownTopic)?, me)
 }
 

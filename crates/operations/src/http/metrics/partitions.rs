@@ -60,7 +60,7 @@ pub(super) fn is_at_min_isr(partition: &Partition) -> bool {
 
 /// Replicas on this broker, grouped by topic.
 pub(super) fn by_topic(services: &Services) -> Vec<Vec<Arc<Replica>>> {
-    let mut all = services.partitions.all();
+    let mut all = services.partitions.visible();
     all.sort_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
     all.chunk_by(|one, other| one.topic_id == other.topic_id).map(<[_]>::to_vec).collect()
 }

@@ -26,7 +26,7 @@ pub(crate) fn answer(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let (partitions, data_dirs, settings) = &context.parts;
-    let mut asked = partitions.all();
+    let mut asked = partitions.visible();
     asked.retain(|replica| is_asked(&request, replica));
     let mut moves = data_dirs.moves();
     moves.retain(|it| is_asked(&request, &it.replica));
