@@ -69,6 +69,16 @@ impl Image {
         all
     }
 
+    /// Whether any topic is hidden.
+    pub fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
+    }
+
+    /// The markers that hidden topics lack.
+    pub fn owed_markers(&self) -> impl Iterator<Item = (Uuid, OwedMarker)> {
+        self.deletions.values().flat_map(|topic| topic.markers.iter().map(|it| (topic.id, *it)))
+    }
+
     /// The deletion of a hidden topic.
     pub fn deletion(&self, id: Uuid) -> Option<&Deletion> {
         self.deletions.get(&id).map(|it| &**it)

@@ -6,6 +6,7 @@ pub mod cleaner;
 pub mod copies;
 pub mod data_dir;
 pub mod data_dirs;
+pub mod deleted_topics;
 pub mod dir_moves;
 pub mod disk_space;
 mod flusher;

@@ -67,7 +67,7 @@ impl Backup {
         }
         left_out.extend(image.mirrors().all().map(|it| omission::encode(Kind::Mirrors, &it.name)));
         left_out.extend(image.delegation_tokens().next().map(|_| omission::encode(Kind::Tokens, "")));
-        left_out.extend((!image.deletions().is_empty()).then(|| omission::encode(Kind::HiddenTopics, "")));
+        left_out.extend(image.has_deletions().then(|| omission::encode(Kind::HiddenTopics, "")));
         let all = Vec::from_iter(
             milena_config::describe::topic_defaults(config)
                 .into_iter()

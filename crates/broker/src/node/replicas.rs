@@ -10,6 +10,7 @@ use milena_peer::replica::replica_service;
 use milena_replica_manager::applier::Applier;
 use milena_replica_manager::cleaner::{LogCleaner, RunningCleaner};
 use milena_replica_manager::copies::CopyService;
+use milena_replica_manager::deleted_topics::DeletedTopics;
 use milena_replica_manager::dir_moves::Mover;
 use milena_replica_manager::housekeeping::Housekeeping;
 use milena_replica_manager::longest_log::LongestLog;
@@ -102,6 +103,12 @@ impl Replicas {
             "metadata applier",
             applier.run(topics_deleted(services), shutdown.clone()),
         ));
+        let deleted = DeletedTopics {
+            cluster: Arc::clone(&services.cluster),
+            partitions: Arc::clone(&partitions),
+            data_dirs: Arc::clone(&data_dirs),
+        };
+        tasks.spawn(task::critical_until("deleted topics", shutdown, deleted.run()));
         let strays = StrayReview {
             data_dirs: Arc::clone(&data_dirs),
             partitions: Arc::clone(&partitions),

@@ -5,12 +5,16 @@
 //! no state that must survive its term.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::convert::Infallible;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use milena_cluster::Controller;
+use milena_metadata::Image;
+use milena_metadata::decide::{Decision, deletions};
+use milena_metadata::deletion::OwedMarker;
 use milena_peer::transactions::message::{Marker, Partition};
 use milena_quorum::NodeId;
 use milena_server_common::clock;
@@ -63,8 +67,8 @@ enum Retry {
     Check(Arc<str>),
 }
 
-/// A job for partitions of unknown topics, and whether this broker's metadata is now current.
-type Lookup = BoxFuture<'static, (MarkerJob, bool)>;
+/// A job for partitions of unknown topics, and those of them that need no marker from the coordinator.
+type Lookup = BoxFuture<'static, (MarkerJob, Vec<Partition>)>;
 
 struct Sending {
     sender: MarkerSender,
@@ -112,7 +116,7 @@ impl MarkerSender {
                 Some((id, sequence, is_over)) = sending.records.next() => {
                     sending.recorded(id, sequence, is_over);
                 }
-                Some((job, is_current)) = sending.lookups.next() => sending.looked_up(job, is_current),
+                Some((job, gone)) = sending.lookups.next() => sending.looked_up(job, gone),
                 () = sleep_until(retry_at) => sending.retry(Instant::now()),
                 Ok(()) = metadata.changed() => sending.retry(Instant::now() + LONGEST_PAUSE),
             }
@@ -207,26 +211,21 @@ impl Sending {
                 (job.of(unknown), self.sender.controller.clone(), Arc::clone(&self.sender.view));
             self.lookups.push(Box::pin(async move {
                 let deadline = Instant::now() + CATCH_UP;
-                let current = async {
+                let gone = async {
                     controller.catch_up(deadline).await.ok()?;
-                    view.applied(controller.image().index()).await;
-                    Some(())
+                    let changed =
+                        controller.change(|image| leave_to_leaders(image, &job.marker)).await.ok()?;
+                    view.applied(changed.index).await;
+                    Some(changed.answer)
                 };
-                let is_current = tokio::time::timeout_at(deadline, current).await;
-                (job, matches!(is_current, Ok(Some(()))))
+                let gone = tokio::time::timeout_at(deadline, gone).await;
+                (job, gone.ok().flatten().unwrap_or_default())
             }));
         }
     }
 
-    /// A partition of a topic that was certainly deleted needs no marker.
-    fn looked_up(&mut self, job: MarkerJob, is_current: bool) {
-        if !is_current {
-            return self.send_later(job);
-        }
-        let image = self.sender.view.image();
-        let (here, gone): (Vec<_>, Vec<_>) =
-            job.marker.partitions.iter().copied().partition(|at| image.topic_by_id(topic_id(at)).is_some());
-        drop(image);
+    fn looked_up(&mut self, job: MarkerJob, gone: Vec<Partition>) {
+        let here = Vec::from_iter(job.marker.partitions.iter().copied().filter(|at| !gone.contains(at)));
         if !gone.is_empty() {
             let codes = vec![ErrorCode::None; gone.len()];
             self.written(Written { job: job.of(gone), codes });
@@ -329,6 +328,24 @@ impl Sending {
             }
         }
     }
+}
+
+/// Returns the partitions of deleted topics. Those that can be restored get the marker from their leaders, by way of the
+/// metadata: such a partition may be offline for good, and must not hold the transaction.
+fn leave_to_leaders(image: &Image, marker: &Marker) -> Result<Decision<Vec<Partition>>, Infallible> {
+    let gone = Vec::from_iter(
+        marker.partitions.iter().copied().filter(|at| image.topic_by_id(topic_id(at)).is_none()),
+    );
+    let owed = |at: &Partition| OwedMarker {
+        partition: at.index,
+        producer_id: marker.producer_id,
+        producer_epoch: marker.producer_epoch,
+        coordinator_epoch: marker.coordinator_epoch,
+        is_committed: marker.committed,
+        transaction_version: marker.transaction_version,
+    };
+    let owed = Vec::from_iter(gone.iter().map(|at| (topic_id(at), owed(at))));
+    Ok(Decision { records: deletions::note_markers(image, &owed, true), answer: gone })
 }
 
 impl MarkerJob {
