@@ -73,6 +73,14 @@ impl Access {
         self.view.image().topic_by_id(id).map(|topic| (&*topic.name).into())
     }
 
+    /// The name that decides on permissions for this id. A hidden topic has one too: it may be restored before the request
+    /// reaches its replica.
+    pub fn name_for_permissions(&self, id: Uuid) -> Option<Text> {
+        let image = self.view.image();
+        let name = image.topic_by_id(id).map(|it| &*it.name).or_else(|| Some(&image.deletion(id)?.name));
+        name.map(Into::into)
+    }
+
     /// Whether there is a topic of this name.
     pub fn has_topic(&self, name: &str) -> bool {
         self.view.image().topic(name).is_some()

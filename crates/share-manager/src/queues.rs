@@ -7,6 +7,7 @@ use std::time::Duration;
 use milena_group::ShareStart;
 use milena_metadata::Resource;
 use milena_records::Offset;
+use milena_replica_manager::partitions::TopicRef;
 use milena_reports::KeptLog;
 use milena_server_common::clock;
 use milena_share::{QueueRules, SharePartitionId};
@@ -51,7 +52,11 @@ impl Shares {
     pub fn kept_logs(&self) -> Vec<KeptLog> {
         let kept = self.queues().into_iter().filter_map(|queue| {
             let Queue { id, .. } = &queue;
-            let replica = self.partitions.get(id.topic_id, id.partition).filter(|it| it.is_leader())?;
+            let replica = self
+                .partitions
+                .find(&TopicRef::Id(id.topic_id), id.partition)
+                .ok()
+                .filter(|it| it.is_leader())?;
             let offset = self.kept_from(&queue)?.max(replica.log_start());
             Some(KeptLog {
                 bytes: replica.overdue_bytes(offset, clock::unix_ms())?,
@@ -125,7 +130,7 @@ impl Shares {
             for topic in topics {
                 let topic_id = Uuid(topic.0);
                 // A restore stores the offsets before it creates their topic.
-                let partitions = match image.topic_by_id(topic_id) {
+                let partitions = match image.stored_topic(topic_id) {
                     Some(it) => it.partitions.len() as i32,
                     None => groups.partitions_with_share_offsets(group, topic),
                 };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use milena_disk::SpaceLevel;
 use milena_group::{Groups, OffsetRecord, OffsetRecords, offsets_partition};
-use milena_metadata::names;
+use milena_metadata::{Delta, names};
 use milena_quorum::GroupHandle;
 use milena_records::{BatchBuilder, BatchRecords, Compression, batches};
 use milena_replica::{Acks, FetchFrom, FetchRead};
@@ -19,6 +19,7 @@ use milena_replica_manager::replica::Replica;
 use milena_server_common::clock;
 use milena_server_common::task;
 use milena_server_common::view::View;
+use milena_wire::Uuid;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -121,16 +122,24 @@ impl OffsetsTopic {
 
     async fn write(self: Arc<Self>) {
         let mut images = self.view.indexes();
-        let mut led = BTreeMap::new();
+        let (mut led, mut seen) = (BTreeMap::new(), None);
         loop {
             images.borrow_and_update();
             led = self.led(led);
             if led.is_empty() {
                 self.moved.close();
+                seen = None;
                 if images.changed().await.is_err() {
                     return;
                 }
                 continue;
+            }
+            let image = Arc::clone(&self.view.image());
+            if seen
+                .replace(Arc::clone(&image))
+                .is_some_and(|it| !Delta::between(&it, &image).renamed.is_empty())
+            {
+                self.moved.replaced();
             }
             // Otherwise the topic would briefly show older offsets than a former leader wrote.
             let is_new = led.values().any(|it| it.written.is_none());
@@ -191,13 +200,16 @@ impl OffsetsTopic {
         let Some(mut written) = written else { return };
         let missing = {
             let groups = self.groups.read().unwrap();
-            match changes {
+            let names = match changes {
                 ChangedOffsets::These(names) if !is_new => {
-                    let names = names.iter().filter(|group| belongs(group));
-                    names.flat_map(|group| written.missing(&groups, group)).collect()
+                    names.iter().map(String::as_str).filter(|group| belongs(group)).collect()
                 }
-                _ => written.missing_of_all(&groups, belongs),
-            }
+                _ => written.groups(&groups, belongs),
+            };
+            let image = self.view.image();
+            let missing =
+                |group| written.missing_by(&groups, group, |id, name| image.present_name(Uuid(id.0), name));
+            Vec::from_iter(names.into_iter().flat_map(missing))
         };
         if self.append(&led.replica, &missing) {
             missing.into_iter().for_each(|record| written.note(record));

@@ -37,7 +37,7 @@ pub async fn run(
 }
 
 async fn remove(coordination: &Coordination, controller: &Controller, committed: &Committed) {
-    let is_known = |id: &TopicId| committed.image().topic_by_id(Uuid(id.0)).is_some();
+    let is_known = |id: &TopicId| committed.image().stored_topic(Uuid(id.0)).is_some();
     let mut unknown = coordination.topics_except(is_known);
     while !unknown.is_empty() {
         match controller.catch_up(Instant::now() + TIMEOUT).await {

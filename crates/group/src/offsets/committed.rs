@@ -212,7 +212,15 @@ impl StoredGroup {
         committed: Committed,
         changes: &mut Changes,
     ) {
-        let topic = self.offsets.entry(topic_id).or_insert_with(|| TopicOffsets::new(topic.to_owned()));
+        let name = topic;
+        let topic = self.offsets.entry(topic_id).or_insert_with(|| TopicOffsets::new(name.to_owned()));
+        // The topic was restored under another name, and expiry compares that with subscriptions.
+        if topic.name != name {
+            name.clone_into(&mut topic.name);
+            for (partition, it) in &topic.partitions {
+                changes.put(offset_key(group, topic_id, *partition), it.to_stored(name).encode_to_vec());
+            }
+        }
         let stored = committed.to_stored(&topic.name);
         changes.put(offset_key(group, topic_id, partition), stored.encode_to_vec());
         topic.partitions.insert(partition, committed);

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use crate::{Committed, Groups};
+use crate::{Committed, Groups, TopicId};
 
 /// Version of a committed offset's key. It also tells such records from those about members.
 const KEY_VERSION: i16 = 1;
@@ -37,10 +37,22 @@ impl OffsetRecords {
 
     /// The records that the partition needs to show the committed offsets of `group`.
     pub fn missing(&self, groups: &Groups, group: &str) -> Vec<OffsetRecord> {
+        self.missing_by(groups, group, |_, name| Some(name))
+    }
+
+    /// The same, with the names that topics have now. Offsets of a topic without one are not shown.
+    pub fn missing_by<'a>(
+        &self,
+        groups: &'a Groups,
+        group: &str,
+        name_of: impl Fn(TopicId, &'a str) -> Option<&'a str>,
+    ) -> Vec<OffsetRecord> {
         let Some(prefix) = group_key(group) else { return Vec::new() };
         let mut committed: BTreeMap<Vec<u8>, &Committed> = BTreeMap::new();
-        for (_, topic, partition, offset) in groups.offsets(group) {
-            let Some(key) = offset_key(&prefix, topic, partition) else { continue };
+        for (id, topic, partition, offset) in groups.offsets(group) {
+            let Some(key) = name_of(id, topic).and_then(|topic| offset_key(&prefix, topic, partition)) else {
+                continue;
+            };
             // A topic that was deleted and made again has offsets of both for a moment.
             let known = committed.entry(key).or_insert(offset);
             if known.commit_time_ms < offset.commit_time_ms {
@@ -63,10 +75,14 @@ impl OffsetRecords {
 
     /// The same of all groups that belong in the partition.
     pub fn missing_of_all(&self, groups: &Groups, belongs: impl Fn(&str) -> bool) -> Vec<OffsetRecord> {
+        self.groups(groups, belongs).into_iter().flat_map(|group| self.missing(groups, group)).collect()
+    }
+
+    /// The groups that belong in the partition, or have records there.
+    pub fn groups<'a>(&'a self, groups: &'a Groups, belongs: impl Fn(&str) -> bool) -> BTreeSet<&'a str> {
         let known = groups.memberships().map(|(group, _)| group).filter(|group| belongs(group));
         let written = self.0.keys().filter_map(|key| group_of(key));
-        let names: BTreeSet<&str> = known.chain(written).collect();
-        names.into_iter().flat_map(|group| self.missing(groups, group)).collect()
+        known.chain(written).collect()
     }
 }
 

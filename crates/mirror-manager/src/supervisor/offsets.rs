@@ -152,7 +152,10 @@ impl Supervisor<'_> {
     /// The groups that have offsets here in the topics that are being promoted, and still take the source's.
     pub(super) fn copied_groups(&self, topics: &BTreeSet<String>) -> BTreeSet<String> {
         let here = self.manager.groups.read().unwrap();
-        let offsets = here.all_offsets().filter(|(_, _, topic, ..)| topics.contains(*topic));
+        let image = self.manager.image();
+        let offsets = here.all_offsets().filter(|(_, id, topic, ..)| {
+            image.present_name(Uuid(id.0), topic).is_some_and(|it| topics.contains(it))
+        });
         let used: BTreeSet<_> = offsets.map(|(group, id, ..)| (group, id)).collect();
         let copied = used
             .into_iter()

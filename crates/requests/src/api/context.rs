@@ -80,9 +80,9 @@ impl Session {
         self.access.topic_name(id)
     }
 
-    /// The name of a topic that a request names, or gives the id of.
+    /// The name by which permissions are checked for a topic that a request names, or gives the id of.
     pub(crate) fn topic_named(&self, name: &Text, id: Uuid) -> Option<Text> {
-        if id.is_zero() { Some(name.clone()) } else { self.topic_name(id) }
+        if id.is_zero() { Some(name.clone()) } else { self.access.name_for_permissions(id) }
     }
 }
 

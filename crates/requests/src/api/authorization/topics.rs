@@ -95,7 +95,7 @@ impl Authorized for DeleteTopicsRequest {
         let judge = |asked: &milena_wire::delete_topics::DeleteTopicState| {
             let name = match &asked.name {
                 Some(name) => name.clone(),
-                None => caller.session.topic_name(asked.topic_id)?,
+                None => caller.session.access.name_for_permissions(asked.topic_id)?,
             };
             let error_code = is_refused(&name)?;
             Some(DeletableTopicResult {

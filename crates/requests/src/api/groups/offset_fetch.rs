@@ -102,7 +102,7 @@ fn one_group(
         return OffsetFetchResponseGroup { group_id: asked.group_id, error_code, ..Default::default() };
     }
     let topics = match asked.topics {
-        None => everything(reading, &asked.group_id),
+        None => everything(reading, view, &asked.group_id),
         Some(topics) => {
             topics.into_iter().map(|topic| named(reading, view, by_id, &asked.group_id, topic)).collect()
         }
@@ -110,9 +110,11 @@ fn one_group(
     OffsetFetchResponseGroup { group_id: asked.group_id, topics, ..Default::default() }
 }
 
-fn everything(reading: &Reading<'_>, group: &str) -> Vec<OffsetFetchResponseTopics> {
+fn everything(reading: &Reading<'_>, view: &View, group: &str) -> Vec<OffsetFetchResponseTopics> {
     let mut topics: BTreeMap<TopicId, OffsetFetchResponseTopics> = BTreeMap::new();
+    let image = view.image();
     for (id, name, partition, committed) in reading.groups.offsets(group) {
+        let Some(name) = image.present_name(Uuid(id.0), name) else { continue };
         let topic = topics.entry(id).or_insert_with(|| OffsetFetchResponseTopics {
             name: name.into(),
             topic_id: Uuid(id.0),
@@ -132,9 +134,15 @@ fn named(
 ) -> OffsetFetchResponseTopics {
     // If this broker has not applied the latest metadata, it may know a topic only by its committed offsets. Without
     // them the consumer would restart from another offset.
-    let committed = || reading.groups.offsets(group).find(|(_, name, ..)| **name == *topic.name);
+    let image = view.image();
+    let committed = || {
+        reading
+            .groups
+            .offsets(group)
+            .find(|(id, name, ..)| image.present_name(Uuid(id.0), name) == Some(&topic.name))
+    };
     let id = match by_id {
-        true => Some(topic.topic_id),
+        true => Some(topic.topic_id).filter(|id| image.deletion(*id).is_none()),
         false => view.topic(&topic.name).map(|it| it.id).or_else(|| committed().map(|(id, ..)| Uuid(id.0))),
     };
     let unknown = by_id && view.topic_by_id(topic.topic_id).is_none();

@@ -77,7 +77,8 @@ impl MemberRequest {
     /// The group's share partition, if the client may read it. That a topic id is unknown is not a secret.
     pub(super) fn readable(&self, (topic_id, partition): PartitionId) -> Result<SharePartitionId, ErrorCode> {
         let session = &self.context.session;
-        let name = session.access.has_rules().then(|| session.topic_name(topic_id)).flatten();
+        let name =
+            session.access.has_rules().then(|| session.access.name_for_permissions(topic_id)).flatten();
         match name.is_none_or(|name| self.context.may(Operation::Read, ResourceType::Topic, &name)) {
             true => Ok(SharePartitionId { group: Arc::clone(&self.member.group), topic_id, partition }),
             false => Err(ErrorCode::TopicAuthorizationFailed),

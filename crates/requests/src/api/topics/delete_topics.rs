@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
-use milena_metadata::decide::topics::{self, TopicToDelete};
+use milena_metadata::decide::deletions;
+use milena_metadata::decide::topics::TopicToDelete;
+use milena_server_common::clock;
 use milena_wire::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use milena_wire::{ErrorCode, Uuid};
 
@@ -33,7 +35,9 @@ pub(crate) async fn answer(
     let mut mutations = context.mutations(REFUSED_FROM);
     let (refused, wanted) = refuse(cluster, wanted, &mut mutations);
     let settings = cluster.settings().clone();
-    let outcome = cluster.change(request.timeout_ms, |image| topics::delete(image, &settings, &wanted)).await;
+    let outcome = cluster
+        .change(request.timeout_ms, |image| deletions::delete(image, &settings, &wanted, clock::unix_ms()))
+        .await;
     let mut responses: Vec<_> = match outcome {
         Ok(answer) => answer
             .into_iter()
