@@ -14,6 +14,7 @@ use milena_metadata::{Command, Image, Outcome, TooEarly};
 use milena_peer::Peers;
 use milena_peer::message::{ProposeRequest, ReadIndexRequest, propose_response, read_index_response};
 use milena_quorum::{NodeId, ProposeError, Proposer};
+use milena_server_common::audit::Actor;
 use milena_server_common::latencies::{RequestLatency, RequestTimes};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -106,7 +107,8 @@ impl Controller {
         self.raft.leader().borrow().leader
     }
 
-    /// Makes one change. `decide` may be called several times, each time with a newer image.
+    /// Makes one change. `decide` may be called several times, each time with a newer image. The change of a
+    /// client is written to the audit log.
     pub async fn change<T, R>(
         &self,
         mut decide: impl FnMut(&Image) -> Result<Decision<T>, R>,
@@ -123,10 +125,14 @@ impl Controller {
             if records.is_empty() {
                 return Ok(Changed { answer, index: image.index() });
             }
-            let command = Command::on(&image, records)?.encode_as(milena_random::word());
+            let command = Command::on(&image, records)?;
+            let audited = Actor::current().map(|it| it.begin_records(&image, &command.records));
+            let command = command.encode_as(milena_random::word());
             self.committed.applied_commands.proposing(&command);
             let decided = Instant::now();
-            if let Some(index) = self.agree(&command, deadline).await.map_err(ChangeError::Unknown)? {
+            let agreed = self.agree(&command, deadline).await.map_err(ChangeError::Unknown)?;
+            audited.into_iter().for_each(|it| it.end(agreed.is_some()));
+            if let Some(index) = agreed {
                 let (request_queue, local, remote) = (began - asked, decided - began, decided.elapsed());
                 self.latency.add(&RequestTimes { request_queue, local, remote, ..Default::default() });
                 return Ok(Changed { answer, index });

@@ -1,20 +1,13 @@
-//! Answers the requests of `milena mirror`, and writes its changes to the audit log.
+//! Answers the requests of `milena mirror`.
 
 use milena_cluster::Explained;
 use milena_reports::mirrors::MirrorRequest;
-use milena_requests::api::context::Context;
-use milena_server_common::audit::Change;
 
 use crate::monitor::BrokerMonitor;
 
 /// The answer as JSON.
-pub(crate) async fn answer(
-    monitor: &BrokerMonitor,
-    context: &Context,
-    request: MirrorRequest,
-) -> Result<Vec<u8>, Explained> {
-    let mut audited = Change { client: &context.session.client, records: Vec::new(), is_confirmed: false };
-    let (mirrors, records) = (&monitor.mirrors, &mut audited.records);
+pub(crate) async fn answer(monitor: &BrokerMonitor, request: MirrorRequest) -> Result<Vec<u8>, Explained> {
+    let (mirrors, records) = (&monitor.mirrors, &mut Vec::new());
     let answer = match request {
         MirrorRequest::Check(new) => serde_json::to_vec(&mirrors.check_or_create(new, false, records).await?),
         MirrorRequest::Create(new) => serde_json::to_vec(&mirrors.check_or_create(new, true, records).await?),
@@ -24,6 +17,5 @@ pub(crate) async fn answer(
             serde_json::to_vec(&mirrors.change_mirror(&name, change, records).await?)
         }
     };
-    audited.is_confirmed = true;
     Ok(answer.expect("a report has only names as keys"))
 }

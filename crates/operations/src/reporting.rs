@@ -206,7 +206,7 @@ async fn report(
             });
             serde_json::to_vec(&names.collect::<Vec<_>>())
         }
-        ReportQuery::Mirror(request) => return mirrors::answer(monitor, context, *request).await,
+        ReportQuery::Mirror(request) => return mirrors::answer(monitor, *request).await,
         ReportQuery::Tier(request) => return tiers::answer(monitor, context, request).await,
         ReportQuery::Registry(request) => serde_json::to_vec(
             &Arc::clone(&services.registry).answer(Some(context.session.client.clone()), request).await,

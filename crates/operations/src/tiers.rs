@@ -1,9 +1,9 @@
-//! Answers the requests about tiered storage, and writes the changes of a restore to the audit log.
+//! Answers the requests about tiered storage.
 
 use milena_cluster::Explained;
 use milena_reports::tiers::{RestoreOptions, TierReport, TierRequest};
 use milena_requests::api::context::Context;
-use milena_server_common::audit::Change;
+use milena_server_common::audit::Line;
 use milena_wire::ErrorCode;
 
 use crate::monitor::BrokerMonitor;
@@ -14,7 +14,7 @@ pub(crate) async fn answer(
     context: &Context,
     request: TierRequest,
 ) -> Result<Vec<u8>, Explained> {
-    let mut audited = Change { client: &context.session.client, records: Vec::new(), is_confirmed: true };
+    let audited = context.actor().begin(audit_line(monitor, &request));
     let refused = |why: String| Explained::new(ErrorCode::InvalidRequest, why);
     let manager = || {
         monitor
@@ -24,7 +24,7 @@ pub(crate) async fn answer(
     };
     let answer = match request {
         TierRequest::RestoreWith(options) => {
-            serde_json::to_vec(&manager()?.restore(&options, &mut audited.records).await?)
+            serde_json::to_vec(&manager()?.restore(&options, &mut Vec::new()).await?)
         }
         TierRequest::Status => serde_json::to_vec(&report(monitor)),
         TierRequest::TakeOver { is_confirmed } => {
@@ -39,11 +39,29 @@ pub(crate) async fn answer(
         }
         TierRequest::RestoreCluster { from, dry_run } => serde_json::to_vec(
             &manager()?
-                .restore(&RestoreOptions { from, dry_run, ..Default::default() }, &mut audited.records)
+                .restore(&RestoreOptions { from, dry_run, ..Default::default() }, &mut Vec::new())
                 .await?,
         ),
     };
+    audited.end(true);
     Ok(answer.expect("a report has only names as keys"))
+}
+
+/// For a request that changes the store. A restore has the lines of its records.
+fn audit_line(monitor: &BrokerMonitor, request: &TierRequest) -> Option<Line> {
+    let what = match request {
+        TierRequest::TakeOver { is_confirmed } => format!("store take-over: yes={is_confirmed}"),
+        TierRequest::Adopt { is_confirmed, accepts_loss } => {
+            is_confirmed.then(|| format!("earlier store ids adopted: accept-loss={accepts_loss}"))?
+        }
+        TierRequest::Repair(keys) => format!("store repaired: {keys:?}"),
+        TierRequest::Status
+        | TierRequest::RestoreWith(_)
+        | TierRequest::RestoreTopic { .. }
+        | TierRequest::RestoreCluster { .. } => return None,
+    };
+    let TierReport { store_id, earlier_store_ids, .. } = report(monitor);
+    Some(Line::new(what).before(format!("store id {}, earlier {:?}", store_id?, earlier_store_ids.keys())))
 }
 
 pub(crate) fn report(monitor: &BrokerMonitor) -> TierReport {

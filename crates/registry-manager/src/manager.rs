@@ -15,7 +15,7 @@ use milena_registry::{Code, Policy, Refusal, Registry, transfer};
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
 use milena_security::{CLUSTER_NAME, Client, Operation, ResourceType};
 use milena_server_common::access::Access;
-use milena_server_common::audit::{self, AccessRequest};
+use milena_server_common::audit::{AccessRequest, Actor, Line};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -125,20 +125,36 @@ impl RegistryManager {
         }
     }
 
+    /// What a request replaces or deletes: a setting, a schema, or the versions of a subject.
+    fn value_before(&self, RegistryRequest { method, target, .. }: &RegistryRequest) -> Option<String> {
+        let (path, query) = (method != "POST").then(|| target.split_once('?').unwrap_or((target, "")))?;
+        let is_subject = path.trim_end_matches('/').rsplit('/').nth(1) == Some("subjects");
+        let (rest, deleted) = (if is_subject { "/versions" } else { "" }, query.contains("permanent=true"));
+        let read = RegistryRequest::new(
+            "GET",
+            &format!("{}{rest}?deleted={deleted}", path.trim_end_matches('/')),
+            "",
+        );
+        Some(self.decide(None, &read).response)
+            .filter(|it| it.status == 200)
+            .map(|it| format!("{:.4096}", it.body))
+    }
+
     async fn change(
         &self,
         client: Option<&Client>,
         request: &RegistryRequest,
         warnings: &[String],
     ) -> Option<RegistryResponse> {
-        let mut audited = audit::RegistryChange { client, request, is_confirmed: false };
+        let line = || Line { before: self.value_before(request), ..Line::of_registry(request) };
+        let audited = client.map(|it| Actor::current_or(it).begin([line()]));
         let response = self.store.change(request, &self.policy()).await;
-        match response.as_ref().map(|it| it.status) {
-            Some(..400) => audited.is_confirmed = true,
-            Some(500..) => {}
-            _ => audited.client = None,
+        let status = response.as_ref().map(|it| it.status);
+        let is_done = matches!(status, Some(..400));
+        if let Some(audited) = audited.filter(|_| !matches!(status, Some(500..))) {
+            audited.end(is_done);
         }
-        if let Some(cause) = warnings.first().filter(|_| audited.is_confirmed) {
+        if let Some(cause) = warnings.first().filter(|_| is_done) {
             warn!(
                 event = "schema",
                 request = request.target,

@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 
 pub use brokers::{BrokerCondition, BrokerReport, StopReport};
 
+/// The target of the audit log's lines: Apache Kafka's name of that log.
+pub const AUDIT_LOG: &str = "kafka.authorizer.logger";
+
 /// The report that a client asks for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

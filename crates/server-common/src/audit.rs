@@ -1,16 +1,18 @@
-//! The audit log: what the authorizer decides, and which client changes users, permissions, quotas and settings.
+//! The audit log: what the authorizer decides, and which client changes what.
+
+mod acts;
+mod records;
 
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use milena_metadata::Record;
-use milena_reports::registry::RegistryRequest;
+use milena_reports::AUDIT_LOG as TARGET;
 use milena_security::{Client, Operation, ResourceType, Rule};
 use tracing::{debug, info};
 
-/// Apache Kafka's name of this log.
-const TARGET: &str = "kafka.authorizer.logger";
+pub use acts::{Act, Actor, Change, Line, RegistryChange};
+
 /// Time in which equal denials are one line: a client that retries must not fill the disk.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Limit of the denials that are remembered. At the limit all are forgotten, so that a new one is always logged.
@@ -65,50 +67,6 @@ impl DecisionLog {
     }
 }
 
-/// What a client changes. It is written when dropped, so also if the client disconnects before the response.
-pub struct Change<'a> {
-    /// The client that has asked for it.
-    pub client: &'a Client,
-    /// The records that it wrote.
-    pub records: Vec<Record>,
-    /// A change that is not confirmed may still take effect.
-    pub is_confirmed: bool,
-}
-
-impl Drop for Change<'_> {
-    fn drop(&mut self) {
-        self.records
-            .iter()
-            .filter_map(change)
-            .for_each(|it| write_change(self.client, self.is_confirmed, &it));
-    }
-}
-
-/// The same for a change of the schema registry.
-pub struct RegistryChange<'a> {
-    /// Nothing is written without one.
-    pub client: Option<&'a Client>,
-    /// What it has asked for.
-    pub request: &'a RegistryRequest,
-    /// A change that is not confirmed may still take effect.
-    pub is_confirmed: bool,
-}
-
-impl Drop for RegistryChange<'_> {
-    fn drop(&mut self) {
-        let RegistryRequest { method, target, .. } = self.request;
-        self.client.inspect(|it| {
-            write_change(it, self.is_confirmed, &format!("schema registry: {method} {target:.4096}"))
-        });
-    }
-}
-
-fn write_change(client: &Client, is_confirmed: bool, change: &str) {
-    let (principal, host) = (client.principal.as_str(), client.host.to_canonical());
-    let outcome = if is_confirmed { "" } else { "requested, but not confirmed: " };
-    info!(target: TARGET, principal, %host, "{outcome}{}", on_one_line(change));
-}
-
 /// In Apache Kafka's words: other programs read these lines.
 fn decision(client: &Client, action: AccessRequest<'_>, rule: Rule<'_>) -> String {
     let (principal, host) = (&client.principal, client.host.to_canonical());
@@ -119,30 +77,6 @@ fn decision(client: &Client, action: AccessRequest<'_>, rule: Rule<'_>) -> Strin
         "Principal = {principal} is {allowed} operation = {operation} from host = {host} on resource = \
          {kind}:LITERAL:{name:.NAME_LENGTH$} for request = {request} with resourceRefCount = 1 based on rule {rule}"
     ))
-}
-
-/// A record in words, without the values of settings: any of them may be a secret.
-fn change(record: &Record) -> Option<String> {
-    let verb = |is_set| if is_set { "set" } else { "removed" };
-    Some(match record {
-        Record::AclAdded(it) => format!("ACL added: {}", it.0),
-        Record::AclRemoved(it) => format!("ACL removed: {}", it.0),
-        Record::ScramCredentialSet(it) => {
-            format!("password {}: {} of user {}", verb(it.credential.is_some()), it.hash.mechanism(), it.user)
-        }
-        Record::QuotaSet(it) => {
-            format!("quota {}: {} of {}", verb(it.limit.is_some()), it.kind.name(), it.entity)
-        }
-        Record::ConfigSet(it) => {
-            format!("setting {}: {} of {:?}", verb(it.value.is_some()), it.name, it.resource)
-        }
-        Record::DelegationTokenSet(it) => format!("delegation token set: {} of {}", it.0.id, it.0.owner),
-        Record::MirrorSet(it) => format!("mirror set: {} of {}", it.0.name, it.0.bootstrap),
-        Record::MirrorRemoved(it) => format!("mirror removed: {}", it.name),
-        Record::MirroredTopicSet(it) => format!("mirrored topic {}: {}", it.0.state.name(), it.0.name),
-        Record::DelegationTokenRemoved(it) => format!("delegation token removed: {}", it.id),
-        _ => return None,
-    })
 }
 
 /// Escapes control characters, so that a name cannot forge a line.

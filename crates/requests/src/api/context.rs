@@ -5,13 +5,10 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicI32, AtomicI64};
 use std::sync::{Arc, OnceLock};
 
-use milena_cluster::{Cluster, Explained};
-use milena_metadata::decide::Decision;
-use milena_metadata::{Image, Refusal};
 use milena_quotas::QuotaKind;
 use milena_security::{Client, Operation, Principal, ResourceType};
 use milena_server_common::access::Access;
-use milena_server_common::audit::{AccessRequest, Change};
+use milena_server_common::audit::{AccessRequest, Actor};
 use milena_server_common::client_traffic::ClientCounters;
 use milena_share_manager::ShareConnection;
 use milena_wire::{ApiKey, Text, Uuid};
@@ -109,6 +106,11 @@ impl Caller {
             .may(&self.session.client, AccessRequest { request: self.api.name(), operation, kind, name })
     }
 
+    /// The client, for lines of the audit log. Changes of the metadata get theirs without it.
+    pub fn actor(&self) -> Actor {
+        Actor::new(&self.session.client, &self.client_id, self.api.name())
+    }
+
     /// The quota of this kind that holds for the client, if there is one.
     pub(crate) fn quota(&self, kind: QuotaKind) -> Option<Quota> {
         let session = &self.session;
@@ -142,25 +144,6 @@ impl Context {
     /// Adds the parts that the handler uses.
     pub fn with<P: Part>(self, services: &Arc<Services>) -> Context<P> {
         Context { caller: self.caller, parts: P::of(services) }
-    }
-}
-
-impl Context<Arc<Cluster>> {
-    /// As [`Cluster::change`], and writes to the audit log what the client has changed.
-    pub(crate) async fn audited_change<T>(
-        &self,
-        timeout_ms: i32,
-        mut decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
-    ) -> Result<T, Explained> {
-        let mut change = Change { client: &self.session.client, records: Vec::new(), is_confirmed: false };
-        let noting = |image: &Image| {
-            let decision = decide(image);
-            change.records = decision.as_ref().map(|it| it.records.clone()).unwrap_or_default();
-            decision
-        };
-        let outcome = self.parts.change(timeout_ms, noting).await;
-        change.is_confirmed = outcome.is_ok();
-        outcome
     }
 }
 

@@ -131,16 +131,20 @@ fn setting(before: &Image, set: &ConfigSet) -> String {
         Resource::Group(name) => format!("group {name}"),
         Resource::ClientMetrics(name) => format!("client metrics {name}"),
     };
+    let old = shown_value(set, before.overrides(&set.resource).get(&set.name));
+    format!("{} of {owner} changed from {old} to {}", set.name, shown_value(set, set.value.as_ref()))
+}
+
+/// A value of the setting that `set` changes, as logs may show it.
+pub(crate) fn shown_value(set: &ConfigSet, value: Option<&String>) -> String {
     // An unknown setting may be a secret, and an address may contain one.
     let is_public = !matches!(set.resource, Resource::Broker(_))
         || tables::broker(&set.name).is_some_and(|(_, _, row)| !row.is_sensitive());
-    let shown = |value: Option<&String>| match value {
+    match value {
         None => "the default".to_owned(),
         Some(value) if is_public && !value.contains(['@', '?']) => value.clone(),
         Some(_) => "a hidden value".to_owned(),
-    };
-    let old = shown(before.overrides(&set.resource).get(&set.name));
-    format!("{} of {owner} changed from {old} to {}", set.name, shown(set.value.as_ref()))
+    }
 }
 
 fn of_partition(old: &Partition, new: &Partition, leaving: &BTreeMap<BrokerId, &str>) -> Vec<Wording> {

@@ -11,3 +11,5 @@ pub mod log_lines;
 #[cfg(test)]
 mod tests;
 pub mod timeline;
+
+pub(crate) use changes::shown_value;

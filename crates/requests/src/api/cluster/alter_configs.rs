@@ -29,7 +29,8 @@ pub(crate) async fn answer(
     }
     let settings = cluster.settings().clone();
     let outcome = context
-        .audited_change(TIMEOUT_MS, |image| {
+        .parts
+        .change(TIMEOUT_MS, |image| {
             let receiver = cluster.broker_id;
             Ok(configs::replace(image, &settings, receiver, &replacements, request.validate_only))
         })

@@ -34,7 +34,8 @@ pub(crate) async fn answer(
     }
     let settings = cluster.settings().clone();
     let outcome = context
-        .audited_change(TIMEOUT_MS, |image| {
+        .parts
+        .change(TIMEOUT_MS, |image| {
             let receiver = cluster.broker_id;
             Ok(configs::alter_incrementally(image, &settings, receiver, &alterations, request.validate_only))
         })

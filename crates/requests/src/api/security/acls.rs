@@ -101,7 +101,7 @@ pub(crate) async fn create(context: Context<Arc<Cluster>>, request: CreateAclsRe
     let entries: Vec<Acl> = asked.iter().flatten().cloned().collect();
     let changed = match entries.is_empty() {
         true => Ok(()),
-        false => context.audited_change(TIMEOUT_MS, |image| Ok(acls::create(image, &entries))).await,
+        false => context.parts.change(TIMEOUT_MS, |image| Ok(acls::create(image, &entries))).await,
     };
     let results = asked.into_iter().map(|asked| {
         let error = asked.err().or_else(|| changed.clone().err());
@@ -134,7 +134,7 @@ pub(crate) async fn delete(context: Context<Arc<Cluster>>, request: DeleteAclsRe
     let filters: Vec<AclFilter> = asked.iter().flatten().cloned().collect();
     let changed = match filters.is_empty() {
         true => Ok(Vec::new()),
-        false => context.audited_change(TIMEOUT_MS, |image| Ok(acls::delete(image, &filters))).await,
+        false => context.parts.change(TIMEOUT_MS, |image| Ok(acls::delete(image, &filters))).await,
     };
     let mut removed = changed.map(Vec::into_iter);
     let results = asked.into_iter().map(|asked| {

@@ -91,7 +91,7 @@ pub(crate) async fn alter(
     let alterations: Vec<_> = asked.iter().flatten().cloned().collect();
     let changed = match alterations.is_empty() || request.validate_only {
         true => Ok(()),
-        false => context.audited_change(TIMEOUT_MS, |image| Ok(quotas::alter(image, &alterations))).await,
+        false => context.parts.change(TIMEOUT_MS, |image| Ok(quotas::alter(image, &alterations))).await,
     };
     let entries = request.entries.into_iter().zip(asked).map(|(entry, asked)| {
         let refused = asked.err().map(|error| Explained::new(ErrorCode::InvalidRequest, error.to_string()));

@@ -81,7 +81,7 @@ pub(crate) async fn create(
         digest: digest(hmac.expose()),
         credentials: credentials.await.expect("hashing does not panic"),
     };
-    match context.audited_change(TIMEOUT_MS, |_| Ok(tokens::create(&token))).await {
+    match context.parts.change(TIMEOUT_MS, |_| Ok(tokens::create(&token))).await {
         Ok(()) => CreateDelegationTokenResponse {
             issue_timestamp_ms: now_ms,
             expiry_timestamp_ms: expires_ms,
@@ -138,7 +138,7 @@ async fn change(
         return (ErrorCode::DelegationTokenAuthDisabled.code(), 0);
     }
     let (digest, client) = (digest(hmac), &context.session.client.principal);
-    match context.audited_change(TIMEOUT_MS, |image| decide(image, &digest, client)).await {
+    match context.parts.change(TIMEOUT_MS, |image| decide(image, &digest, client)).await {
         Ok(expires_ms) => (ErrorCode::None.code(), expires_ms),
         Err(error) => (error.code.code(), 0),
     }

@@ -93,7 +93,7 @@ pub(crate) async fn alter(
     let secret = milena_random::bytes::<32>().to_vec().into();
     let changed = match changes.is_empty() {
         true => Ok(Vec::new()),
-        false => context.audited_change(TIMEOUT_MS, |image| Ok(users::alter(image, &changes, &secret))).await,
+        false => context.parts.change(TIMEOUT_MS, |image| Ok(users::alter(image, &changes, &secret))).await,
     };
     let absent: Vec<&str> = match &changed {
         Ok(found) => {

@@ -114,6 +114,7 @@ impl Dispatcher {
             respond: Responder::new(header.api_version, header.correlation_id),
         };
         self.meter.received(&self.session, &caller.client_id, &request);
+        let requester = requester::Requester::of(&caller);
         let started = match caller.quota(QuotaKind::RequestPercentage) {
             None => self.route(Context::new(caller), request),
             Some(quota) => {
@@ -123,7 +124,7 @@ impl Dispatcher {
                 request_time::measured(quota, || self.route(Context::new(caller), request))
             }
         };
-        requester::named(key, &self.session.client, started)
+        requester::named(requester, started)
     }
 
     /// Counts a request whose response was sent.

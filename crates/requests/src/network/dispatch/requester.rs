@@ -1,19 +1,37 @@
 //! Names the client whose request changes the metadata, without passing it through every handler.
 
-use milena_security::Client;
+use milena_server_common::audit::Actor;
 use milena_server_common::events::commands::REQUESTER;
 use milena_wire::ApiKey;
 
+use crate::api::context::Caller;
 use crate::api::response::Started;
 
-/// Makes the client known while its request runs, if that may change the metadata.
-pub(crate) fn named(api: ApiKey, client: &Client, started: Started) -> Started {
-    match started {
-        Started::AfterEarlier(pending) if changes_metadata(api) => {
-            let requester = format!("{} at {} with {api}", client.principal, client.host.to_canonical());
-            Started::AfterEarlier(Box::pin(REQUESTER.scope(requester, pending)))
+/// The client of a request that may change the metadata.
+pub(crate) struct Requester {
+    /// For the audit log.
+    actor: Actor,
+    /// For the events.
+    words: String,
+}
+
+impl Requester {
+    pub(crate) fn of(caller: &Caller) -> Option<Self> {
+        let (api, client) = (caller.api, &caller.session.client);
+        changes_metadata(api).then(|| Self {
+            actor: caller.actor(),
+            words: format!("{} at {} with {api}", client.principal, client.host.to_canonical()),
+        })
+    }
+}
+
+/// Makes the client known while its request runs.
+pub(crate) fn named(requester: Option<Requester>, started: Started) -> Started {
+    match (started, requester) {
+        (Started::AfterEarlier(pending), Some(Requester { actor, words })) => {
+            Started::AfterEarlier(Box::pin(actor.scope(REQUESTER.scope(words, pending))))
         }
-        started => started,
+        (started, _) => started,
     }
 }
 
@@ -36,5 +54,10 @@ fn changes_metadata(api: ApiKey) -> bool {
             | UpdateFeatures
             | AlterUserScramCredentials
             | AlterClientQuotas
+            | CreateDelegationToken
+            | RenewDelegationToken
+            | ExpireDelegationToken
+            // It carries the requests of Milena's own tools.
+            | DescribeCluster
     )
 }
