@@ -106,6 +106,14 @@ pub fn start_logging(format: LogFormat) {
         .init();
 }
 
+/// Writes only the audit log from now on, to standard error.
+pub fn start_audit_log() {
+    let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
+    tracing_subscriber::registry()
+        .with(lines.with_filter(filter_fn(|it| it.target() == milena_reports::AUDIT_LOG)))
+        .init();
+}
+
 /// `RUST_LOG` may be meant for another program. It then only adds to the usual levels.
 fn rust_log() -> Option<String> {
     let filter = std::env::var("RUST_LOG").ok().filter(|it| !it.trim().is_empty())?;

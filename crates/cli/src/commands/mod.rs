@@ -140,7 +140,10 @@ impl Milena {
             Milena::Backup(it) => it.run().await,
             Milena::Security(it) => it.run().await,
             Milena::Explain(it) => it.run().await,
-            Milena::Console(it) => it.run().await,
+            Milena::Console(it) => {
+                serve::start_audit_log();
+                it.run().await
+            }
             Milena::Health(it) => it.run().await,
             Milena::Doctor(it) => it.run().await,
             Milena::Debug(it) => it.run().await,

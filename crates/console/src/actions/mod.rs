@@ -16,6 +16,7 @@ use futures_util::FutureExt;
 use hyper::StatusCode;
 use maud::{Markup, html};
 use milena_http::logins::new_token;
+use milena_reports::AUDIT_LOG;
 
 use crate::html::{Screen, Tone, code, hidden, notice};
 use crate::http::{self, HttpResponse, PageError, PageResult, url};
@@ -87,6 +88,10 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<HttpResponse> {
 /// Returns the address of the page that shows the result. Loading that again repeats nothing.
 async fn run(visit: &Visit<'_>, proposal: PageResult<ProposedAction<'_>>) -> PageResult<String> {
     let ProposedAction { command, next, run, .. } = proposal?;
+    // Brokers see only the console's address. The other fields of a form may hold secrets or records.
+    let [topic, group] = ["topic", "group"].map(|it| visit.params.given(it));
+    let (user, host) = (&visit.session.user, visit.asked.address.to_canonical());
+    tracing::info!(target: AUDIT_LOG, user, %host, topic, group, "console action requested: {}", visit.asked.page());
     let (result, token) = (run.await?, new_token());
     let shown = html! { div.notice.good id="result" role="status" { p { (result) } (code(&command)) } };
     visit.site.results.put(format!("{}{token}", visit.session.id), shown);

@@ -10,6 +10,7 @@ use milena_metadata::BrokerId;
 use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;
 use milena_quorum::NodeId;
+use milena_server_common::audit::Line;
 use milena_wire::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use milena_wire::{ErrorCode, Uuid};
 
@@ -19,8 +20,7 @@ pub(crate) async fn answer(
     context: Context<Arc<Cluster>>,
     request: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
-    let cluster = &context.parts;
-    let outcome = add(cluster, &request).await;
+    let outcome = add(&context, &request).await;
     let error = outcome.err();
     AddRaftVoterResponse {
         error_code: error.as_ref().map_or(ErrorCode::None, |error| error.code).code(),
@@ -29,7 +29,21 @@ pub(crate) async fn answer(
     }
 }
 
-async fn add(cluster: &Cluster, request: &AddRaftVoterRequest) -> Result<(), Explained> {
+/// Changes the voters, and writes `what` to the audit log.
+pub(super) async fn change_voters(
+    context: &Context<Arc<Cluster>>,
+    change: &Change,
+    what: String,
+) -> Result<(), Explained> {
+    let voters = Vec::from_iter(context.parts.cluster_raft.status().voters.iter().map(|it| it.0));
+    let audited = context.actor().begin([Line::new(what).before(format!("{voters:?}"))]);
+    context.parts.members.change(change).await?;
+    audited.end(true);
+    Ok(())
+}
+
+async fn add(context: &Context<Arc<Cluster>>, request: &AddRaftVoterRequest) -> Result<(), Explained> {
+    let cluster = &context.parts;
     check_cluster(cluster, request.cluster_id.as_deref())?;
     let node = node(request.voter_id)?;
     let key = key(request.voter_id, request.voter_directory_id);
@@ -65,8 +79,10 @@ async fn add(cluster: &Cluster, request: &AddRaftVoterRequest) -> Result<(), Exp
     };
     let change = Change::AddVoter(Peer { node: node.0, address });
     let max_wait = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    match tokio::time::timeout(max_wait, cluster.members.change(&change)).await {
-        Ok(changed) => changed.map_err(Explained::from),
+    match tokio::time::timeout(max_wait, change_voters(context, &change, format!("voter added: {node}")))
+        .await
+    {
+        Ok(changed) => changed,
         Err(_) => Err(Explained::new(
             ErrorCode::RequestTimedOut,
             "the new voter has not caught up within the time-out",

@@ -8,6 +8,7 @@ use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::dir_moves::{Mover, has_room};
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::partitions::TopicRef;
+use milena_server_common::audit::Line;
 use milena_server_common::settings::Settings;
 use milena_wire::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
@@ -15,14 +16,14 @@ use milena_wire::alter_replica_log_dirs::{
 };
 use milena_wire::{ErrorCode, Text};
 
-use crate::api::context::Context;
+use crate::api::context::{Caller, Context};
 
 /// Returns one result per replica.
 pub(crate) fn answer(
     context: Context<(Arc<Partitions>, Arc<DataDirs>, Arc<Settings>)>,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let (partitions, data_dirs, settings) = context.parts;
+    let (partitions, data_dirs, settings) = context.parts.clone();
     let mover = Mover { data_dirs, partitions, settings };
     let topics = request.dirs.into_iter().flat_map(|dir| {
         let path = dir.path;
@@ -31,7 +32,7 @@ pub(crate) fn answer(
     let results = topics.map(|(path, topic)| {
         let one = |partition_index| AlterReplicaLogDirPartitionResult {
             partition_index,
-            error_code: outcome(&mover, &path, &topic.name, partition_index).code(),
+            error_code: outcome(&context, &mover, &path, &topic.name, partition_index).code(),
         };
         let results = topic.partitions.iter().copied().map(one).collect();
         AlterReplicaLogDirTopicResult { topic_name: topic.name, partitions: results }
@@ -39,7 +40,7 @@ pub(crate) fn answer(
     AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
 }
 
-fn outcome(mover: &Mover, path: &str, topic: &Text, partition: i32) -> ErrorCode {
+fn outcome(caller: &Caller, mover: &Mover, path: &str, topic: &Text, partition: i32) -> ErrorCode {
     let Mover { data_dirs, partitions, settings } = mover;
     let path = Path::new(path);
     let Some(dir) = data_dirs.of_partitions().iter().find(|dir| dir.is_at(path)) else {
@@ -53,6 +54,13 @@ fn outcome(mover: &Mover, path: &str, topic: &Text, partition: i32) -> ErrorCode
         }
         Ok(replica) if !dir.hosts(&replica) && !has_room(dir) => ErrorCode::KafkaStorageError,
         Ok(replica) => {
+            let from = data_dirs
+                .all()
+                .iter()
+                .find(|it| it.hosts(&replica))
+                .map(|it| it.root().display().to_string());
+            let what = format!("replica moves: {topic}-{partition} to {}", path.display());
+            caller.actor().begin([Line { what, before: from }]).end(true);
             mover.request(&replica, dir);
             ErrorCode::None
         }

@@ -9,15 +9,14 @@ use milena_peer::message::change_members_request::Change;
 use milena_wire::ErrorCode;
 use milena_wire::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
-use super::add_raft_voter::{check_cluster, key, node};
+use super::add_raft_voter::{change_voters, check_cluster, key, node};
 use crate::api::context::Context;
 
 pub(crate) async fn answer(
     context: Context<Arc<Cluster>>,
     request: RemoveRaftVoterRequest,
 ) -> RemoveRaftVoterResponse {
-    let cluster = &context.parts;
-    let error = remove(cluster, &request).await.err();
+    let error = remove(&context, &request).await.err();
     RemoveRaftVoterResponse {
         error_code: error.as_ref().map_or(ErrorCode::None, |error| error.code).code(),
         error_message: error.map(|error| error.message.into()),
@@ -25,7 +24,8 @@ pub(crate) async fn answer(
     }
 }
 
-async fn remove(cluster: &Cluster, request: &RemoveRaftVoterRequest) -> Result<(), Explained> {
+async fn remove(context: &Context<Arc<Cluster>>, request: &RemoveRaftVoterRequest) -> Result<(), Explained> {
+    let cluster = &context.parts;
     check_cluster(cluster, request.cluster_id.as_deref())?;
     let node = node(request.voter_id)?;
     let image = cluster.view.image().clone();
@@ -39,5 +39,5 @@ async fn remove(cluster: &Cluster, request: &RemoveRaftVoterRequest) -> Result<(
         let message = format!("Cannot remove voter {key}: it is not part of the set of voters.");
         return Err(Explained::new(ErrorCode::VoterNotFound, message));
     }
-    Ok(cluster.members.change(&Change::RemoveVoter(node.0)).await?)
+    change_voters(context, &Change::RemoveVoter(node.0), format!("voter removed: {node}")).await
 }

@@ -16,6 +16,7 @@ use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::Replica;
 use milena_replica_manager::replication::PartitionKey;
+use milena_server_common::audit::{Actor, Line};
 use milena_wire::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
@@ -53,11 +54,11 @@ pub(crate) async fn answer(
         Replica::upload_now(wanted),
     )
     .await;
-    let deleted_from = Arc::clone(&partitions);
+    let (deleted_from, actor) = (Arc::clone(&partitions), context.actor());
     // On a blocking thread, since a file is written.
     let work = tokio::task::spawn_blocking(move || {
         let topics = request.topics.into_iter().map(|topic| {
-            let results = topic.partitions.iter().map(|asked| one(&deleted_from, &topic.name, asked));
+            let results = topic.partitions.iter().map(|asked| one(&deleted_from, &actor, &topic.name, asked));
             DeleteRecordsTopicResult { partitions: results.collect(), name: topic.name.clone() }
         });
         let mut topics: Vec<_> = topics.collect();
@@ -116,6 +117,7 @@ fn refuse(result: &mut DeleteRecordsPartitionResult) {
 
 fn one(
     partitions: &Partitions,
+    actor: &Actor,
     topic: &Text,
     asked: &DeleteRecordsPartition,
 ) -> DeleteRecordsPartitionResult {
@@ -129,7 +131,11 @@ fn one(
                 warn!("{}", Refusal::Protected { topic: topic.to_string(), act: "DeleteRecords" });
                 return Err(ErrorCode::PolicyViolation);
             }
-            replica.delete_records(asked.offset).map_err(DeleteRefusal::code)
+            let before = replica.log_start();
+            let start = replica.delete_records(asked.offset).map_err(DeleteRefusal::code)?;
+            let line = Line::new(format!("records deleted: {topic}-{} below offset {start}", replica.index));
+            actor.clone().begin([line.before(before)]).end(start > before);
+            Ok(start)
         })
     };
     DeleteRecordsPartitionResult {

@@ -12,6 +12,7 @@ use milena_records::{ProducerEpoch, ProducerId, TransactionResult};
 use milena_replica::Appended;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::Replica;
+use milena_server_common::audit::Line;
 use milena_wire::ErrorCode;
 use milena_wire::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -52,6 +53,12 @@ pub(crate) async fn answer(
     let markers = request.markers.iter().enumerate();
     let markers = markers.map(|(at, marker)| append(partitions, at, marker, &mut parked)).collect();
     let mut response = WriteTxnMarkersResponse { markers };
+    let lines = parked.iter().map(|it| {
+        let (marker, Replica { topic, index, .. }) = (&request.markers[it.marker], &*it.replica);
+        let result = if marker.transaction_result { "committed" } else { "aborted" };
+        Line::new(format!("transaction {result}: of producer {} in {topic}-{index}", marker.producer_id))
+    });
+    context.actor().begin(lines).end(true);
     for it in parked {
         let code = it.replica.settled(&it.appended, deadline).await;
         response.markers[it.marker].topics[it.topic].partitions[it.partition].error_code = code.code();
