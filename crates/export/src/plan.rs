@@ -24,6 +24,7 @@ pub(crate) fn of(state: &State, release: Release) -> Plan {
         | Kind::Tokens
         | Kind::GroupSettings
         | Kind::Mirrors => Part::Read(kind.count(image)),
+        Kind::EarlierOffsets => Part::Read(state.groups.earlier_count()),
         Kind::Defaults => Part::Uncounted,
         Kind::Offsets => Part::Read(state.groups.all_offsets().count()),
         Kind::ShareProgress => Part::Read(if release.has_share_groups() { shares.len() } else { 0 }),

@@ -31,6 +31,7 @@ impl Command {
             Kind::ConvertToClassic(_) => Some(Ability::ConsumerGroups),
             Kind::CopyOffsets(_) | Kind::ReleaseCopies(_) => Some(Ability::Mirrors),
             Kind::CopyOffsetsToEmpty(_) => Some(Ability::Transfers),
+            Kind::KeepOffsets(_) => Some(Ability::Undo),
             Kind::FormGeneration(_)
             | Kind::StoreAssignment(_)
             | Kind::ReplaceMember(_)

@@ -6,6 +6,7 @@ use crate::catalog::SharedCatalog;
 use crate::classic::messages::{Heartbeat, Join, Leave, Sync};
 use crate::consumer::messages::ConsumerHeartbeat;
 use crate::groups::Answer;
+use crate::offsets::earlier::EarlierOffsets;
 use crate::offsets::messages::{CommitOffsets, DeleteOffsets};
 use crate::share::messages::{ChangeShareOffsets, ShareHeartbeat};
 use crate::streams::messages::{DescriptionUpdate, StreamsHeartbeat};
@@ -69,6 +70,8 @@ pub enum Event {
     DeleteOffsets(RequestId, DeleteOffsets),
     /// DeleteGroups, one group of it.
     DeleteGroup(RequestId, DeleteGroup),
+    /// The next request replaces these offsets. They are kept for an undo.
+    KeepOffsets(EarlierOffsets),
     /// These topics are gone from the cluster's metadata; their offsets go too. At most a few thousand at
     /// once.
     TopicsDeleted(Vec<TopicId>),

@@ -74,6 +74,7 @@ pub use groups::records::{Record, RestoreError, group_of_offset, is_about_share_
 pub use groups::{Answer, Groups};
 pub use import::{ImportCommand, ImportedPartition};
 pub use offsets::committed::Committed;
+pub use offsets::earlier::EarlierOffsets;
 pub use offsets::in_transaction::CommitInTransaction;
 pub use offsets::messages::{CommitOffsets, DeleteOffsets, OffsetToCommit};
 pub use offsets::offsets_topic::{OffsetRecord, OffsetRecords, java_hash, offsets_partition};
@@ -86,8 +87,8 @@ pub use share::group::{SHARE_ASSIGNOR, ShareStart, StartFrom};
 pub use share::messages::{ChangeShareOffsets, ShareHeartbeat};
 pub use share::starts::ShareQuorum;
 pub use stored::{
-    CopartitionGroup, DescribedSubtopology, Endpoint, GlobalStore, InternalTopic, KeyValue, StreamsProfile,
-    Subtopology, TopologyDescription, TopologyNode,
+    CopartitionGroup, DescribedSubtopology, Endpoint, GlobalStore, InternalTopic, KeyValue, OffsetChange,
+    StreamsProfile, Subtopology, TopologyDescription, TopologyNode,
 };
 pub use streams::assignor::STREAMS_ASSIGNOR;
 pub use streams::describe::{DescribedStreamsMember, StreamsDescription};

@@ -108,11 +108,14 @@ impl MirrorManager {
             Kind::Quotas | Kind::GroupSettings => followed.settings.part(kind),
             Kind::Schemas => examine_schemas(&followed, asked, plan),
             // Only a Milena has these.
-            Kind::DeletedTopics | Kind::HiddenTopics | Kind::Mirrors if followed.schemas.is_absent => {
+            Kind::DeletedTopics | Kind::HiddenTopics | Kind::EarlierOffsets | Kind::Mirrors
+                if followed.schemas.is_absent =>
+            {
                 Part::Read(0)
             }
             Kind::DeletedTopics
             | Kind::HiddenTopics
+            | Kind::EarlierOffsets
             | Kind::Mirrors
             | Kind::Defaults
             | Kind::ClusterSettings

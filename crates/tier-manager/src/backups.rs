@@ -135,7 +135,10 @@ impl TierManager {
                 },
             ));
             let image = this.image();
-            (Backup::of(&image, &this.cluster.settings(), this.has_authorizer, offsets, Vec::new()), image)
+            let has_earlier = this.groups.read().unwrap().earlier_count() > 0;
+            let left_out =
+                Vec::from_iter(has_earlier.then(|| milena_transfer::Kind::EarlierOffsets.name().to_owned()));
+            (Backup::of(&image, &this.cluster.settings(), this.has_authorizer, offsets, left_out), image)
         })
         .await?;
         Some(backup.with(starts, self.ends(&image).await, self.schema_contexts()))

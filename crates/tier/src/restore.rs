@@ -148,6 +148,7 @@ impl Restore {
                 Kind::Topics
                 | Kind::DeletedTopics
                 | Kind::HiddenTopics
+                | Kind::EarlierOffsets
                 | Kind::ClusterSettings
                 | Kind::Users
                 | Kind::Acls

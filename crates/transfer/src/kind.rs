@@ -43,6 +43,7 @@ kinds! {
     Quotas "quotas",
     Tokens "delegation tokens",
     Offsets "offsets of groups",
+    EarlierOffsets "offsets from before a reset",
     GroupSettings "settings of groups",
     ShareProgress "progress of share groups",
     Transactions "transactional ids",
@@ -68,7 +69,7 @@ impl Kind {
                 GroupSettings,
                 Mirrors,
             ],
-            RaftGroup::Coordination => &[Offsets, Transactions],
+            RaftGroup::Coordination => &[Offsets, EarlierOffsets, Transactions],
             RaftGroup::Share => &[ShareProgress],
             RaftGroup::Schemas => &[Schemas],
         }
@@ -133,7 +134,12 @@ impl Kind {
             Self::ClusterSettings | Self::Users | Self::Acls | Self::Quotas | Self::GroupSettings => {
                 self.records(image).len()
             }
-            Self::Defaults | Self::Offsets | Self::ShareProgress | Self::Transactions | Self::Schemas => 0,
+            Self::Defaults
+            | Self::Offsets
+            | Self::EarlierOffsets
+            | Self::ShareProgress
+            | Self::Transactions
+            | Self::Schemas => 0,
         }
     }
 
@@ -153,9 +159,12 @@ impl Kind {
             Self::HiddenTopics => Vec::new(),
             // They depend on secrets of their cluster.
             Self::Tokens | Self::Mirrors => Vec::new(),
-            Self::Defaults | Self::Offsets | Self::ShareProgress | Self::Transactions | Self::Schemas => {
-                Vec::new()
-            }
+            Self::Defaults
+            | Self::Offsets
+            | Self::EarlierOffsets
+            | Self::ShareProgress
+            | Self::Transactions
+            | Self::Schemas => Vec::new(),
         }
     }
 

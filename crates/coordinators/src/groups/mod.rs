@@ -216,6 +216,11 @@ impl Coordination {
         }
     }
 
+    /// Keeps offsets for an undo. They are in the log before the request that the caller makes next.
+    pub fn keep_offsets(&self, earlier: milena_group::EarlierOffsets) {
+        let _ = self.calls.send(Call::Notice(Event::KeepOffsets(earlier)));
+    }
+
     /// OffsetDelete.
     pub async fn delete_offsets(&self, delete: DeleteOffsets) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         match self.call_in_time(|id| Event::DeleteOffsets(id, delete)).await? {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::classic::live::{Deferred, LiveClassicGroup};
 use crate::classic::requests::ClassicGroups;
-use crate::coordinator::step::{PendingRequest, Step, TermState};
+use crate::coordinator::step::{PendingRequest, ProposalOwner, Step, TermState};
 use crate::coordinator::timers::Timer;
 use crate::effect::{Effect, Reply};
 use crate::epochs::messages::BareHeartbeat;
@@ -21,6 +21,7 @@ use crate::offsets::expiry_scan::ExpiryScan;
 use crate::offsets::messages::DeleteOffsets;
 use crate::refusal::Refusal;
 use crate::settings::Settings;
+use crate::stored::command::Kind;
 
 /// Coordinator of every group, on the Raft leader, for one term.
 ///
@@ -176,6 +177,9 @@ impl Step<'_> {
                 commits.commit(self, group, request, commit);
             }
             Event::DeleteOffsets(request, delete) => self.on_delete_offsets(live, epochs, request, delete),
+            Event::KeepOffsets(it) => {
+                self.propose(ProposalOwner::Housekeeping, Kind::KeepOffsets(it.into_command()))
+            }
             Event::TopicsDeleted(topics) => self.delete_topics(&topics),
             Event::Committed { proposal, answer } => {
                 self.on_committed(live, epochs, commits, proposal, answer)

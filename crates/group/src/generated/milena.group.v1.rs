@@ -658,11 +658,31 @@ pub struct StoredPair {
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
 }
+/// The offsets of a group before a reset or a deletion. Stored under `u/` and the log index in 8 bytes. Level 10.
+///
+/// As a command it precedes that change. It names only the partitions, or none for the whole group, and gets the offsets
+/// when it is applied. Those of a share group are in another Raft group, so the command brings them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EarlierOffsets {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    #[prost(int64, tag = "3")]
+    pub expires_ms: i64,
+    #[prost(enumeration = "OffsetChange", tag = "4")]
+    pub change: i32,
+    #[prost(bool, tag = "5")]
+    pub is_share_group: bool,
+    /// With offset -1 for a partition that had none.
+    #[prost(message, repeated, tag = "6")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetToCommit>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
     #[prost(
         oneof = "command::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 21"
     )]
     pub kind: ::core::option::Option<command::Kind>,
 }
@@ -706,6 +726,8 @@ pub mod command {
         /// As copy_offsets, also for groups whose members have all left. Level 10.
         #[prost(message, tag = "20")]
         CopyOffsetsToEmpty(super::CommitBatch),
+        #[prost(message, tag = "21")]
+        KeepOffsets(super::EarlierOffsets),
     }
 }
 /// The phases that survive a change of coordinator. PreparingRebalance is not one: after a failover it is
@@ -736,6 +758,39 @@ impl Phase {
             "PHASE_EMPTY" => Some(Self::Empty),
             "PHASE_COMPLETING" => Some(Self::Completing),
             "PHASE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
+}
+/// What has replaced the offsets of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OffsetChange {
+    /// A commit without a member, or AlterShareGroupOffsets.
+    Reset = 0,
+    /// OffsetDelete or DeleteShareGroupOffsets.
+    OffsetsDeleted = 1,
+    /// DeleteGroups.
+    GroupDeleted = 2,
+}
+impl OffsetChange {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Reset => "OFFSET_CHANGE_RESET",
+            Self::OffsetsDeleted => "OFFSET_CHANGE_OFFSETS_DELETED",
+            Self::GroupDeleted => "OFFSET_CHANGE_GROUP_DELETED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OFFSET_CHANGE_RESET" => Some(Self::Reset),
+            "OFFSET_CHANGE_OFFSETS_DELETED" => Some(Self::OffsetsDeleted),
+            "OFFSET_CHANGE_GROUP_DELETED" => Some(Self::GroupDeleted),
             _ => None,
         }
     }

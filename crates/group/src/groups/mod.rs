@@ -27,6 +27,8 @@ use crate::{GroupState, GroupType, stored};
 pub struct Groups {
     pub(crate) entries: BTreeMap<String, StoredGroup>,
     pub(crate) share_quorum: Option<stored::ShareQuorum>,
+    /// By the log index at which they were kept.
+    pub(crate) earlier: BTreeMap<u64, stored::EarlierOffsets>,
 }
 
 /// One group: its membership, and its offsets if it has any.
@@ -98,6 +100,7 @@ impl Groups {
             }
             Kind::CopyOffsets(it) => self.copy_offsets(it, Self::takes_copies, changes),
             Kind::CopyOffsetsToEmpty(it) => self.copy_offsets(it, Self::takes_copies_if_empty, changes),
+            Kind::KeepOffsets(it) => self.keep_offsets(index, it, changes),
             Kind::ReleaseCopies(it) => self.release_copies(it, changes),
             Kind::FormShareQuorum(it) => self.form_share_quorum(it, changes),
             Kind::TxnCommitOffsets(it) => Answer::OffsetsPending(self.commit_pending(index, it, changes)),
@@ -135,7 +138,7 @@ impl Groups {
     }
 
     /// Log index of the last change of the group's members; 0 if there was none.
-    pub(crate) fn revision(&self, group: &str) -> u64 {
+    pub fn revision(&self, group: &str) -> u64 {
         self.membership(group).map_or(0, Membership::revision)
     }
 

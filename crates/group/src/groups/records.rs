@@ -8,6 +8,8 @@
 //! length of the group id in 4 bytes big-endian, the group id and the member id. A share group has the same, and
 //! `s/<group id>/<topic id>` for each of its topics. `q` holds the `ShareQuorum`. A streams group has the pairs of a
 //! consumer group, `a/<group id>` for its application, and `d/<group id>` for the description of its topology.
+//!
+//! `u/<log index, 8 bytes big-endian>` holds `EarlierOffsets`, which outlive their group.
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
@@ -27,6 +29,7 @@ pub(crate) const DESCRIPTION: &[u8] = b"d/";
 
 pub(crate) const SHARE_QUORUM: &[u8] = b"q";
 const SHARE_TOPIC: &[u8] = b"s/";
+const EARLIER: &[u8] = b"u/";
 
 const TAIL: usize = 1 + 16 + 4;
 const PENDING_TAIL: usize = TAIL + 8;
@@ -58,6 +61,7 @@ pub struct Record(Subject);
 enum Subject {
     Group(String, Part),
     ShareQuorum(stored::ShareQuorum),
+    Earlier(u64, stored::EarlierOffsets),
 }
 
 #[derive(Debug)]
@@ -79,6 +83,7 @@ impl Replicated for Groups {
     fn replay(&mut self, Record(subject): Record, changes: &mut Changes) {
         let (group, part) = match subject {
             Subject::Group(group, part) => (group, part),
+            Subject::Earlier(index, earlier) => return self.put_earlier(index, earlier, changes),
             Subject::ShareQuorum(quorum) => return self.set_share_quorum(quorum, changes),
         };
         let entry = self.entries.entry(group.clone()).or_default();
@@ -126,6 +131,9 @@ impl Replicated for Groups {
             Key::ShareTopic(group, topic_id) => {
                 (group, Part::ShareTopic(topic_id, whole(&*value).map_err(malformed)?))
             }
+            Key::Earlier(index) => {
+                return Ok(vec![Record(Subject::Earlier(index, whole(&*value).map_err(malformed)?))]);
+            }
             Key::ShareQuorum => {
                 return Ok(vec![Record(Subject::ShareQuorum(whole(&*value).map_err(malformed)?))]);
             }
@@ -166,6 +174,7 @@ enum Key<'a> {
     Member(&'a str, &'a str),
     ShareTopic(&'a str, TopicId),
     ShareQuorum,
+    Earlier(u64),
     Offset(&'a str, TopicId, i32),
     Pending(&'a str, TopicId, i32, i64),
 }
@@ -189,6 +198,9 @@ impl<'a> Key<'a> {
         }
         if let Some(group) = key.strip_prefix(DESCRIPTION) {
             return std::str::from_utf8(group).ok().map(Self::Description);
+        }
+        if let Some(index) = key.strip_prefix(EARLIER) {
+            return Some(Self::Earlier(u64::from_be_bytes(index.try_into().ok()?)));
         }
         if key == SHARE_QUORUM {
             return Some(Self::ShareQuorum);
@@ -218,7 +230,7 @@ impl<'a> Key<'a> {
 pub fn group_of_offset(key: &[u8]) -> Option<&str> {
     match Key::parse(key)? {
         Key::Offset(group, ..) => Some(group),
-        Key::Group(_) | Key::Header(_) | Key::Member(..) | Key::Pending(..) => None,
+        Key::Group(_) | Key::Header(_) | Key::Member(..) | Key::Pending(..) | Key::Earlier(_) => None,
         Key::ShareTopic(..) | Key::ShareQuorum | Key::Application(_) | Key::Description(_) => None,
     }
 }
@@ -236,6 +248,10 @@ fn parse_place(bytes: &[u8]) -> Option<(TopicId, i32)> {
 
 pub(crate) fn group_key(group: &str) -> Vec<u8> {
     [b"g/", group.as_bytes()].concat()
+}
+
+pub(crate) fn earlier_key(index: u64) -> Vec<u8> {
+    [EARLIER, &index.to_be_bytes()].concat()
 }
 
 pub(crate) fn header_key(group: &str) -> Vec<u8> {

@@ -86,6 +86,7 @@ impl Groups {
         command: &stored::ExpireOffsets,
         changes: &mut Changes,
     ) -> Answer {
+        self.forget_earlier(changes, |it| it.expires_ms <= command.now_ms);
         let (mut offsets, mut groups) = (0, 0);
         for it in &command.groups {
             let Some(entry) = self.entries.get_mut(&it.group) else { continue };

@@ -4,6 +4,7 @@ pub(crate) mod commit_queue;
 pub(crate) mod committed;
 mod copied;
 pub(crate) mod delete;
+pub(crate) mod earlier;
 pub(crate) mod expiry;
 pub(crate) mod expiry_scan;
 pub(crate) mod in_transaction;

@@ -219,6 +219,7 @@ fn render_command(command: &Command) -> String {
             let member = it.member.as_ref().map_or("", |it| it.member_id.as_str());
             format!("replace {} {} by {member}", it.group, it.old_member_id)
         }
+        Kind::KeepOffsets(it) => format!("keep offsets of {}", it.group),
         Kind::EmptyGroup(it) => format!("empty {}", it.group),
         Kind::DeleteGroup(it) => format!("delete {}", it.group),
         Kind::CopyOffsets(_) | Kind::CopyOffsetsToEmpty(_) | Kind::ReleaseCopies(_) => {

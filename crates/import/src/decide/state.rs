@@ -30,7 +30,9 @@ pub(crate) fn plan(metadata: &Metadata, translated: &Translated, internal: Inter
         Kind::ShareProgress => Part::Read(internal.share_groups),
         Kind::Transactions => Part::Read(internal.transactions),
         Kind::Schemas if metadata.topics.contains_key("_schemas") => Part::Uncounted,
-        Kind::Schemas | Kind::DeletedTopics | Kind::HiddenTopics | Kind::Mirrors => Part::Read(0),
+        Kind::Schemas | Kind::DeletedTopics | Kind::HiddenTopics | Kind::EarlierOffsets | Kind::Mirrors => {
+            Part::Read(0)
+        }
     });
     source.range = records().find_map(|record| match record {
         Record::AclAdded(it) if it.0.host.is_range() => {
