@@ -185,13 +185,21 @@ impl Shares {
 
     /// The first unfinished offset in each share partition of the cluster; `None` while too few voters answer.
     pub async fn start_offsets(&self) -> Option<Vec<(SharePartitionId, i64)>> {
+        self.start_offsets_of(|_| true).await
+    }
+
+    /// The same of some groups.
+    pub async fn start_offsets_of(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Option<Vec<(SharePartitionId, i64)>> {
         if self.cluster.members.share_stage() == ShareQuorum::Formed {
             drop(self.store.read().await?);
         }
         let (image, mut found) = (self.cluster.view.image(), Vec::new());
         let (groups, states) = (self.coordinated.groups.read().unwrap(), self.store.states.read().unwrap());
-        for (group, ..) in groups.generations() {
-            for topic in groups.share_topics(group).iter().filter_map(|id| image.topic_by_id(Uuid(id.0))) {
+        for (group, ..) in groups.generations().filter(|it| is_wanted(it.0)) {
+            for topic in groups.share_topics(group).iter().filter_map(|id| image.stored_topic(Uuid(id.0))) {
                 found.extend(topic.iter().filter_map(|(partition, _)| {
                     let id = SharePartitionId { group: group.into(), topic_id: topic.id, partition };
                     let (window, _) = store::window(

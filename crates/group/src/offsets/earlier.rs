@@ -32,6 +32,17 @@ pub struct EarlierOffsets {
     pub offsets: Vec<OffsetToCommit>,
 }
 
+impl OffsetChange {
+    /// For operators.
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Reset => "offsets reset",
+            Self::OffsetsDeleted => "offsets deleted",
+            Self::GroupDeleted => "group deleted",
+        }
+    }
+}
+
 impl EarlierOffsets {
     /// Committed offsets are read when the command is applied, so it is no larger than the request.
     pub(crate) fn into_command(self) -> stored::EarlierOffsets {

@@ -13,6 +13,7 @@ use milena_server_common::client_traffic::ClientCounters;
 use milena_share_manager::ShareConnection;
 use milena_wire::{ApiKey, Text, Uuid};
 
+use crate::api::groups::offset_changes::CommitHistory;
 use crate::api::response::Responder;
 use crate::api::services::{Part, Services};
 use crate::quotas::mutations::MutationQuota;
@@ -43,6 +44,8 @@ pub struct Session {
     pub(crate) may_evict_at_ms: AtomicI64,
     /// The id of the fetch session that it has opened last; 0 if none.
     pub(crate) fetch_session: AtomicI32,
+    /// Its commits without a member.
+    pub(crate) commits: CommitHistory,
 }
 
 impl Session {
@@ -64,6 +67,7 @@ impl Session {
             shares: OnceLock::new(),
             may_evict_at_ms: AtomicI64::new(i64::MIN),
             fetch_session: AtomicI32::new(0),
+            commits: CommitHistory::default(),
         }
     }
 

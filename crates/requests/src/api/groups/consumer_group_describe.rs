@@ -26,6 +26,7 @@ pub(crate) async fn answer(
     context: Context<(Coordination, Arc<View>, Arc<Settings>)>,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
+    context.session.commits.note_description();
     let (coordination, view, settings) = &context.parts;
     let described = match check_enabled(view, settings) {
         Ok(()) => {

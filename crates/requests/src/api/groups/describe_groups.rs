@@ -17,6 +17,7 @@ pub(crate) async fn answer(
     context: Context<Coordination>,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
+    context.session.commits.note_description();
     let coordination = &context.parts;
     let operations_asked = request.include_authorized_operations;
     let names = request.groups.iter().map(|name| name.to_string()).collect();

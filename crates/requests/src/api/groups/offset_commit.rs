@@ -14,13 +14,14 @@ use milena_wire::offset_commit::{
 };
 
 use crate::api::context::{Caller, Context};
+use crate::api::groups::offset_changes::OffsetChanges;
 
 /// Commits the offsets of existing partitions; the others get an error code.
 pub(crate) async fn answer(
-    context: Context<(Coordination, Arc<View>)>,
+    context: Context<(Coordination, Arc<View>, OffsetChanges)>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let (coordination, view) = &context.parts;
+    let (coordination, view, changes) = &context.parts;
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     for topic in request.topics {
         let found = resolve(view, &context, &topic);
@@ -62,7 +63,10 @@ pub(crate) async fn answer(
             knows_group_id_not_found: context.version >= 9,
             offsets,
         };
-        let verdicts = match coordination.commit(commit).await {
+        let begun = changes.commit(&context, &commit);
+        let outcome = coordination.commit(commit).await;
+        begun.end_each(&outcome);
+        let verdicts = match outcome {
             Ok(verdicts) => verdicts,
             Err(refusal) => vec![Err(refusal); slots.len()],
         };

@@ -1,11 +1,12 @@
 //! AlterShareGroupOffsets (91), version 0: sets start offsets of a share group without members. A group that does not exist
 //! is created.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_cluster::Explained;
 use milena_coordinators::groups::Coordination;
-use milena_group::{ChangeShareOffsets, TopicId};
+use milena_group::{ChangeShareOffsets, OffsetChange, TopicId};
 use milena_security::{Operation, ResourceType};
 use milena_server_common::view::View;
 use milena_wire::ErrorCode;
@@ -17,8 +18,9 @@ use milena_wire::alter_share_group_offsets::{
 use super::session::code_and_message;
 use super::{check_enabled, explained};
 use crate::api::context::Context;
+use crate::api::groups::offset_changes::OffsetChanges;
 
-type Parts = (Coordination, Arc<View>);
+type Parts = (Coordination, Arc<View>, OffsetChanges);
 
 /// Sets the offsets of the partitions that exist and may be read; the others get an error code.
 pub(crate) async fn answer(
@@ -35,7 +37,7 @@ async fn alter(
     context: &Context<Parts>,
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<AlterShareGroupOffsetsResponse, Explained> {
-    let ((coordination, view), group) = (&context.parts, &*request.group_id);
+    let ((coordination, view, changes), group) = (&context.parts, &*request.group_id);
     check_enabled(view)?;
     let mut change =
         ChangeShareOffsets { group: group.to_owned(), creates_group: true, ..Default::default() };
@@ -64,9 +66,10 @@ async fn alter(
             topic_id: found.map(|it| it.id).unwrap_or_default(),
         });
     }
-    coordination
-        .change_share_offsets(change)
-        .await
-        .map_err(|refusal| explained(coordination, group, refusal))?;
+    let refused = |refusal| explained(coordination, group, refusal);
+    let named = BTreeSet::from_iter(change.altered.iter().map(|it| (it.0, it.1)));
+    let is_named = |id, index| named.contains(&(id, index));
+    let begun = changes.other(context, group, OffsetChange::Reset, is_named).await.map_err(refused)?;
+    begun.end(coordination.change_share_offsets(change).await).map_err(refused)?;
     Ok(AlterShareGroupOffsetsResponse { responses, ..Default::default() })
 }

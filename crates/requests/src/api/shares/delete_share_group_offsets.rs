@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_cluster::Explained;
 use milena_coordinators::groups::Coordination;
-use milena_group::{ChangeShareOffsets, TopicId};
+use milena_group::{ChangeShareOffsets, OffsetChange, TopicId};
 use milena_security::{Operation, ResourceType};
 use milena_server_common::view::View;
 use milena_wire::ErrorCode;
@@ -16,8 +16,9 @@ use milena_wire::delete_share_group_offsets::{
 use super::session::code_and_message;
 use super::{check_enabled, explained};
 use crate::api::context::Context;
+use crate::api::groups::offset_changes::OffsetChanges;
 
-type Parts = (Coordination, Arc<View>);
+type Parts = (Coordination, Arc<View>, OffsetChanges);
 
 /// Deletes the offsets of the topics that the group knows and the client may read; the others get an error code.
 pub(crate) async fn answer(
@@ -34,7 +35,7 @@ async fn delete(
     context: &Context<Parts>,
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<DeleteShareGroupOffsetsResponse, Explained> {
-    let ((coordination, view), group) = (&context.parts, &*request.group_id);
+    let ((coordination, view, changes), group) = (&context.parts, &*request.group_id);
     check_enabled(view)?;
     let refused = |refusal| explained(coordination, group, refusal);
     let known = coordination.read().await.map_err(refused)?.share_topics(group);
@@ -63,6 +64,9 @@ async fn delete(
         }
     });
     let responses = responses.collect();
-    coordination.change_share_offsets(change).await.map_err(refused)?;
+    let is_named = |id, _| change.deleted.contains(&id);
+    let begun =
+        changes.other(context, group, OffsetChange::OffsetsDeleted, is_named).await.map_err(refused)?;
+    begun.end(coordination.change_share_offsets(change).await).map_err(refused)?;
     Ok(DeleteShareGroupOffsetsResponse { responses, ..Default::default() })
 }

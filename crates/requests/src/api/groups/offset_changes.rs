@@ -1,0 +1,179 @@
+//! Resets and deletions of offsets: keeps the offsets before for an undo, and writes them to the audit log.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, Mutex};
+
+use milena_group::{
+    CommitOffsets, EarlierOffsets, GroupType, OffsetChange, OffsetToCommit, Refusal, TopicId,
+};
+use milena_server_common::audit::{Act, Line};
+use milena_server_common::clock;
+use milena_wire::Uuid;
+
+use crate::api::context::Caller;
+use crate::api::services::{Part, Services};
+
+/// Most groups that a connection remembers.
+const REMEMBERED_GROUPS: usize = 10_000;
+/// Most offsets in one line of the audit log.
+const OFFSETS_PER_LINE: usize = 200;
+
+/// Tells a reset from the progress of a consumer that assigns its partitions itself. Both commit without a member, but
+/// a consumer moves on again and again, and a tool describes the group first. There is one for each connection.
+#[derive(Default)]
+pub(crate) struct CommitHistory(Mutex<Habits>);
+
+#[derive(Default)]
+struct Habits {
+    /// Whether the client has described groups.
+    has_described: bool,
+    /// Hashes of the groups that it has moved, with their revisions: members may have committed since.
+    moved: BTreeSet<u64>,
+}
+
+impl CommitHistory {
+    pub(crate) fn note_description(&self) {
+        *self.0.lock().unwrap() = Habits { has_described: true, moved: BTreeSet::new() };
+    }
+
+    /// For a commit that changes offsets. Most consumers commit leader epochs, and most tools do not.
+    fn is_reset(&self, (group, revision): (&str, u64), goes_back: bool, has_epochs: bool) -> bool {
+        let mut habits = self.0.lock().unwrap();
+        if habits.moved.len() >= REMEMBERED_GROUPS {
+            habits.moved.clear();
+        }
+        let is_first =
+            habits.moved.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one((group, revision)));
+        goes_back || (is_first && (habits.has_described || revision > 0 || !has_epochs))
+    }
+}
+
+/// What a handler calls before it changes offsets.
+pub(crate) struct OffsetChanges(Arc<Services>);
+
+/// A change that is under way.
+#[must_use]
+pub(crate) struct BegunChange(Option<Act>);
+
+impl Part for OffsetChanges {
+    fn of(services: &Arc<Services>) -> Self {
+        Self(Arc::clone(services))
+    }
+}
+
+impl OffsetChanges {
+    /// OffsetCommit. It does not wait, as the next commit of the connection would overtake it.
+    pub(crate) fn commit(&self, caller: &Caller, commit: &CommitOffsets) -> BegunChange {
+        if commit.generation >= 0 {
+            return BegunChange(None);
+        }
+        let (groups, group) = (self.0.coordination.known(), &*commit.group);
+        let present =
+            |it: &OffsetToCommit| groups.offset(group, it.topic_id, it.partition).map_or(-1, |it| it.offset);
+        let is_reset = groups.contains(group)
+            && commit.offsets.iter().any(|it| it.offset != present(it))
+            && caller.session.commits.is_reset(
+                (group, groups.revision(group)),
+                commit.offsets.iter().any(|it| it.offset < present(it)),
+                commit.offsets.iter().any(|it| it.leader_epoch >= 0),
+            );
+        if !is_reset {
+            return BegunChange(None);
+        }
+        let before = commit
+            .offsets
+            .iter()
+            .map(|it| groups.present_offset(group, it.topic_id, &it.topic, it.partition));
+        self.begin(caller, (group, false), OffsetChange::Reset, before.collect())
+    }
+
+    /// Any other change, of the partitions for which `is_changed` holds.
+    pub(crate) async fn other(
+        &self,
+        caller: &Caller,
+        group: &str,
+        change: OffsetChange,
+        is_changed: impl Fn(TopicId, i32) -> bool,
+    ) -> Result<BegunChange, Refusal> {
+        let Services { coordination, shares, cluster, .. } = &*self.0;
+        let is_share_group = coordination.read().await?.group_type(group) == Some(GroupType::Share);
+        let places: Vec<_> = if is_share_group {
+            let starts =
+                shares.start_offsets_of(|it| it == group).await.ok_or(Refusal::CoordinatorNotAvailable)?;
+            starts.into_iter().map(|(it, start)| (TopicId(it.topic_id.0), it.partition, start)).collect()
+        } else {
+            coordination
+                .known()
+                .offsets(group)
+                .map(|(id, _, partition, it)| (id, partition, it.offset))
+                .collect()
+        };
+        let image = cluster.committed.image();
+        let before = places.into_iter().filter(|it| is_changed(it.0, it.1)).filter_map(
+            |(topic_id, partition, offset)| {
+                let topic = image.stored_topic(Uuid(topic_id.0))?.name.to_string();
+                Some(OffsetToCommit {
+                    topic_id,
+                    topic,
+                    partition,
+                    offset,
+                    leader_epoch: -1,
+                    metadata: String::new(),
+                })
+            },
+        );
+        Ok(self.begin(caller, (group, is_share_group), change, before.collect()))
+    }
+
+    fn begin(
+        &self,
+        caller: &Caller,
+        (group, is_share_group): (&str, bool),
+        change: OffsetChange,
+        offsets: Vec<OffsetToCommit>,
+    ) -> BegunChange {
+        let line = |offsets: &[OffsetToCommit]| {
+            let before = Vec::from_iter(
+                offsets.iter().map(|it| format!("{}-{}={}", it.topic, it.partition, it.offset)),
+            );
+            Line::new(format!("{}: {group:?}", change.words())).before(before.join(" "))
+        };
+        let lines = offsets.chunks(OFFSETS_PER_LINE).chain(offsets.is_empty().then_some(&[][..])).map(line);
+        let (audited, cluster) = (caller.actor().begin(lines), &self.0.cluster);
+        if let Ok(undo_ms) = cluster.committed.image().undo_ms(&cluster.settings())
+            && !offsets.is_empty()
+        {
+            let (group, time_ms) = (group.to_owned(), clock::unix_ms());
+            let expires_ms = time_ms.saturating_add(undo_ms);
+            self.0.coordination.keep_offsets(EarlierOffsets {
+                group,
+                time_ms,
+                expires_ms,
+                change,
+                is_share_group,
+                offsets,
+            });
+        }
+        BegunChange(Some(audited))
+    }
+}
+
+impl BegunChange {
+    /// Takes the coordinator's answer.
+    pub(crate) fn end<T>(self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+        // The change may be in the log all the same.
+        let is_open = matches!(outcome, Err(Refusal::CoordinatorNotAvailable | Refusal::NotCoordinator));
+        if let Some(audited) = self.0.filter(|_| !is_open) {
+            audited.end(outcome.is_ok());
+        }
+        outcome
+    }
+
+    /// The same for an answer by partition. Nothing has changed if each was refused.
+    pub(crate) fn end_each(self, outcome: &Result<Vec<Result<(), Refusal>>, Refusal>) {
+        let best =
+            |each: &Vec<Result<(), Refusal>>| each.iter().copied().reduce(Result::or).unwrap_or(Ok(()));
+        let _ = self.end(outcome.as_ref().map_err(|it| *it).and_then(best));
+    }
+}
