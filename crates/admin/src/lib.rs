@@ -31,6 +31,7 @@ pub mod tiers;
 pub mod time;
 pub mod topics;
 pub mod transactions;
+pub mod undo;
 pub mod upgrade;
 pub mod users;
 pub mod voters;

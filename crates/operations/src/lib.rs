@@ -9,3 +9,4 @@ mod quorum_check;
 mod reporting;
 mod tiers;
 pub mod traffic;
+mod undo;

@@ -24,7 +24,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, mirrors, quorum_check, tiers, traffic};
+use super::{host, mirrors, quorum_check, tiers, traffic, undo};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -52,7 +52,7 @@ enum Permission {
     /// ALTER on the cluster.
     AlterCluster,
     /// Nothing. The report leaves out the topics and groups that the client may not describe; the registry checks
-    /// each subject.
+    /// each subject, and an undo its topic or group.
     PerResource,
 }
 
@@ -79,7 +79,7 @@ impl Query {
     fn permission(&self) -> Permission {
         use ReportQuery::{
             Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Registry, Tier, TopicLags,
-            Traffic, Verify,
+            Traffic, Undo, Verify,
         };
         match self {
             // Like ListPartitionReassignments, which names the same partitions.
@@ -87,7 +87,9 @@ impl Query {
             Self::Upgrade => Permission::ClusterOrIgnored,
             // It reads every disk at full speed.
             Self::Report(Verify(_)) => Permission::AlterCluster,
-            Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_)) => Permission::PerResource,
+            Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_) | Undo(_)) => {
+                Permission::PerResource
+            }
             Self::Report(Mirror(request)) if !matches!(**request, MirrorRequest::Status(_)) => {
                 Permission::AlterCluster
             }
@@ -208,6 +210,7 @@ async fn report(
         }
         ReportQuery::Mirror(request) => return mirrors::answer(monitor, *request).await,
         ReportQuery::Tier(request) => return tiers::answer(monitor, context, request).await,
+        ReportQuery::Undo(request) => return undo::answer(services, context, request).await,
         ReportQuery::Registry(request) => serde_json::to_vec(
             &Arc::clone(&services.registry).answer(Some(context.session.client.clone()), request).await,
         ),

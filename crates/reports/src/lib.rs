@@ -8,6 +8,7 @@ mod queues;
 pub mod registry;
 pub mod tiers;
 pub mod transfer;
+pub mod undo;
 pub mod verification;
 pub mod words;
 
@@ -49,6 +50,8 @@ pub enum ReportQuery {
     Registry(registry::RegistryRequest),
     /// A verification of the files.
     Verify(verification::VerifyRequest),
+    /// A question about what can be undone, a restore or a purge.
+    Undo(undo::UndoRequest),
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.

@@ -1,0 +1,94 @@
+//! Deleted topics that can be restored, and the offsets that groups had before a reset.
+
+use serde::{Deserialize, Serialize};
+
+/// What a client asks for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UndoRequest {
+    /// [`KeptTopics`], with the bytes on this broker.
+    Topics,
+    /// Restores a topic. The answer is `null`.
+    Restore {
+        /// The topic's id.
+        id: String,
+        /// Its name from now on.
+        name: String,
+        /// Whether a topic that has this name is deleted.
+        replaces: bool,
+    },
+    /// Erases the deleted topics of this name. The answer says whether there were any.
+    Purge(String),
+    /// The [`KeptChange`]s of a group, the latest first. Only the coordinator answers.
+    Offsets(String),
+}
+
+/// The deleted topics that the client may describe.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptTopics {
+    /// The oldest deletion first.
+    pub topics: Vec<KeptTopic>,
+    /// Why deletions are final, if they are.
+    pub why_final: Option<String>,
+    /// The position in the metadata log that the list is of.
+    pub metadata_index: u64,
+}
+
+/// A deleted topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptTopic {
+    /// The name that it had.
+    pub name: String,
+    /// Its id.
+    pub topic_id: String,
+    /// Number of partitions.
+    pub partitions: usize,
+    /// Those without a leader.
+    pub offline: usize,
+    /// When it was deleted, in milliseconds since 1970.
+    pub deleted_ms: i64,
+    /// When it is erased at the latest.
+    pub kept_until_ms: i64,
+    /// The brokers with its replicas; none if it is only in tiered storage.
+    pub brokers: Vec<i32>,
+    /// Those of them whose bytes are not known.
+    pub unanswered: Vec<i32>,
+    /// Bytes on the disks of the others.
+    pub bytes: u64,
+    /// Bytes in tiered storage.
+    pub remote_bytes: u64,
+}
+
+/// A reset or a deletion of offsets.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptChange {
+    /// In milliseconds since 1970.
+    pub time_ms: i64,
+    /// What happened, in words.
+    pub change: String,
+    /// Whether the group was a share group.
+    pub is_share_group: bool,
+    /// The offsets before.
+    pub offsets: Vec<KeptOffset>,
+    /// How many more are of topics that are deleted, or that the client may not describe.
+    pub left_out: usize,
+}
+
+/// The offset of a group in a partition.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptOffset {
+    /// The topic's present name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: i32,
+    /// -1 if the group had none.
+    pub offset: i64,
+    /// As committed.
+    pub leader_epoch: i32,
+    /// As committed.
+    pub metadata: String,
+}
