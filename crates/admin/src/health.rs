@@ -11,7 +11,7 @@ use crate::conditions::{self, Fenced};
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
 use crate::tiers::TierStatus;
-use crate::{counted, reports, topics};
+use crate::{counted, reports, topics, undo};
 
 /// From this number of live brokers on, a single replica is reported, because new topics get three.
 const REPLICATED: usize = 3;
@@ -45,6 +45,10 @@ pub struct Health {
     pub single_replica: Vec<String>,
     /// When the logs of all brokers were last verified; `None` if that is not known of one.
     pub verified_ms: Option<i64>,
+    /// The deleted topics that this client may describe and the disks keep; `None` if no broker tells.
+    pub deleted_topics: Option<usize>,
+    /// Their bytes on the brokers that answer.
+    pub deleted_bytes: Option<u64>,
 }
 
 impl Health {
@@ -62,11 +66,15 @@ impl Health {
         let judged = Self::judge(&members, &fenced, quorum.as_ref(), unhealthy, wanted.unwrap_or(1) as usize);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
         let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
-        let judged = judged
+        let mut judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_open_node_ports(hosts.values().flatten());
         let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
+        if let Ok(kept) = undo::topics(client, &answering).await {
+            judged.deleted_topics = Some(kept.topics.iter().filter(|it| !it.brokers.is_empty()).count());
+            judged.deleted_bytes = Some(kept.topics.iter().map(|it| it.bytes).sum());
+        }
         Ok(judged.with_misadvertised(misadvertised).with_tiers(&TierStatus::of(client, &answering).await))
     }
 
@@ -186,6 +194,8 @@ impl Health {
             fenced_brokers,
             misadvertised_brokers: Vec::new(),
             verified_ms: None,
+            deleted_topics: None,
+            deleted_bytes: None,
             offline: unhealthy.offline,
             under_min_isr: unhealthy.under_min_isr,
             under_replicated: unhealthy.under_replicated,

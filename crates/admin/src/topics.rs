@@ -286,7 +286,11 @@ pub async fn delete_records(client: &Client, topic: &str, ends: &[(i32, i64)]) -
         match client.send_to(leader.map_or(Target::Any, Target::Broker), request).await {
             Ok(answer) => {
                 failed.extend(answer.topics.iter().flat_map(|it| &it.partitions).filter_map(|it| {
-                    check(|| format!("delete records of {topic}-{}", it.partition_index), it.error_code, None)
+                    // The response has no field for a message.
+                    let why = (it.error_code == milena_wire::ErrorCode::PolicyViolation.code()).then_some(
+                        "the topic is only compacted, is mirrored, or needs milena.protected=false",
+                    );
+                    check(|| format!("delete records of {topic}-{}", it.partition_index), it.error_code, why)
                         .err()
                 }))
             }

@@ -137,6 +137,7 @@ pub async fn run(plan: &Plan, number: usize, under_test: &mut ClusterUnderTest<'
     last_read(client, &shape, &recorder, plan.timeout).await?;
     let _ = committer::fetch_committed(client, &topic, &recorder).await;
     let _ = topics::delete(client, std::slice::from_ref(&topic)).await;
+    let _ = milena_admin::undo::purge(client, &topic).await;
 
     let (history, errors) = recorder.take();
     if let Some(file) = &plan.history_file {

@@ -34,6 +34,7 @@ struct OffsetCommands {
 impl TierManager {
     /// Makes a topic of the objects of a deleted one.
     pub async fn restore_topic(&self, name: &str, new_name: &str) -> Result<Restored, String> {
+        let before = self.image();
         let decide = &mut |image: &_| {
             let decision = tiers::restore_deleted(
                 image,
@@ -59,7 +60,9 @@ impl TierManager {
         });
         Ok(Restored {
             partitions: partitions.collect(),
-            missing: vec!["the offsets of groups in this topic".to_owned()],
+            missing: Vec::from_iter(
+                before.deletion(id).is_none().then(|| "the offsets of groups in this topic".to_owned()),
+            ),
             ..Restored::default()
         })
     }

@@ -8,6 +8,7 @@ pub mod console;
 pub mod consume;
 pub mod debug;
 mod decoding;
+mod deleted;
 pub mod doctor;
 mod each;
 pub mod explain;

@@ -2,12 +2,14 @@
 
 use clap::Args;
 use milena_admin::failure::Outcome;
-use milena_admin::{tiers, time};
+use milena_admin::{live_brokers, tiers, time, undo};
 use milena_reports::tiers::{RestoreOptions, Restored, TierRequest};
 use milena_reports::transfer::Verdict;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, printable};
+
+use crate::deleted;
 
 /// Arguments of `milena cluster restore`.
 #[derive(Debug, Args)]
@@ -60,6 +62,12 @@ pub struct RestoreTopicArgs {
     /// Another name for it.
     #[arg(long = "as", value_name = "TOPIC")]
     new_name: Option<String>,
+    /// Which of several deleted topics of this name; by default the latest that has records.
+    #[arg(long, allow_hyphen_values = true)]
+    id: Option<String>,
+    /// Delete a topic that has the name now, in the same step. That can be undone too.
+    #[arg(long)]
+    replace: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -96,8 +104,27 @@ impl RestoreClusterArgs {
 
 impl RestoreTopicArgs {
     pub(crate) async fn run(self) -> Outcome {
-        let new_name = self.new_name.unwrap_or_else(|| self.name.clone());
-        self.common.run(TierRequest::RestoreTopic { name: self.name, new_name }).await
+        let (name, format) = (self.name, self.common.format);
+        let new_name = self.new_name.unwrap_or_else(|| name.clone());
+        let client = self.common.connection.open().await?;
+        let kept = undo::topics(&client, &live_brokers(&client)).await.unwrap_or_default();
+        let Some(topic) = deleted::choose(kept.topics, &name, self.id.as_deref())? else {
+            // The store also has the records of topics whose tiering was switched off, and of earlier releases.
+            let place =
+                format!("no disk has a deleted topic {name} that you may describe, and tiered storage says");
+            let why = kept.why_final.map(|why| format!("deletions are final: {why}"));
+            let hint = why.unwrap_or("`milena topic list --deleted` lists what can be restored".to_owned());
+            let restored = tiers::restore(&client, TierRequest::RestoreTopic { name, new_name }).await;
+            return output::print(format, &restored.map_err(|it| it.at(&place).hint(hint))?, tables);
+        };
+        match undo::restore(&client, &topic, &new_name, self.replace).await? {
+            Some(from_store) => output::print(format, &from_store, tables),
+            None => {
+                output::print(format, &deleted::restored(&client, &new_name, topic.partitions).await, |it| {
+                    tables_with(it, None)
+                })
+            }
+        }
     }
 }
 
@@ -107,8 +134,12 @@ impl CommonArgs {
     }
 }
 
-/// What a restore gives.
+/// What a restore from the store gives.
 pub fn tables(restored: &Restored) -> Vec<Table> {
+    tables_with(restored, Some("any records from END on, which were not uploaded"))
+}
+
+fn tables_with(restored: &Restored, also_missing: Option<&str>) -> Vec<Table> {
     let summary = restored.backup_ms.map(|backup_ms| {
         let mut table =
             Table::new([("BACKUP", Left), ("ACLS", Right), ("GROUPS", Right), ("OFFSETS-OF", Left)]);
@@ -138,8 +169,8 @@ pub fn tables(restored: &Restored) -> Vec<Table> {
         ]);
     }
     let mut missing = Table::new([("MISSING", Left)]);
-    missing.row(["any records from END on, which were not uploaded".to_owned()]);
-    restored.missing.iter().for_each(|it| missing.row([printable(it)]));
+    let phrases = Vec::from_iter(also_missing.into_iter().chain(restored.missing.iter().map(String::as_str)));
+    phrases.iter().for_each(|it| missing.row([printable(it)]));
     let mut copied = Table::new([("COPIED", Left)]);
     restored
         .plan
@@ -150,6 +181,6 @@ pub fn tables(restored: &Restored) -> Vec<Table> {
         .into_iter()
         .chain([partitions])
         .chain((!restored.plan.is_empty()).then_some(copied))
-        .chain([missing])
+        .chain((!phrases.is_empty()).then_some(missing))
         .collect()
 }

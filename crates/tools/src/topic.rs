@@ -1,11 +1,11 @@
 //! `milena topic`
 
 use clap::{Args, Subcommand};
-use milena_admin::TopicPartition;
 use milena_admin::configs::{self, Change, Kind, Source};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::offsets::{self, Answers, at};
 use milena_admin::topics::{self, Moves, NewTopic, PartitionDescription, TopicDescription};
+use milena_admin::{TopicPartition, undo};
 use milena_client::Client;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Align, Format, Table};
@@ -13,9 +13,9 @@ use milena_wire::ErrorCode;
 use serde::Serialize;
 
 use crate::arguments::{key_value, pattern};
-use crate::candidates;
 use crate::each::Each;
 use crate::restore::RestoreTopicArgs;
+use crate::{candidates, deleted};
 
 /// Partitions asked for at once.
 pub(crate) const PAGE: i32 = 2000;
@@ -32,10 +32,10 @@ pub enum TopicCommand {
     Describe(DescribeArgs),
     /// Add partitions, change configurations.
     Alter(AlterArgs),
-    /// Delete topics.
+    /// Delete topics. `milena topic restore` brings them back for a day.
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
-    /// Bring a deleted topic back from tiered storage.
+    /// Bring a deleted topic back, with its records, settings and the groups' offsets.
     Restore(RestoreTopicArgs),
 }
 
@@ -132,6 +132,9 @@ pub struct ListArgs {
     /// The cluster's own topics too.
     #[arg(short, long)]
     internal: bool,
+    /// The deleted topics that can be restored, in place of the others.
+    #[arg(long, conflicts_with = "internal")]
+    deleted: bool,
     /// How the result is printed.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -171,9 +174,13 @@ impl ListArgs {
     async fn run(self) -> Outcome {
         let filter = self.filter.as_deref().map(pattern).transpose()?;
         let client = self.connection.open().await?;
+        let is_wanted = |name: &str| filter.as_ref().is_none_or(|filter| filter.is_match(name));
+        if self.deleted {
+            return deleted::list(&client, is_wanted, self.format).await;
+        }
         let mut listed = topics::list(&client).await?;
         listed.retain(|it| self.internal || !it.internal);
-        listed.retain(|it| filter.as_ref().is_none_or(|filter| filter.is_match(&it.name)));
+        listed.retain(|it| is_wanted(&it.name));
         let moves = topics::reassignments(&client).await?;
         let listed: Vec<Listed> = listed.iter().map(|it| Listed::of(it, &moves)).collect();
         output::print(self.format, &listed, |listed| {
@@ -363,6 +370,12 @@ pub struct DeleteArgs {
     /// A topic that does not exist is fine.
     #[arg(long)]
     if_exists: bool,
+    /// Erase the records at once, also those of deleted topics of this name. This cannot be undone.
+    #[arg(long)]
+    purge: bool,
+    /// With --purge: erase only the deleted topics, and leave the one that has the name now.
+    #[arg(long, requires = "purge")]
+    only_deleted: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -370,8 +383,13 @@ pub struct DeleteArgs {
 impl DeleteArgs {
     async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
-        let mut each = Each::new();
+        if self.purge {
+            return self.purge(&client).await;
+        }
+        let (mut each, mut done) = (Each::new(), Vec::new());
+        let before = undo::topics_in_brief(&client).await.ok();
         for (name, result) in topics::delete(&client, &self.names).await? {
+            done.extend(result.is_ok().then(|| name.clone()));
             match result {
                 Err(error) if self.if_exists && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                     each.done(&format!("topic {name} does not exist"))?;
@@ -379,6 +397,40 @@ impl DeleteArgs {
                 result => each.result(result, &format!("topic {name} deleted"))?,
             }
         }
+        if !done.is_empty() {
+            deleted::tell_way_back(&client, &done, before).await;
+        }
+        each.outcome()
+    }
+
+    async fn purge(&self, client: &Client) -> Outcome {
+        let mut each = Each::new();
+        for name in &self.names {
+            let purging = async {
+                let deleted = if self.only_deleted {
+                    None
+                } else {
+                    topics::delete(client, std::slice::from_ref(name)).await?.pop()
+                };
+                let has_existed = match deleted.map(|it| it.1) {
+                    Some(Err(error)) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
+                        return Err(error);
+                    }
+                    result => matches!(result, Some(Ok(()))),
+                };
+                Ok((has_existed, undo::purge(client, name).await?))
+            };
+            match purging.await {
+                Ok((true, Some(_)) | (_, Some(true))) => each.done(&format!("topic {name} erased"))?,
+                Ok((true, None)) => each.done(&format!(
+                    "topic {name} deleted; this broker removes its records in its own time"
+                ))?,
+                Ok(_) if self.if_exists => each.done(&format!("topic {name} does not exist"))?,
+                Ok(_) => each.failed(Failure::new(format!("there is nothing to erase of topic {name}"))),
+                Err(error) => each.failed(error.into()),
+            }
+        }
+        deleted::tell_absent_brokers(client).await?;
         each.outcome()
     }
 }

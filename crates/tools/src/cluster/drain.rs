@@ -69,6 +69,7 @@ impl DrainArgs {
         }
         let report = until_empty(&client, id).await?;
         pass_vote_on(&client, &report, id, self.connection.timeout).await?;
+        crate::deleted::tell_left_on(&client, id).await?;
         say(format_args!(
             "broker {id} is empty and may be switched off; then run `milena cluster unregister {id}`"
         ))

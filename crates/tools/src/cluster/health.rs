@@ -80,5 +80,11 @@ fn tables(health: &Health) -> Vec<Table> {
         let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
         partitions.row([state.to_owned(), names[..names.len().min(NAMED)].join(",") + &rest]);
     }
-    if is_empty { vec![summary] } else { vec![summary, partitions] }
+    let deleted =
+        health.deleted_topics.filter(|it| *it > 0).zip(health.deleted_bytes).map(|(count, bytes)| {
+            let mut table = Table::new([("DELETED-TOPICS", Align::Right), ("ON-LIVE-BROKERS", Align::Right)]);
+            table.row([count.to_string(), super::balance::size(bytes as i64)]);
+            table
+        });
+    [summary].into_iter().chain((!is_empty).then_some(partitions)).chain(deleted).collect()
 }

@@ -1,0 +1,147 @@
+//! What `milena topic` does about deleted topics that can be restored.
+
+use milena_admin::failure::{Failure, Outcome};
+use milena_admin::offsets::{self, Answers, at};
+use milena_admin::{TopicPartition, cluster, live_brokers, time, undo};
+use milena_client::Client;
+use milena_reports::tiers::{Restored, RestoredPartition};
+use milena_reports::undo::{KeptTopic, KeptTopics};
+use milena_reports::words::listed;
+use milena_tool_common::output::Align::{Left, Right};
+use milena_tool_common::output::{self, Format, Table, complain};
+
+use crate::cluster::balance::size;
+
+/// `milena topic list --deleted`
+pub(crate) async fn list(client: &Client, is_wanted: impl Fn(&str) -> bool, format: Format) -> Outcome {
+    let KeptTopics { mut topics, why_final, .. } = undo::topics(client, &live_brokers(client)).await?;
+    topics.retain(|it| is_wanted(&it.name));
+    if let Some(why) = why_final {
+        complain!("note: the disks keep no deleted topics: {why}");
+    }
+    output::print(format, &topics, |topics| {
+        let mut table = Table::new([
+            ("NAME", Left),
+            ("ID", Left),
+            ("PARTITIONS", Right),
+            ("OFFLINE", Right),
+            ("ON-DISK", Right),
+            ("IN-STORE", Right),
+            ("DELETED", Left),
+            ("KEPT-UNTIL", Left),
+        ]);
+        for it in topics {
+            table.row([
+                it.name.clone(),
+                it.topic_id.clone(),
+                it.partitions.to_string(),
+                it.offline.to_string(),
+                on_disk(it),
+                size(it.remote_bytes as i64),
+                time::rfc3339(it.deleted_ms),
+                time::rfc3339(it.kept_until_ms),
+            ]);
+        }
+        vec![table]
+    })
+}
+
+fn on_disk(topic: &KeptTopic) -> String {
+    format!("{}{}", if topic.unanswered.is_empty() { "" } else { ">=" }, size(topic.bytes as i64))
+}
+
+/// The deleted topic that a restore means. An empty one was probably created by a client that asked for the name.
+pub(crate) fn choose(mut topics: Vec<KeptTopic>, name: &str, id: Option<&str>) -> Outcome<Option<KeptTopic>> {
+    topics.retain(|it| it.name == name);
+    let latest_in_store = topics.iter().rposition(|it| it.remote_bytes > 0);
+    if let Some(id) = id {
+        let at = topics.iter().position(|it| it.topic_id == id);
+        let at = at.ok_or_else(|| Failure::new(format!("no deleted topic {name} has the id {id}")))?;
+        if topics[at].brokers.is_empty() && latest_in_store.is_some_and(|it| it != at) {
+            return Err(Failure::new(format!("the store gives only the latest topic {name}"))
+                .hint("restore the later ones first, with --as"));
+        }
+        return Ok(Some(topics.swap_remove(at)));
+    }
+    let may_have_records = |it: &KeptTopic| it.bytes + it.remote_bytes > 0 || it.offline > 0;
+    let chosen = topics.iter().max_by_key(|it| may_have_records(it));
+    for it in topics.iter().filter(|it| may_have_records(it) && Some(*it) != chosen) {
+        let (when, bytes, id) = (time::rfc3339(it.deleted_ms), on_disk(it), &it.topic_id);
+        complain!(
+            "note: an earlier topic {name} with {bytes} was deleted at {when}; --id {id} restores that one"
+        );
+    }
+    Ok(chosen.cloned())
+}
+
+/// What the leaders of a restored topic have.
+pub(crate) async fn restored(client: &Client, name: &str, partitions: usize) -> Restored {
+    let _ = client.refresh(&[name]).await;
+    let all = Vec::from_iter((0..partitions as i32).map(|index| TopicPartition::new(name, index)));
+    let (starts, ends) = tokio::join!(
+        offsets::list_at(client, &all, at::EARLIEST),
+        offsets::list_at(client, &all, at::LATEST)
+    );
+    let mut restored = Restored::default();
+    for it in all {
+        let offset =
+            |answers: &Result<Answers, _>| Some(answers.as_ref().ok()?.get(&it)?.as_ref().ok()?.offset);
+        match offset(&starts).zip(offset(&ends)) {
+            Some((start, end)) => restored.partitions.push(RestoredPartition {
+                topic: it.topic,
+                index: it.partition,
+                start,
+                end,
+                last_time_ms: None,
+            }),
+            None => {
+                restored.missing.push(format!("the offsets of {it} are not known: its leader gives none"))
+            }
+        }
+    }
+    restored
+}
+
+/// Says whether topics that were just deleted can be restored. `before` is the list from before that.
+pub(crate) async fn tell_way_back(client: &Client, names: &[String], before: Option<KeptTopics>) {
+    let Some((before, now)) = before.zip(undo::topics_in_brief(client).await.ok()) else {
+        return complain!("note: the cluster does not say whether the deletion can be undone");
+    };
+    for name in names {
+        let is_new =
+            |it: &&KeptTopic| it.name == *name && before.topics.iter().all(|old| old.topic_id != it.topic_id);
+        match (now.topics.iter().rfind(is_new), &now.why_final) {
+            (Some(it), _) => {
+                let what = if it.brokers.is_empty() { "only its uploaded records" } else { "it" };
+                complain!(
+                    "note: `milena topic restore {name}` brings {what} back until {}",
+                    time::rfc3339(it.kept_until_ms)
+                );
+            }
+            (None, Some(why)) => complain!("note: the deletion of {name} is final: {why}"),
+            (None, None) => complain!("note: the deletion of {name} is final"),
+        }
+    }
+}
+
+/// Names the brokers that cannot erase anything now.
+pub(crate) async fn tell_absent_brokers(client: &Client) -> Outcome {
+    let brokers = cluster::members(client).await?.brokers;
+    if let Some(ids) = listed(brokers.iter().filter(|it| it.fenced).map(|it| it.id)) {
+        complain!(
+            "warning: brokers that are down still have their copies ({ids}); after their start, `milena doctor` names any that are left"
+        );
+    }
+    Ok(())
+}
+
+/// Names the deleted topics that lose a replica with this broker. The balancer does not move them.
+pub(crate) async fn tell_left_on(client: &Client, broker: i32) -> Outcome {
+    let kept = undo::topics_in_brief(client).await?.topics;
+    if let Some(names) = listed(kept.iter().filter(|it| it.brokers.contains(&broker)).map(|it| &it.name)) {
+        complain!(
+            "warning: deleted topics stay on broker {broker} ({names}); to keep one, restore it and drain again"
+        );
+    }
+    Ok(())
+}
