@@ -129,16 +129,32 @@ pub async fn commit_with_epochs(
     group: &str,
     offsets: BTreeMap<TopicPartition, Committed>,
 ) -> Result<(), Error> {
+    commit_with_metadata(
+        client,
+        group,
+        offsets.into_iter().map(|(at, it)| (at, (it, String::new()))).collect(),
+    )
+    .await
+}
+
+/// The same with the text that a consumer has attached to each.
+pub async fn commit_with_metadata(
+    client: &Client,
+    group: &str,
+    offsets: BTreeMap<TopicPartition, (Committed, String)>,
+) -> Result<(), Error> {
     if offsets.is_empty() {
         return Ok(());
     }
-    let partition = |(index, Committed { offset, leader_epoch })| OffsetCommitRequestPartition {
-        partition_index: index,
-        committed_offset: offset,
-        committed_leader_epoch: leader_epoch.unwrap_or(-1),
-        committed_metadata: Some("".into()),
+    let partition = |(index, (Committed { offset, leader_epoch }, metadata)): (_, (_, String))| {
+        OffsetCommitRequestPartition {
+            partition_index: index,
+            committed_offset: offset,
+            committed_leader_epoch: leader_epoch.unwrap_or(-1),
+            committed_metadata: Some(metadata.into()),
+        }
     };
-    let topic = |(name, partitions): (String, Vec<(i32, Committed)>)| OffsetCommitRequestTopic {
+    let topic = |(name, partitions): (String, Vec<_>)| OffsetCommitRequestTopic {
         name: name.into(),
         partitions: partitions.into_iter().map(partition).collect(),
         ..Default::default()

@@ -6,6 +6,7 @@ mod offsets;
 mod reset;
 mod share;
 mod streams;
+mod undo;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -38,14 +39,14 @@ pub enum GroupCommand {
     List(ListArgs),
     /// Show members, offsets and lag of groups.
     Describe(DescribeArgs),
-    /// Move the offsets of a group without members.
+    /// Move the offsets of a group without members, or undo that.
     #[command(visible_alias = "seek")]
     ResetOffsets(ResetArgs),
     /// Print the offsets as CSV, for reset-offsets --from-file.
     ExportOffsets(ExportArgs),
     /// Forget the offsets of topics that no member reads.
     DeleteOffsets(DeleteOffsetsArgs),
-    /// Delete groups without members.
+    /// Delete groups without members. `reset-offsets --undo` brings their offsets back for a day.
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }

@@ -1,6 +1,7 @@
 //! `milena group reset-offsets`
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -16,6 +17,7 @@ use milena_tool_common::output::{self, Align, Format, Table};
 use serde::Serialize;
 
 use super::offsets::read_csv;
+use super::undo::Undo;
 use crate::candidates;
 
 /// Arguments of `milena group reset-offsets`.
@@ -29,7 +31,7 @@ pub struct ResetArgs {
     #[arg(short, long, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<TopicSelection>,
     /// Where to: start, end, an offset, @2026-01-31T12:00:00Z, @-1h, +10 (after the start), -10 (before the end).
-    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, required_unless_present_any = ["shift", "from_file"])]
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, required_unless_present_any = ["shift", "from_file", "undo"])]
     to: Option<OffsetSpec>,
     /// Move by so many records, forward or back.
     #[arg(long, value_name = "COUNT", allow_hyphen_values = true, conflicts_with = "to")]
@@ -37,6 +39,10 @@ pub struct ResetArgs {
     /// To the offsets of a CSV file with lines of topic,partition,offset, as export-offsets writes them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "shift", "topic"])]
     from_file: Option<PathBuf>,
+    /// Back to the offsets before the latest reset or deletion, or before the latest COUNT. --dry-run lists them.
+    #[arg(long, value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
+    #[arg(conflicts_with_all = ["to", "shift", "from_file", "share"])]
+    undo: Option<NonZeroUsize>,
     /// Create a share group if the group does not exist. An existing share group needs no flag.
     #[arg(long)]
     share: bool,
@@ -65,6 +71,9 @@ impl ResetArgs {
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let (kind, old) = self.present_offsets(&client).await?;
+        if let Some(count) = self.undo {
+            return self.undo(&client, count.get(), &old).await;
+        }
         let of_file = match &self.from_file {
             Some(path) => read_csv(path, &self.group)?,
             None => BTreeMap::new(),
@@ -85,6 +94,26 @@ impl ResetArgs {
         if !self.dry_run {
             kind.write(&client, &self.group, &new).await?;
         }
+        self.print(&old, new)
+    }
+
+    async fn undo(&self, client: &Client, count: usize, old: &PresentOffsets) -> Outcome {
+        let mut undo = Undo::plan(client, &self.group, count).await?;
+        if !self.topic.is_empty() {
+            let wanted = partitions::select(client, &self.topic).await?;
+            undo.offsets.retain(|it, _| wanted.contains(it));
+            if undo.offsets.is_empty() {
+                return Err(Failure::new("none of these partitions was changed").hint("leave out --topic"));
+            }
+        }
+        let new = undo.numbers();
+        if !self.dry_run {
+            undo.write(client, &self.group).await?;
+        }
+        self.print(old, new)
+    }
+
+    fn print(&self, old: &PresentOffsets, new: BTreeMap<TopicPartition, i64>) -> Outcome {
         let reset = |(it, new_offset): (TopicPartition, i64)| Reset {
             old_offset: old.get(&it).copied().flatten(),
             new_offset,
@@ -105,8 +134,10 @@ impl ResetArgs {
                 let what = format!("group {group} is a {} group, not a share group", it.kind.name());
                 return Err(Failure::new(what).hint("leave out --share, or choose another name"));
             }
-            Some(it) if it.members.is_empty() => match it.kind {
-                GroupType::Streams if self.topic.is_empty() && self.from_file.is_none() => {
+            Some(it) if it.members.is_empty() || (self.dry_run && self.undo.is_some()) => match it.kind {
+                GroupType::Streams
+                    if self.topic.is_empty() && self.from_file.is_none() && self.undo.is_none() =>
+                {
                     let mut offsets = OffsetKind::Committed.read(client, group).await?;
                     streams::retain_sources(client, group, &mut offsets).await?;
                     return Ok((OffsetKind::Committed, offsets));
