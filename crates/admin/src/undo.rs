@@ -42,6 +42,20 @@ pub async fn topics_in_brief(client: &Client) -> Result<KeptTopics, Error> {
     Ok(kept.unwrap_or(KeptTopics { why_final: Some(NO_UNDO.to_owned()), ..KeptTopics::default() }))
 }
 
+/// The deleted topic with this id, or else the latest that has records. An empty one was probably created by a client
+/// that asked for the name.
+pub fn choose<'a>(topics: &'a [KeptTopic], name: &str, id: Option<&str>) -> Outcome<Option<&'a KeptTopic>> {
+    let mut named = topics.iter().filter(|it| it.name == name);
+    let Some(id) = id else { return Ok(named.max_by_key(|it| it.may_have_records())) };
+    let topic = named.find(|it| it.topic_id == id);
+    let topic = topic.ok_or_else(|| Failure::new(format!("no deleted topic {name} has the id {id}")))?;
+    if topic.brokers.is_empty() && named.any(|later| later.remote_bytes > 0) {
+        return Err(Failure::new(format!("the store gives only the latest topic {name}"))
+            .hint("restore the later ones first, with --as"));
+    }
+    Ok(Some(topic))
+}
+
 /// Restores a topic as `name`. Returns the store's report if the request has gone there.
 pub async fn restore(
     client: &Client,

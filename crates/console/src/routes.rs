@@ -86,6 +86,7 @@ async fn route(visit: &Visit<'_>) -> PageResult<HttpResponse> {
     let screen = match visit.asked.page() {
         "" => pages::overview::page(visit).boxed_local(),
         "topics" => pages::topics::page(visit).boxed_local(),
+        "topics/deleted" => pages::deleted_topics::page(visit).boxed_local(),
         "topic" => pages::messages::page(visit).boxed_local(),
         "topic/tail" => return pages::messages::tail(visit).boxed_local().await,
         "topic/download" => return pages::messages::download(visit).boxed_local().await,

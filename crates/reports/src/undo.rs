@@ -61,6 +61,13 @@ pub struct KeptTopic {
     pub remote_bytes: u64,
 }
 
+impl KeptTopic {
+    /// False if it is known to be empty.
+    pub fn may_have_records(&self) -> bool {
+        self.bytes + self.remote_bytes > 0 || self.offline > 0
+    }
+}
+
 /// A reset or a deletion of offsets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,6 +1,6 @@
 //! What `milena topic` does about deleted topics that can be restored.
 
-use milena_admin::failure::{Failure, Outcome};
+use milena_admin::failure::Outcome;
 use milena_admin::offsets::{self, Answers, at};
 use milena_admin::{TopicPartition, cluster, live_brokers, time, undo};
 use milena_client::Client;
@@ -50,28 +50,14 @@ fn on_disk(topic: &KeptTopic) -> String {
     format!("{}{}", if topic.unanswered.is_empty() { "" } else { ">=" }, size(topic.bytes as i64))
 }
 
-/// The deleted topic that a restore means. An empty one was probably created by a client that asked for the name.
-pub(crate) fn choose(mut topics: Vec<KeptTopic>, name: &str, id: Option<&str>) -> Outcome<Option<KeptTopic>> {
-    topics.retain(|it| it.name == name);
-    let latest_in_store = topics.iter().rposition(|it| it.remote_bytes > 0);
-    if let Some(id) = id {
-        let at = topics.iter().position(|it| it.topic_id == id);
-        let at = at.ok_or_else(|| Failure::new(format!("no deleted topic {name} has the id {id}")))?;
-        if topics[at].brokers.is_empty() && latest_in_store.is_some_and(|it| it != at) {
-            return Err(Failure::new(format!("the store gives only the latest topic {name}"))
-                .hint("restore the later ones first, with --as"));
-        }
-        return Ok(Some(topics.swap_remove(at)));
-    }
-    let may_have_records = |it: &KeptTopic| it.bytes + it.remote_bytes > 0 || it.offline > 0;
-    let chosen = topics.iter().max_by_key(|it| may_have_records(it));
-    for it in topics.iter().filter(|it| may_have_records(it) && Some(*it) != chosen) {
-        let (when, bytes, id) = (time::rfc3339(it.deleted_ms), on_disk(it), &it.topic_id);
+/// Names the other deleted topics that the operator may have meant.
+pub(crate) fn tell_others(topics: &[KeptTopic], chosen: &KeptTopic) {
+    for it in topics.iter().filter(|it| it.name == chosen.name && it.may_have_records() && *it != chosen) {
+        let (name, when, bytes, id) = (&it.name, time::rfc3339(it.deleted_ms), on_disk(it), &it.topic_id);
         complain!(
-            "note: an earlier topic {name} with {bytes} was deleted at {when}; --id {id} restores that one"
+            "note: another topic {name} with {bytes} was deleted at {when}; --id {id} restores that one"
         );
     }
-    Ok(chosen.cloned())
 }
 
 /// What the leaders of a restored topic have.

@@ -108,7 +108,7 @@ impl RestoreTopicArgs {
         let new_name = self.new_name.unwrap_or_else(|| name.clone());
         let client = self.common.connection.open().await?;
         let kept = undo::topics(&client, &live_brokers(&client)).await.unwrap_or_default();
-        let Some(topic) = deleted::choose(kept.topics, &name, self.id.as_deref())? else {
+        let Some(topic) = undo::choose(&kept.topics, &name, self.id.as_deref())? else {
             // The store also has the records of topics whose tiering was switched off, and of earlier releases.
             let place =
                 format!("no disk has a deleted topic {name} that you may describe, and tiered storage says");
@@ -117,7 +117,8 @@ impl RestoreTopicArgs {
             let restored = tiers::restore(&client, TierRequest::RestoreTopic { name, new_name }).await;
             return output::print(format, &restored.map_err(|it| it.at(&place).hint(hint))?, tables);
         };
-        match undo::restore(&client, &topic, &new_name, self.replace).await? {
+        deleted::tell_others(&kept.topics, topic);
+        match undo::restore(&client, topic, &new_name, self.replace).await? {
             Some(from_store) => output::print(format, &from_store, tables),
             None => {
                 output::print(format, &deleted::restored(&client, &new_name, topic.partitions).await, |it| {

@@ -30,6 +30,7 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<HttpResponse> {
         "topic/delete" => {
             (ActionForm::typed(visit.params, "Delete", "topic"), topics::delete(visit).boxed_local())
         }
+        "topic/restore" => (topics::restore_form(visit), topics::restore(visit).boxed_local()),
         "topic/empty" => {
             (ActionForm::typed(visit.params, "Empty", "topic"), partitions::empty(visit).boxed_local())
         }

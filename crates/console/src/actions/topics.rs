@@ -1,11 +1,12 @@
-//! Creates and deletes a topic.
+//! Creates, deletes and restores a topic.
 
 use maud::html;
 use milena_admin::topics::{self, NewTopic};
+use milena_admin::undo;
 
 use super::proposal::{ActionForm, ProposedAction, arguments, check_typed, pairs, words};
-use crate::html::{Tone, input, notice, text_area};
-use crate::http::{PageResult, url};
+use crate::html::{Tone, checkbox, hidden, input, notice, text_area, time};
+use crate::http::{PageError, PageResult, url};
 use crate::visit::Visit;
 
 pub(super) fn create_form(visit: &Visit<'_>) -> ActionForm {
@@ -49,11 +50,14 @@ pub(super) async fn create<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActio
 pub(super) async fn delete<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
     let name = visit.topic().await?.name;
     check_typed(visit.params, &name, "delete this topic")?;
+    let way_back = match undo::topics_in_brief(visit.client).await.map(|it| it.why_final) {
+        Ok(None) => {
+            "unless it is mirrored or a disk is nearly full, \"Deleted topics\" can restore it for a while"
+        }
+        Ok(Some(_)) | Err(_) => "this cannot be undone",
+    };
     Ok(ProposedAction {
-        effect: notice(
-            Tone::Warning,
-            &format!("all records of {name} will be deleted; this cannot be undone"),
-        ),
+        effect: notice(Tone::Warning, &format!("all records of {name} will be deleted; {way_back}")),
         command: visit.command("topic delete", &[&name]),
         next: url("topics", &[]),
         run: Box::pin(async move {
@@ -62,6 +66,44 @@ pub(super) async fn delete<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActio
                 .into_iter()
                 .try_for_each(|it| it.1)?;
             Ok(format!("Topic {name} is deleted."))
+        }),
+    })
+}
+
+pub(super) fn restore_form(visit: &Visit<'_>) -> ActionForm {
+    let (params, name) = (visit.params, visit.params.text("topic"));
+    let fields = html! {
+        (hidden("topic", name))
+        (hidden("id", params.text("id")))
+        (input(params, "Restore as", "as", name))
+        (checkbox(params, "Delete a topic that has this name now", "replace"))
+    };
+    ActionForm { title: format!("Restore {name}"), fields, at_once: None }
+}
+
+pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
+    let (params, name) = (visit.params, visit.params.required("topic")?);
+    let kept = undo::topics(visit.client, &visit.live).await?.topics;
+    let topic = undo::choose(&kept, name, params.given("id"))?.cloned();
+    let topic = topic.ok_or_else(|| PageError::missing(format!("there is no deleted topic {name}")))?;
+    let (new_name, replaces) = (params.given("as").unwrap_or(name).trim(), params.has("replace"));
+    let mut arguments = arguments(name, params, &["id", "as"]);
+    arguments.extend(replaces.then(|| "--replace".to_owned()));
+    let what = if topic.brokers.is_empty() {
+        "its uploaded records and its settings"
+    } else {
+        "its records, its settings and the offsets of groups"
+    };
+    Ok(ProposedAction {
+        effect: html! {
+            p { "The topic that was deleted at " (time(topic.deleted_ms)) " returns as " b { (new_name) } ", with " (what) "." }
+            @if replaces { (notice(Tone::Warning, &format!("a present topic {new_name} will be deleted"))) }
+        },
+        command: visit.command("topic restore", &words(&arguments)),
+        next: url("topics", &[("q", new_name)]),
+        run: Box::pin(async move {
+            undo::restore(visit.client, &topic, new_name, replaces).await?;
+            Ok(format!("Topic {new_name} is restored."))
         }),
     })
 }

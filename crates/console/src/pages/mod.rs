@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod brokers;
 pub(crate) mod connect;
+pub(crate) mod deleted_topics;
 pub(crate) mod events;
 pub(crate) mod groups;
 pub(crate) mod load;

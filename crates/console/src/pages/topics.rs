@@ -59,7 +59,10 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
         }))
         (pages)
     };
-    let buttons = action_link(visit, "Create a topic", "topic/create", &[]);
+    let buttons = html! {
+        a.button href=(url("topics/deleted", &[])) { "Deleted topics" }
+        (action_link(visit, "Create a topic", "topic/create", &[]))
+    };
     Ok(Screen {
         buttons,
         command: visit.command("topic list", &[]),
