@@ -225,7 +225,7 @@ class Bench:
 
 def prompt_deletion(kind):
     """Settings with which the files of a round go before the kernel writes them back."""
-    return {DELETE_DELAY: "100"} | ({"log.initial.task.delay.ms": "100"} if kind == "apache" else {})
+    return {DELETE_DELAY: "100"} | ({"log.initial.task.delay.ms": "100"} if kind == "apache" else {"milena.undo.ms": "0"})
 
 
 def all_in_sync(peer, name, partitions, replicas):
