@@ -51,9 +51,7 @@ pub(super) async fn delete<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActio
     let name = visit.topic().await?.name;
     check_typed(visit.params, &name, "delete this topic")?;
     let way_back = match undo::topics_in_brief(visit.client).await.map(|it| it.why_final) {
-        Ok(None) => {
-            "unless it is mirrored or a disk is nearly full, \"Deleted topics\" can restore it for a while"
-        }
+        Ok(None) => "unless a disk is nearly full, \"Deleted topics\" can restore it for a while",
         Ok(Some(_)) | Err(_) => "this cannot be undone",
     };
     Ok(ProposedAction {

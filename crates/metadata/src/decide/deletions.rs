@@ -44,12 +44,18 @@ pub fn delete(
 
 /// Brings a hidden topic back as `name`.
 pub fn restore(image: &Image, id: Uuid, name: &str) -> Result<Decision<()>, Refusal> {
-    let deletion = image.deletion(id).filter(|it| has_its_objects(image, it));
+    let deletion = image.deletion(id).filter(|it| is_restorable(image, it));
     let (deletion, topic) = deletion.zip(image.stored_topic(id)).ok_or(Refusal::NotRestorable)?;
     if crate::names::is_internal(name) {
         return Err(Refusal::ProhibitedTopic(name.to_owned()));
     }
     topics::check_name(image, name, &BTreeMap::new())?;
+    if let Some(copy) = image.mirrors().unpromoted(id).filter(|it| it.name != name) {
+        return Err(Refusal::InvalidTopicName(format!(
+            "A copy of the mirror {} returns only under its own name.",
+            copy.mirror
+        )));
+    }
     // A producer's next transaction could get in front of the marker.
     if let Some(&OwedMarker { partition, .. }) = deletion.markers.first() {
         let replicas = topic.partition(partition).into_iter().flat_map(|it| &it.replicas).map(|id| id.0);
@@ -109,9 +115,8 @@ pub fn purge(image: &Image, name: &str) -> Decision<bool> {
 /// The hidden topics whose time is over, or which the settings have no place for.
 pub fn expired(image: &Image, config: &BrokerConfig, now_ms: i64) -> Vec<Uuid> {
     let all = image.deletions();
-    let is_due = |it: &Deletion| {
-        config.undo_ms() == 0 || now_ms >= it.expires_ms(config) || !has_its_objects(image, it)
-    };
+    let is_due =
+        |it: &Deletion| config.undo_ms() == 0 || now_ms >= it.expires_ms(config) || !is_restorable(image, it);
     let kept = within_bounds(config, all.iter().filter(|it| !is_due(it.0)).map(|it| it.1));
     all.iter().map(|it| it.0.id).filter(|id| !kept.contains(id)).collect()
 }
@@ -141,9 +146,9 @@ pub fn note_markers(image: &Image, markers: &[(Uuid, OwedMarker)], are_owed: boo
     changed.into_values().map(|it| TopicHidden(it).into()).collect()
 }
 
-/// Internal topics and the copies of a mirror are made again from their sources.
+/// Internal topics are only copies of what the Raft groups have.
 fn can_hide(image: &Image, config: &BrokerConfig, topic: &Topic) -> bool {
-    image.undo_ms(config).is_ok() && !topic.is_internal() && image.mirrors().unpromoted(topic.id).is_none()
+    image.undo_ms(config).is_ok() && !topic.is_internal()
 }
 
 fn hide<'a>(image: &Image, topic: &'a Topic, time_ms: i64) -> impl Iterator<Item = Record> + use<'a> {
@@ -173,7 +178,9 @@ fn within_bounds<'a>(
     kept.map(|it| it.id).collect()
 }
 
-fn has_its_objects(image: &Image, deletion: &Deletion) -> bool {
+/// A topic needs its objects in the store. A copy needs its mirror, or nothing could promote it.
+fn is_restorable(image: &Image, deletion: &Deletion) -> bool {
     let deleted = |folder| image.tiers.folders.get(&folder)?.deleted.as_ref();
     deletion.folder.is_none_or(|it| deleted(it).is_some_and(|it| it.since_ms != EXPIRED))
+        && image.mirrors().unpromoted(deletion.id).is_none_or(|it| !it.mirror.is_empty())
 }

@@ -142,6 +142,8 @@ fn may_keep_id(image: &Image, mirror: &Mirror, theirs: &SourceTopic) -> bool {
     theirs.id != Uuid::ZERO && !was_used && !may_be_from_here && image.brokers().all(|it| it.is_active())
 }
 
+const HAS_OTHER_ID: &str = "the source has created the topic anew, with the id";
+
 fn update(
     image: &Image,
     config: &BrokerConfig,
@@ -154,15 +156,18 @@ fn update(
     let was_deleted = entry.state == MirrorState::Failed(MirrorFault::Deleted);
     if (has_ids && theirs.id != entry.source_id) || (was_deleted && !has_ids) {
         let state = MirrorState::Failed(MirrorFault::Replaced);
-        let reason = format!("the source has created the topic anew, with the id {}", theirs.id);
+        let reason = format!("{HAS_OTHER_ID} {}", theirs.id);
         return Ok((entry.state != state)
             .then(|| in_state(entry, state, &reason, now_ms))
             .into_iter()
             .collect());
     }
     let mut records = Vec::new();
-    if was_deleted {
-        // It is the same topic, which a broker of the source had not known for a while.
+    // A leader that finds other records under the same id gives another reason.
+    let had_other_id =
+        entry.state == MirrorState::Failed(MirrorFault::Replaced) && entry.reason.starts_with(HAS_OTHER_ID);
+    if was_deleted || (has_ids && had_other_id) {
+        // It is the same topic: the source has restored it, or one of its brokers had not known it for a while.
         records.push(in_state(entry, MirrorState::Mirroring, "", now_ms));
     } else if !entry.state.is_copying() {
         return Ok(records);
