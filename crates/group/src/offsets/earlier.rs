@@ -1,5 +1,7 @@
 //! The offsets that groups had before a reset or a deletion. An undo is an ordinary commit of them.
 
+use std::collections::BTreeMap;
+
 use milena_state::Changes;
 use prost::Message;
 
@@ -9,8 +11,8 @@ use crate::offsets::messages::OffsetToCommit;
 use crate::stored::{self, OffsetChange};
 use crate::topic::TopicId;
 
-/// Most changes that are kept of one group.
-const CHANGES_PER_GROUP: usize = 32;
+/// Most changes that are kept of one partition in a group. A script may make a change for each partition.
+const CHANGES_PER_PARTITION: usize = 32;
 /// Most changes of all groups, and most offsets in them. The latest change is always kept.
 const CHANGES: usize = 10_000;
 const OFFSETS: usize = 500_000;
@@ -131,13 +133,15 @@ impl Groups {
         offsets.retain(|it| may_change(it.place().0));
         if !offsets.is_empty() {
             self.put_earlier(index, stored::EarlierOffsets { offsets, ..command.clone() }, changes);
-            let (mut of_group, mut all, mut offsets) = (0, 0, 0);
+            let (mut of_partitions, mut all, mut offsets) = (BTreeMap::<_, usize>::new(), 0, 0);
             self.forget_earlier(changes, |it| {
-                let is_beyond = all >= CHANGES
-                    || offsets >= OFFSETS
-                    || (it.group == *group && of_group >= CHANGES_PER_GROUP);
-                (of_group, all, offsets) =
-                    (of_group + usize::from(it.group == *group), all + 1, offsets + it.offsets.len());
+                let counts =
+                    it.offsets.iter().take_while(|_| it.group == *group).map(|it| {
+                        *of_partitions.entry(it.place()).and_modify(|count| *count += 1).or_insert(1)
+                    });
+                let is_beyond =
+                    all >= CHANGES || offsets >= OFFSETS || counts.min() > Some(CHANGES_PER_PARTITION);
+                (all, offsets) = (all + 1, offsets + it.offsets.len());
                 is_beyond
             });
         }
@@ -164,8 +168,6 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::Command;
     use crate::stored::command::Kind;

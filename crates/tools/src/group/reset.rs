@@ -98,14 +98,9 @@ impl ResetArgs {
     }
 
     async fn undo(&self, client: &Client, count: usize, old: &PresentOffsets) -> Outcome {
-        let mut undo = Undo::plan(client, &self.group, count).await?;
-        if !self.topic.is_empty() {
-            let wanted = partitions::select(client, &self.topic).await?;
-            undo.offsets.retain(|it, _| wanted.contains(it));
-            if undo.offsets.is_empty() {
-                return Err(Failure::new("none of these partitions was changed").hint("leave out --topic"));
-            }
-        }
+        let only =
+            if self.topic.is_empty() { Vec::new() } else { partitions::select(client, &self.topic).await? };
+        let undo = Undo::plan(client, &self.group, count, &only).await?;
         let new = undo.numbers();
         if !self.dry_run {
             undo.write(client, &self.group).await?;

@@ -12,13 +12,21 @@ use milena_tool_common::output::complain;
 /// The offsets that a group had before some changes.
 pub(super) struct Undo {
     is_share_group: bool,
-    pub offsets: BTreeMap<TopicPartition, KeptOffset>,
+    offsets: BTreeMap<TopicPartition, KeptOffset>,
 }
 
 impl Undo {
-    /// Goes back before the latest `count` changes, and lists all that the cluster has kept.
-    pub async fn plan(client: &Client, group: &str, count: usize) -> Outcome<Self> {
-        let changes = undo::offset_changes(client, group).await?;
+    /// Goes back before the latest `count` changes, and lists all that the cluster has kept. If `only` names
+    /// partitions, changes of others do not count.
+    pub async fn plan(client: &Client, group: &str, count: usize, only: &[TopicPartition]) -> Outcome<Self> {
+        let mut changes = undo::offset_changes(client, group).await?;
+        if !only.is_empty() {
+            changes.retain_mut(|change| {
+                change.offsets.retain(|it| only.contains(&TopicPartition::new(&it.topic, it.partition)));
+                change.left_out = 0;
+                !change.offsets.is_empty()
+            });
+        }
         for (number, it) in (1..).zip(&changes) {
             let (when, partitions) =
                 (time::rfc3339(it.time_ms), counted(it.offsets.len() + it.left_out, "partition"));
