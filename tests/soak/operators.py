@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka import OFFSET_END, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -67,6 +67,89 @@ def create_topic_again(world, draw):
     world.deleted.append(world.ledgers["clicks"])
     world.ledgers["clicks"] = Ledger("clicks", world.ledgers["clicks"].settings)
     world.create(world.ledgers["clicks"])
+
+
+def delete_by_mistake(world: World, draw: random.Random, meanwhile: Callable[[], object]) -> object:
+    """The model does not change: all that was promised must be back."""
+    site, ledger, is_name_taken = world.site, any_topic(world, draw), draw.random() < 0.5
+    # A deleted topic gives way on a short disk.
+    disks = [shutil.disk_usage(it.data) for it in site.brokers.values()]
+    if not offers("topic restore", "--replace") or any(it.free < it.total / 2 for it in disks):
+        return SKIPPED
+    # Clients would write to the new topic, and Kafka Streams ends without its input.
+    if is_name_taken or "streams" in world.features:
+        world.stop_clients()
+
+    def present_ids() -> list[str]:
+        return [it["topic_id"] for it in json.loads(site.do("topic", "list", ledger.name, "--format", "json"))]
+
+    (id,) = present_ids()
+    world.change(lambda it: it.delete_topics([ledger.name]), KafkaError.UNKNOWN_TOPIC_OR_PART)
+    if is_name_taken:
+        world.create(ledger)
+    meanwhile()
+
+    def restore() -> None:
+        try:
+            site.run("topic", "restore", ledger.name, "--id", id, *["--replace"] * is_name_taken)
+        except Failed:
+            # An attempt that timed out may have taken effect.
+            if present_ids() != [id]:
+                raise
+
+    insist("a deleted topic returns", restore)
+    return None
+
+
+@operator(BESIDE_A_FAULT)
+def undo_deletion(world, draw):
+    return delete_by_mistake(world, draw, lambda: time.sleep(draw.choice([0, 2, 6])))
+
+
+@operator(ALONE)
+def undo_deletion_after_restart(world, draw):
+    return delete_by_mistake(world, draw, lambda: draw.choice([kill_all, rolling_restart])(world, draw))
+
+
+@operator(BESIDE_A_FAULT)
+def undo_reset(world, draw):
+    """The next look at the bookmark finds out if it has not returned."""
+    if not offers("group reset-offsets", "--undo") or not world.bookmark:
+        return SKIPPED
+    reset = ["group", "reset-offsets", "bookmark"]
+    if draw.random() < 0.5:
+        world.change(lambda it: it.delete_consumer_groups(["bookmark"]), KafkaError.GROUP_ID_NOT_FOUND)
+    else:
+        at_start = ConsumerGroupTopicPartitions("bookmark", [TopicPartition("orders", 0, 0)])
+        insist(
+            "an operator's request succeeds",
+            lambda: expect_commit(world.site.admin(lambda it: it.alter_consumer_group_offsets([at_start]))),
+        )
+
+    def undo() -> None:
+        # A second undo would take the first one back.
+        (it,) = json.loads(world.site.run(*reset, "--undo", "--dry-run", "--format", "json"))
+        if it["old_offset"] != world.bookmark:
+            world.site.run(*reset, "--undo")
+
+    insist("a reset can be undone", undo)
+
+
+def expect_commit(groups: list[ConsumerGroupTopicPartitions]) -> None:
+    expect(not any(it.error for group in groups for it in group.topic_partitions), groups)
+
+
+@operator(BESIDE_A_FAULT)
+def delete_protected(world, draw):
+    if not offers("topic restore", "--replace"):
+        return SKIPPED
+    name = any_topic(world, draw).name
+    world.site.do("topic", "alter", name, "--set", "milena.protected=true")
+    rewrite_settings(world, draw)
+    # If one of them succeeds, records are missing.
+    world.change(lambda it: it.delete_records([TopicPartition(name, 0, OFFSET_END)]), KafkaError.POLICY_VIOLATION)
+    world.change(lambda it: it.delete_topics([name]), KafkaError.POLICY_VIOLATION)
+    world.site.do("topic", "alter", name, "--set", "milena.protected=false")
 
 
 @operator(BESIDE_A_FAULT)
