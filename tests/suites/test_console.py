@@ -41,6 +41,7 @@ PAGES = [
     *(
         "",
         "topics",
+        "topics/deleted",
         "groups",
         "brokers",
         "load",
@@ -54,6 +55,7 @@ PAGES = [
         "access/acls",
         "access/grant",
         "topic/create",
+        "topic/restore?topic=orders",
         "broker?broker=1",
         "group?group=billing",
     ),

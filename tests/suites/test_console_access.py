@@ -27,6 +27,7 @@ REMOTE = {"X-Forwarded-For": "192.0.2.1"}
 LISTS = [
     "",
     "topics",
+    "topics/deleted",
     "groups",
     "brokers",
     "broker?broker=1",

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="the console is Milena'
 ACTIONS = (
     "topic/grow",
     "topic/empty",
+    "topic/restore",
     "group/delete",
     "access/password",
     "access/delete",
@@ -144,6 +145,20 @@ def test_a_compacted_topic_says_why_it_is_not_emptied(broker, admin, topic):
     assert "POLICY_VIOLATION" in refusal and "0 of 1 partition" in refusal
 
 
+def test_a_deleted_topic_is_listed_and_restored(broker: Broker, admin: Viewer, topic: str) -> None:
+    tool(broker, f"produce {topic} -v old")
+    assert "can restore it" in admin.preview("topic/delete", topic=topic, typed=topic)[0]
+    admin.do("topic/delete", topic=topic, typed=topic)
+    tool(broker, f"produce {topic} -v new")
+    (link,) = re.findall(r'topic/restore\?[^"]*', admin.get(f"topics/deleted?q={topic}")[1])
+    form = admin.hidden(admin.get(html.unescape(link))[1])
+    assert "exists" in admin.refusal("topic/restore", **form, confirmed="yes")
+    admin.do("topic/restore", **form, replace="yes")
+    run_command(broker, admin.preview("topic/restore", topic=topic, **{"as": f"{topic}-new"})[0])
+    assert [tool(broker, f"consume {it} -o start -e") for it in (topic, f"{topic}-new")] == ["old\n", "new\n"]
+    assert "No deleted topics" in admin.get(f"topics/deleted?q={topic}")[1]
+
+
 def test_a_group_is_deleted_by_its_name(broker, admin, topic):
     tool(broker, f"topic create {topic}")
     tool(broker, f"kafka-consumer-groups --reset-offsets --group billing --topic {topic} --to-earliest --execute")
@@ -189,11 +204,16 @@ def test_exactly_one_entry_is_added_and_removed(broker, admin):
 
 
 def test_a_viewer_without_rights_sees_and_changes_nothing(broker, admin, topic):
+    for name in (topic, "classified"):
+        tool(broker, f"produce {name} -v earlier")
+        tool(broker, f"topic delete {name}")
     tool(broker, f"produce {topic} -v kept")
     tool(broker, f"kafka-acls --add --allow-principal User:reader --operation Read --topic {topic} --group readers")
     tool(broker, f"kafka-consumer-groups --reset-offsets --group readers --topic {topic} --to-earliest --execute")
     reader = Viewer(broker, "reader")
     assert [reader.get(it)[0] for it in ("access", "access/acls")] == [403, 403]
+    deleted = reader.get("topics/deleted")[1]
+    assert topic in deleted and "classified" not in deleted
     form = admin.preview("topic/empty", topic=topic, typed=topic)[1] | ENTRY | {"csrf": reader.csrf}
     form |= {
         "partitions": 9,
@@ -206,7 +226,8 @@ def test_a_viewer_without_rights_sees_and_changes_nothing(broker, admin, topic):
     }
     for action in ACTIONS:
         typed = {"topic": topic, "group": "readers", "access": "admin"}[action.split("/")[0]]
-        assert "AUTHORIZATION_FAILED" in reader.refusal(action, **form | {"typed": typed}), action
+        fields = {"topic": topic, "as": "mine", "confirmed": "yes"} if action == "topic/restore" else form
+        assert "AUTHORIZATION_FAILED" in reader.refusal(action, **fields | {"typed": typed}), action
     assert tool(broker, f"consume {topic} -o start -e") == "kept\n"
 
 
