@@ -28,6 +28,7 @@ from harness.golden import (
     share_group,
 )
 from harness.golden_queues import add_delayed_records, add_streams_group, streams_group
+from harness.golden_undo import add_slips
 from harness.inventory import inventory
 
 
@@ -40,6 +41,7 @@ def make(
     consumers: bool,
     shares: bool,
     queues: bool,
+    undo: bool,
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="golden-") as folder:
         root = pathlib.Path(folder)
@@ -48,6 +50,7 @@ def make(
             enable_authorizer(cluster)
         with cluster:
             Writer(cluster.bootstrap, nodes).fill()
+            undone = add_slips(cluster) if undo else None
             if consumers:
                 add_consumer_group(cluster)
             if queues:
@@ -56,6 +59,8 @@ def make(
             # Cleaning and the snapshots of producers run a moment later.
             time.sleep(3)
             expected = inventory(cluster.bootstrap)
+            if undo:
+                expected["undone"] = undone
             if consumers:
                 expected["consumer_group"] = consumer_group(cluster)
             if queues:
@@ -107,6 +112,11 @@ if __name__ == "__main__":
         action="store_true",
         help="add a share group with order and delays, and a streams group",
     )
+    parser.add_argument(
+        "--undo",
+        action="store_true",
+        help="add a deleted topic, a protected topic and a reset that can be undone",
+    )
     arguments = parser.parse_args()
     make(
         arguments.binary.resolve(),
@@ -117,4 +127,5 @@ if __name__ == "__main__":
         arguments.consumers,
         arguments.shares,
         arguments.queues,
+        arguments.undo,
     )
