@@ -137,7 +137,7 @@ MIRRORS: Changes = {
     "Mirror.Failover": ("mirrored topic .*: b", "mirroring"),
     "Mirror.ConsistentFailover": ("mirrored topic .*: c", "mirroring"),
     "Mirror.Failback": ("topic deleted: a", OUTLINE),
-    "Mirror.Delete": ("mirror removed", r"127.0.0.1:\d+"),
+    "Mirror.Delete": ("mirror removed", r"source=127.0.0.1:\d+ .* rate=20000000"),
 }
 STORE: Changes = {
     "Tier.RestoreTopic": ("topic (created|restored): t", None),

@@ -98,6 +98,12 @@ impl TransactionCoordinator {
         }
     }
 
+    /// Whether this broker is the coordinator, and the producer has an open transaction.
+    pub fn is_open(&self, transactional_id: &str) -> bool {
+        let state = self.transactions.read().unwrap().find(transactional_id).map(|it| it.state());
+        state == Some(milena_txn::State::Ongoing) && self.is_coordinator()
+    }
+
     /// AddPartitionsToTxn for existing partitions; one result for all.
     pub async fn add_partitions(
         &self,

@@ -1,6 +1,7 @@
 //! Puts the records of a client's change into words. Secrets are named, never printed.
 
 use milena_metadata::decide::tiers::EXPIRED;
+use milena_metadata::mirror::Mirror;
 use milena_metadata::records::PartitionSet;
 use milena_metadata::{BrokerId, Image, Record, Resource, Topic};
 
@@ -59,16 +60,18 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
             let what = format!("quota {}: {} of {}", verb(it.limit.is_some()), it.kind.name(), it.entity);
             (what, old.map(|(.., limit)| limit.get().to_string()))
         }
-        DelegationTokenSet(it) => (format!("delegation token set: {} of {}", it.0.id, it.0.owner), None),
+        DelegationTokenSet(it) => (
+            format!("delegation token set: {} of {}", it.0.id, it.0.owner),
+            before.delegation_token(&it.0.id).map(|it| format!("expires_ms={}", it.expires_ms)),
+        ),
         DelegationTokenRemoved(it) => (
             format!("delegation token removed: {}", it.id),
             before.delegation_token(&it.id).map(|it| it.owner.to_string()),
         ),
-        MirrorSet(it) => (format!("mirror set: {} of {}", it.0.name, it.0.bootstrap), None),
-        MirrorRemoved(it) => (
-            format!("mirror removed: {}", it.name),
-            before.mirrors().get(&it.name).map(|it| it.bootstrap.clone()),
-        ),
+        MirrorSet(it) => {
+            (format!("mirror set: {} of {}", it.0.name, it.0.bootstrap), mirror(before, &it.0.name))
+        }
+        MirrorRemoved(it) => (format!("mirror removed: {}", it.name), mirror(before, &it.name)),
         MirroredTopicSet(it) => (
             format!("mirrored topic {}: {}", it.0.state.name(), it.0.name),
             before.mirrors().topic(it.0.id).map(|it| it.state.name().to_owned()),
@@ -116,6 +119,12 @@ fn outline(image: &Image, topic: &Topic) -> String {
         topic.partitions.len(),
         topic.replication_factor()
     )
+}
+
+/// Without its credentials.
+fn mirror(image: &Image, name: &str) -> Option<String> {
+    let Mirror { bootstrap, topics, groups, bytes_per_second, .. } = &**image.mirrors().get(name)?;
+    Some(format!("source={bootstrap} topics={topics:?} groups={groups:?} rate={bytes_per_second}"))
 }
 
 fn partition(before: &Image, PartitionSet { topic, index, partition: new }: &PartitionSet) -> Option<Line> {

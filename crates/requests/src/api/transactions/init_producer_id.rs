@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use milena_coordinators::producer_ids::ProducerIds;
 use milena_coordinators::transactions::TransactionCoordinator;
+use milena_server_common::audit::Line;
 use milena_server_common::settings::Settings;
 use milena_txn::ProducerIdAndEpoch;
 use milena_wire::ErrorCode;
@@ -25,7 +26,15 @@ pub(crate) async fn answer(
     let (coordinator, producer_ids, settings) = &context.parts;
     let outcome = match &request.transactional_id {
         None => fresh(producer_ids).await,
-        Some(_) => transactional(coordinator, settings, &request).await,
+        Some(id) => {
+            // A producer that names its own id aborts only its own work.
+            let aborts = request.producer_id == NONE && coordinator.is_open(id);
+            let audited =
+                context.actor().begin(aborts.then(|| Line::new(format!("transaction aborted: {:?}", &**id))));
+            let outcome = transactional(coordinator, settings, &request).await;
+            audited.end(!coordinator.is_open(id));
+            outcome
+        }
     };
     match outcome {
         Ok(producer) => InitProducerIdResponse {
