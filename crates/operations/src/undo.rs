@@ -142,6 +142,7 @@ async fn offsets(services: &Services, context: &Context, group: &str) -> Result<
         KeptChange {
             time_ms: kept.time_ms,
             change: kept.change.words().to_owned(),
+            is_progress: kept.change == milena_group::OffsetChange::MovedOn,
             is_share_group: kept.is_share_group,
             left_out: count - offsets.len(),
             offsets,

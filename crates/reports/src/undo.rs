@@ -76,6 +76,8 @@ pub struct KeptChange {
     pub time_ms: i64,
     /// What happened, in words.
     pub change: String,
+    /// Whether it is probably the first commit of a consumer, and no mistake.
+    pub is_progress: bool,
     /// Whether the group was a share group.
     pub is_share_group: bool,
     /// The offsets before.

@@ -772,6 +772,8 @@ pub enum OffsetChange {
     OffsetsDeleted = 1,
     /// DeleteGroups.
     GroupDeleted = 2,
+    /// A commit without a member that is probably the first of a consumer.
+    MovedOn = 3,
 }
 impl OffsetChange {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -783,6 +785,7 @@ impl OffsetChange {
             Self::Reset => "OFFSET_CHANGE_RESET",
             Self::OffsetsDeleted => "OFFSET_CHANGE_OFFSETS_DELETED",
             Self::GroupDeleted => "OFFSET_CHANGE_GROUP_DELETED",
+            Self::MovedOn => "OFFSET_CHANGE_MOVED_ON",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -791,6 +794,7 @@ impl OffsetChange {
             "OFFSET_CHANGE_RESET" => Some(Self::Reset),
             "OFFSET_CHANGE_OFFSETS_DELETED" => Some(Self::OffsetsDeleted),
             "OFFSET_CHANGE_GROUP_DELETED" => Some(Self::GroupDeleted),
+            "OFFSET_CHANGE_MOVED_ON" => Some(Self::MovedOn),
             _ => None,
         }
     }

@@ -39,6 +39,7 @@ impl OffsetChange {
     pub fn words(self) -> &'static str {
         match self {
             Self::Reset => "offsets reset",
+            Self::MovedOn => "offsets moved on",
             Self::OffsetsDeleted => "offsets deleted",
             Self::GroupDeleted => "group deleted",
         }
@@ -126,7 +127,7 @@ impl Groups {
         let mut offsets: Vec<stored::OffsetToCommit> = match change {
             _ if command.is_share_group => command.offsets.clone(),
             OffsetChange::GroupDeleted => self.offsets(group).map(|it| present((it.0, it.2))).collect(),
-            OffsetChange::Reset | OffsetChange::OffsetsDeleted => {
+            OffsetChange::Reset | OffsetChange::OffsetsDeleted | OffsetChange::MovedOn => {
                 command.offsets.iter().map(|it| present(it.place())).collect()
             }
         };

@@ -40,9 +40,9 @@ pub struct ResetArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "shift", "topic"])]
     from_file: Option<PathBuf>,
     /// Back to the offsets before the latest reset or deletion, or before the latest COUNT. --dry-run lists them.
-    #[arg(long, value_name = "COUNT", num_args = 0..=1, require_equals = true, default_missing_value = "1")]
+    #[arg(long, value_name = "COUNT", require_equals = true)]
     #[arg(conflicts_with_all = ["to", "shift", "from_file", "share"])]
-    undo: Option<NonZeroUsize>,
+    undo: Option<Option<NonZeroUsize>>,
     /// Create a share group if the group does not exist. An existing share group needs no flag.
     #[arg(long)]
     share: bool,
@@ -72,7 +72,7 @@ impl ResetArgs {
         let client = self.connection.open().await?;
         let (kind, old) = self.present_offsets(&client).await?;
         if let Some(count) = self.undo {
-            return self.undo(&client, count.get(), &old).await;
+            return self.undo(&client, count.map(NonZeroUsize::get), &old).await;
         }
         let of_file = match &self.from_file {
             Some(path) => read_csv(path, &self.group)?,
@@ -97,7 +97,7 @@ impl ResetArgs {
         self.print(&old, new)
     }
 
-    async fn undo(&self, client: &Client, count: usize, old: &PresentOffsets) -> Outcome {
+    async fn undo(&self, client: &Client, count: Option<usize>, old: &PresentOffsets) -> Outcome {
         let only =
             if self.topic.is_empty() { Vec::new() } else { partitions::select(client, &self.topic).await? };
         let undo = Undo::plan(client, &self.group, count, &only).await?;

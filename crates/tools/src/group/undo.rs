@@ -18,7 +18,12 @@ pub(super) struct Undo {
 impl Undo {
     /// Goes back before the latest `count` changes, and lists all that the cluster has kept. If `only` names
     /// partitions, changes of others do not count.
-    pub async fn plan(client: &Client, group: &str, count: usize, only: &[TopicPartition]) -> Outcome<Self> {
+    pub async fn plan(
+        client: &Client,
+        group: &str,
+        count: Option<usize>,
+        only: &[TopicPartition],
+    ) -> Outcome<Self> {
         let mut changes = undo::offset_changes(client, group).await?;
         if !only.is_empty() {
             changes.retain_mut(|change| {
@@ -27,6 +32,7 @@ impl Undo {
                 !change.offsets.is_empty()
             });
         }
+        let count = count.unwrap_or_else(|| changes.iter().position(|it| !it.is_progress).unwrap_or(0) + 1);
         for (number, it) in (1..).zip(&changes) {
             let (when, partitions) =
                 (time::rfc3339(it.time_ms), counted(it.offsets.len() + it.left_out, "partition"));
@@ -35,7 +41,7 @@ impl Undo {
         }
         let Some(undone @ [.., oldest]) = changes.get(..count) else {
             return Err(Failure::new(format!("group {group} has {} to undo", counted(changes.len(), "change")))
-                .hint("resets and deletions are kept for milena.undo.ms; the audit log has the offsets before older ones"));
+                .hint("resets and deletions are kept for milena.undo.ms, and commits of members not at all; --to @TIME goes by the records"));
         };
         let is_share_group = oldest.is_share_group;
         let undone = undone.iter().filter(|it| it.is_share_group == is_share_group);

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 
 use milena_group::{
-    CommitOffsets, EarlierOffsets, GroupType, OffsetChange, OffsetToCommit, Refusal, TopicId,
+    CommitOffsets, EarlierOffsets, GroupType, Groups, OffsetChange, OffsetToCommit, Refusal, TopicId,
 };
 use milena_server_common::audit::{Act, Line};
 use milena_server_common::clock;
@@ -14,8 +14,8 @@ use milena_wire::Uuid;
 use crate::api::context::Caller;
 use crate::api::services::{Part, Services};
 
-/// Most groups that a connection remembers.
-const REMEMBERED_GROUPS: usize = 10_000;
+/// Most partitions that a connection remembers.
+const REMEMBERED_PARTITIONS: usize = 20_000;
 /// Most offsets in one line of the audit log.
 const OFFSETS_PER_LINE: usize = 200;
 
@@ -28,7 +28,7 @@ pub(crate) struct CommitHistory(Mutex<Habits>);
 struct Habits {
     /// Whether the client has described groups.
     has_described: bool,
-    /// Hashes of the groups that it has moved, with their revisions: members may have committed since.
+    /// Hashes of the offsets that it has moved, with the revisions of their groups: members may have committed since.
     moved: BTreeSet<u64>,
 }
 
@@ -37,15 +37,36 @@ impl CommitHistory {
         *self.0.lock().unwrap() = Habits { has_described: true, moved: BTreeSet::new() };
     }
 
-    /// For a commit that changes offsets. Most consumers commit leader epochs, and most tools do not.
-    fn is_reset(&self, (group, revision): (&str, u64), goes_back: bool, has_epochs: bool) -> bool {
+    /// What a commit without a member does; `None` if it changes nothing, or a consumer goes on.
+    fn judge(
+        &self,
+        groups: &Groups,
+        CommitOffsets { group, offsets, .. }: &CommitOffsets,
+    ) -> Option<OffsetChange> {
         let mut habits = self.0.lock().unwrap();
-        if habits.moved.len() >= REMEMBERED_GROUPS {
+        if habits.moved.len() >= REMEMBERED_PARTITIONS {
             habits.moved.clear();
         }
-        let is_first =
-            habits.moved.insert(BuildHasherDefault::<DefaultHasher>::new().hash_one((group, revision)));
-        goes_back || (is_first && (habits.has_described || revision > 0 || !has_epochs))
+        let (revision, mut goes_back, mut is_first) = (groups.revision(group), false, false);
+        for it in offsets.iter().take_while(|_| groups.contains(group)) {
+            let present = groups.offset(group, it.topic_id, it.partition).map_or(-1, |it| it.offset);
+            let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((
+                group,
+                revision,
+                it.topic_id.0,
+                it.partition,
+            ));
+            goes_back |= it.offset < present;
+            is_first |= it.offset != present && habits.moved.insert(hash);
+        }
+        // Most consumers commit leader epochs, and most tools do not.
+        let is_of_tool =
+            goes_back || habits.has_described || revision > 0 || offsets.iter().all(|it| it.leader_epoch < 0);
+        (goes_back || is_first).then_some(if is_of_tool {
+            OffsetChange::Reset
+        } else {
+            OffsetChange::MovedOn
+        })
     }
 }
 
@@ -69,23 +90,12 @@ impl OffsetChanges {
             return BegunChange(None);
         }
         let (groups, group) = (self.0.coordination.known(), &*commit.group);
-        let present =
-            |it: &OffsetToCommit| groups.offset(group, it.topic_id, it.partition).map_or(-1, |it| it.offset);
-        let is_reset = groups.contains(group)
-            && commit.offsets.iter().any(|it| it.offset != present(it))
-            && caller.session.commits.is_reset(
-                (group, groups.revision(group)),
-                commit.offsets.iter().any(|it| it.offset < present(it)),
-                commit.offsets.iter().any(|it| it.leader_epoch >= 0),
-            );
-        if !is_reset {
-            return BegunChange(None);
-        }
+        let Some(change) = caller.session.commits.judge(&groups, commit) else { return BegunChange(None) };
         let before = commit
             .offsets
             .iter()
             .map(|it| groups.present_offset(group, it.topic_id, &it.topic, it.partition));
-        self.begin(caller, (group, false), OffsetChange::Reset, before.collect())
+        self.begin(caller, (group, false), change, before.collect())
     }
 
     /// Any other change, of the partitions for which `is_changed` holds.
