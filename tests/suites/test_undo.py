@@ -365,7 +365,7 @@ def test_the_oldest_topic_gives_way_before_a_producer_is_slowed(cramped: Broker)
         pour(cramped, name, 12)
         delete(cramped, name)
     create(cramped, "live")
-    pour(cramped, "live", shutil.disk_usage(cramped.data).free // MIB - 27)
+    pour(cramped, "live", shutil.disk_usage(cramped.data).free // MIB - 19)
     assert deleted(cramped) == ["older", "newer"]
     pour(cramped, "live", 7)
     await_line(cramped, "a disk needs their space")

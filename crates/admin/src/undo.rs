@@ -33,6 +33,7 @@ pub async fn topics(client: &Client, brokers: &[i32]) -> Outcome<KeptTopics> {
         topic.kept_until_ms =
             brokers.iter().filter_map(on).map(|it| it.kept_until_ms).fold(topic.kept_until_ms, i64::min);
     }
+    newest.short_of_space = answers.values().flatten().flat_map(|it| it.short_of_space.clone()).collect();
     Ok(newest)
 }
 

@@ -80,6 +80,9 @@ fn topics(services: &Services, context: &Context) -> KeptTopics {
     KeptTopics {
         topics,
         why_final: image.undo_ms(&config).err().map(str::to_owned),
+        short_of_space: Vec::from_iter(
+            services.data_dirs.are_short().then_some(services.cluster.broker_id.0),
+        ),
         metadata_index: image.index(),
     }
 }

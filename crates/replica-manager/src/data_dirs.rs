@@ -214,6 +214,11 @@ impl DataDirs {
         failed
     }
 
+    /// Whether a directory is so full that deleted topics give way.
+    pub fn are_short(&self) -> bool {
+        self.in_use().any(|dir| dir.health().level() >= SpaceLevel::Low)
+    }
+
     /// Whether a new partition can be created: some directory is not full.
     pub(crate) fn have_space(&self) -> bool {
         !self.first().has_failed() && self.in_use().any(|dir| dir.health().level() != SpaceLevel::Full)

@@ -14,10 +14,11 @@ use milena_metadata::deletion::OwedMarker;
 use milena_metadata::{Image, Topic};
 use milena_partition::Marker;
 use milena_records::{ProducerEpoch, ProducerId, TransactionResult};
+use milena_reports::words::listed;
 use milena_server_common::{clock, task};
 use milena_wire::{ErrorCode, Uuid};
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::data_dir::DataDir;
 use crate::data_dirs::DataDirs;
@@ -29,8 +30,8 @@ const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for a marker to reach the in-sync replicas.
 const REPLICATION: Duration = Duration::from_secs(5);
-/// Hidden topics leave so many reserves of a disk free. It warns below four, and slows producers below two.
-const FREE_RESERVES: u64 = 6;
+/// Hidden topics leave so many reserves of a disk free. That is where it warns; below two it slows producers.
+const FREE_RESERVES: u64 = 4;
 
 /// The task. It sleeps while no topic is hidden.
 #[derive(Clone)]
@@ -55,7 +56,7 @@ impl DeletedTopics {
         loop {
             self.next_round(EXPIRY_PAUSE, Image::has_deletions).await;
             if !expired(&self.cluster.view.image()).is_empty() {
-                self.erase(expired, "they have expired").await;
+                self.erase(expired).await;
             }
         }
     }
@@ -69,8 +70,10 @@ impl DeletedTopics {
             }
             let this = self.clone();
             let look = move || this.data_dirs.in_use().find_map(|dir| this.in_the_way(dir));
-            if let Some(ids) = task::blocking(look).await.flatten() {
-                self.erase(|_| ids.clone(), "a disk needs their space").await;
+            if let Some(ids) = task::blocking(look).await.flatten()
+                && let Some(topics) = listed(self.erase(|_| ids.clone()).await)
+            {
+                warn!(event = "disk", topics, "deleted topics are erased early: a disk needs their space");
             }
         }
     }
@@ -91,19 +94,25 @@ impl DeletedTopics {
             // The size of a log that cannot be opened is not known. The next round sees what it has freed.
             if closed.iter().any(|it| it.0 == topic.id) { Some(needed) } else { (bytes > 0).then_some(bytes) }
         };
-        Some(deletions::oldest(&self.cluster.view.image(), needed, bytes)).filter(|it| !it.is_empty())
+        let image = self.cluster.view.image();
+        // Topics that are too small to end the warning stay for one more reserve.
+        let all: u64 = image.deletions().iter().filter_map(|it| bytes(it.1)).sum();
+        let is_due = all >= needed || needed > health.reserve_bytes();
+        Some(deletions::oldest(&image, needed, bytes)).filter(|it| is_due && !it.is_empty())
     }
 
-    async fn erase(&self, choose: impl Fn(&Image) -> Vec<Uuid>, cause: &str) {
+    /// Returns their names.
+    async fn erase(&self, choose: impl Fn(&Image) -> Vec<Uuid>) -> Vec<String> {
         let decide = |image: &Image| Ok::<_, Infallible>(deletions::erase(image, choose(image)));
         match self.cluster.controller.change(decide).await {
             Ok(changed) => {
-                if let Some(topics) = milena_reports::words::listed(&changed.answer) {
-                    info!(event = "topic", topics, cause, "deleted topics can no longer be restored");
-                }
                 self.cluster.view.applied(changed.index).await;
+                changed.answer
             }
-            Err(error) => warn!(%error, cause, "deleted topics not erased; trying again"),
+            Err(error) => {
+                warn!(%error, "deleted topics not erased; trying again");
+                Vec::new()
+            }
         }
     }
 

@@ -31,6 +31,8 @@ pub struct KeptTopics {
     pub topics: Vec<KeptTopic>,
     /// Why deletions are final, if they are.
     pub why_final: Option<String>,
+    /// The brokers with a disk so full that deleted topics give way.
+    pub short_of_space: Vec<i32>,
     /// The position in the metadata log that the list is of.
     pub metadata_index: u64,
 }

@@ -90,13 +90,20 @@ pub(crate) async fn restored(client: &Client, name: &str, partitions: usize) -> 
 
 /// Says whether topics that were just deleted can be restored. `before` is the list from before that.
 pub(crate) async fn tell_way_back(client: &Client, names: &[String], before: Option<KeptTopics>) {
-    let Some((before, now)) = before.zip(undo::topics_in_brief(client).await.ok()) else {
+    let now = match &before {
+        Some(it) if it.why_final.is_some() => undo::topics_in_brief(client).await.map_err(Into::into),
+        _ => undo::topics(client, &live_brokers(client)).await,
+    };
+    let Some((before, now)) = before.zip(now.ok()) else {
         return complain!("note: the cluster does not say whether the deletion can be undone");
     };
     for name in names {
         let is_new =
             |it: &&KeptTopic| it.name == *name && before.topics.iter().all(|old| old.topic_id != it.topic_id);
         match (now.topics.iter().rfind(is_new), &now.why_final) {
+            (Some(it), _) if it.brokers.iter().any(|id| now.short_of_space.contains(id)) => {
+                complain!("warning: a disk is nearly full, so {name} can be erased at any moment");
+            }
             (Some(it), _) => {
                 let what = if it.brokers.is_empty() { "only its uploaded records" } else { "it" };
                 complain!(
@@ -105,6 +112,9 @@ pub(crate) async fn tell_way_back(client: &Client, names: &[String], before: Opt
                 );
             }
             (None, Some(why)) => complain!("note: the deletion of {name} is final: {why}"),
+            (None, None) if !now.short_of_space.is_empty() => {
+                complain!("note: the deletion of {name} is final: a disk is nearly full")
+            }
             (None, None) => complain!("note: the deletion of {name} is final"),
         }
     }
