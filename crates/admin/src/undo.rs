@@ -11,7 +11,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, Outcome};
-use crate::{check, reports, tiers};
+use crate::{check, groups, reports, tiers};
 
 const NO_UNDO: &str = "the broker runs an earlier release of Milena, or another Kafka";
 
@@ -57,6 +57,34 @@ pub fn choose<'a>(topics: &'a [KeptTopic], name: &str, id: Option<&str>) -> Outc
     Ok(Some(topic))
 }
 
+/// Refuses to put `topic` in the place of a present topic `name` if records would be lost or skipped by that.
+pub async fn check_replacement(client: &Client, kept: &KeptTopics, topic: &KeptTopic, name: &str) -> Outcome {
+    if crate::topics::list(client).await?.iter().all(|it| it.name != name) {
+        return Ok(());
+    }
+    let refuse =
+        |why: String, hint| Err(Failure::new(format!("topic {name} is not replaced: {why}")).hint(hint));
+    if topic.brokers.is_empty() {
+        return refuse("the deleted one is only in the store".to_owned(), "delete it first, or use --as");
+    }
+    if let Some(id) = kept.short_of_space.first() {
+        return refuse(format!("a disk of broker {id} is nearly full, and it would be erased"), "use --as");
+    }
+    for group in
+        groups::list(client, &[], &[]).await?.iter().filter(|it| !it.is_share() && it.state != "Empty")
+    {
+        // A client that may list a group need not be allowed to describe it.
+        let members =
+            groups::find(client, &group.id).await.ok().flatten().map(|it| it.members).unwrap_or_default();
+        if members.iter().flat_map(|it| &it.assignment).any(|it| it.topic == name) {
+            let why =
+                format!("group {:?} reads it, and would go on at its offsets in the other topic", group.id);
+            return refuse(why, "stop its consumers first, or use --as");
+        }
+    }
+    Ok(())
+}
+
 /// Restores a topic as `name`. Returns the store's report if the request has gone there.
 pub async fn restore(
     client: &Client,
@@ -76,10 +104,10 @@ pub async fn restore(
     let request = UndoRequest::Restore { id: topic.topic_id.clone(), name: name.to_owned(), replaces };
     match ask::<()>(client, Target::Any, request, &format!("restore topic {}", topic.name)).await {
         Ok(done) => done.map(|()| None).ok_or_else(|| Failure::new(NO_UNDO)),
-        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Err(Failure::new(format!(
-            "topic {name} exists; give another name with --as"
-        ))
-        .hint("a client may have created it again; --replace deletes that one, which can be undone too")),
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            Err(Failure::new(format!("topic {name} exists; give another name with --as"))
+                .hint("a client may have created it again: stop its clients, and add --replace"))
+        }
         // Alter on the cluster is enough for a topic in the store.
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) && topic.remote_bytes > 0 => {
             from_store().await.map(Some).map_err(|_| error.into())

@@ -25,6 +25,8 @@ pub struct Deletion {
     pub sequence: u64,
     /// Its folder in tiered storage, which is marked as deleted.
     pub folder: Option<Uuid>,
+    /// Whether a restored topic has taken its name.
+    pub is_replaced: bool,
     /// The leaders write these when they can, so that no transaction waits for a deleted topic.
     pub markers: Vec<OwedMarker>,
 }

@@ -51,6 +51,8 @@ pub struct KeptTopic {
     pub offline: usize,
     /// When it was deleted, in milliseconds since 1970.
     pub deleted_ms: i64,
+    /// Whether a restore with `--replace` has deleted it.
+    pub is_replaced: bool,
     /// When it is erased at the latest.
     pub kept_until_ms: i64,
     /// The brokers with its replicas; none if it is only in tiered storage.

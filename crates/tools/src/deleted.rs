@@ -1,5 +1,7 @@
 //! What `milena topic` does about deleted topics that can be restored.
 
+use std::time::Duration;
+
 use milena_admin::failure::Outcome;
 use milena_admin::offsets::{self, Answers, at};
 use milena_admin::{TopicPartition, cluster, live_brokers, time, undo};
@@ -9,8 +11,12 @@ use milena_reports::undo::{KeptTopic, KeptTopics};
 use milena_reports::words::listed;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, complain};
+use tokio::time::timeout;
 
 use crate::cluster::balance::size;
+
+/// Longest wait for the offsets of a restored topic.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `milena topic list --deleted`
 pub(crate) async fn list(client: &Client, is_wanted: impl Fn(&str) -> bool, format: Format) -> Outcome {
@@ -61,17 +67,15 @@ pub(crate) fn tell_others(topics: &[KeptTopic], chosen: &KeptTopic) {
 }
 
 /// What the leaders of a restored topic have.
-pub(crate) async fn restored(client: &Client, name: &str, partitions: usize) -> Restored {
-    let _ = client.refresh(&[name]).await;
-    let all = Vec::from_iter((0..partitions as i32).map(|index| TopicPartition::new(name, index)));
-    let (starts, ends) = tokio::join!(
-        offsets::list_at(client, &all, at::EARLIEST),
-        offsets::list_at(client, &all, at::LATEST)
-    );
+pub(crate) async fn restored(client: &Client, name: &str, topic: &KeptTopic) -> Restored {
+    let all = Vec::from_iter((0..topic.partitions as i32).map(|index| TopicPartition::new(name, index)));
+    // The client may know the topic that had this name.
+    let _ = timeout(LEADER_TIMEOUT, client.refresh(&[name])).await;
+    let list = async |time| timeout(LEADER_TIMEOUT, offsets::list_at(client, &all, time)).await.ok()?.ok();
+    let (starts, ends) = tokio::join!(list(at::EARLIEST), list(at::LATEST));
     let mut restored = Restored::default();
     for it in all {
-        let offset =
-            |answers: &Result<Answers, _>| Some(answers.as_ref().ok()?.get(&it)?.as_ref().ok()?.offset);
+        let offset = |answers: &Option<Answers>| Some(answers.as_ref()?.get(&it)?.as_ref().ok()?.offset);
         match offset(&starts).zip(offset(&ends)) {
             Some((start, end)) => restored.partitions.push(RestoredPartition {
                 topic: it.topic,
@@ -80,9 +84,9 @@ pub(crate) async fn restored(client: &Client, name: &str, partitions: usize) -> 
                 end,
                 last_time_ms: None,
             }),
-            None => {
-                restored.missing.push(format!("the offsets of {it} are not known: its leader gives none"))
-            }
+            None => restored
+                .missing
+                .push(format!("the offsets of {it} are not known yet: a partition has no leader")),
         }
     }
     restored

@@ -1,15 +1,20 @@
 //! `milena cluster restore` and `milena topic restore`
 
 use clap::Args;
-use milena_admin::failure::Outcome;
+use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{live_brokers, tiers, time, undo};
+use milena_client::Client;
 use milena_reports::tiers::{RestoreOptions, Restored, TierRequest};
 use milena_reports::transfer::Verdict;
+use milena_reports::undo::KeptTopics;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
-use milena_tool_common::output::{self, Format, Table, printable};
+use milena_tool_common::output::{self, Format, Table, complain, printable};
 
 use crate::deleted;
+use crate::each::Each;
+
+const NOT_UPLOADED: &str = "any records from END on, which were not uploaded";
 
 /// Arguments of `milena cluster restore`.
 #[derive(Debug, Args)]
@@ -56,16 +61,16 @@ impl BackupArgs {
 /// Arguments of `milena topic restore`.
 #[derive(Debug, Args)]
 pub struct RestoreTopicArgs {
-    /// The name that the topic had.
-    #[arg(value_name = "TOPIC")]
-    name: String,
+    /// The names that the topics had.
+    #[arg(required = true, value_name = "TOPIC")]
+    names: Vec<String>,
     /// Another name for it.
     #[arg(long = "as", value_name = "TOPIC")]
     new_name: Option<String>,
     /// Which of several deleted topics of this name; by default the latest that has records.
     #[arg(long, allow_hyphen_values = true)]
     id: Option<String>,
-    /// Delete a topic that has the name now, in the same step. That can be undone too.
+    /// Delete a topic that has the name now, in the same step. Stop its clients first.
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -104,28 +109,61 @@ impl RestoreClusterArgs {
 
 impl RestoreTopicArgs {
     pub(crate) async fn run(self) -> Outcome {
-        let (name, format) = (self.name, self.common.format);
-        let new_name = self.new_name.unwrap_or_else(|| name.clone());
+        if self.names.len() > 1 && (self.new_name.is_some() || self.id.is_some()) {
+            return Err(Failure::new("--as and --id are for one topic"));
+        }
         let client = self.common.connection.open().await?;
         let kept = undo::topics(&client, &live_brokers(&client)).await.unwrap_or_default();
-        let Some(topic) = undo::choose(&kept.topics, &name, self.id.as_deref())? else {
+        let (mut each, mut all, mut also_missing) = (Each::new(), Restored::default(), None);
+        for name in &self.names {
+            match self.restore(&client, &kept, name).await {
+                Ok((restored, is_from_store)) => {
+                    also_missing = also_missing.or(is_from_store.then_some(NOT_UPLOADED));
+                    all.partitions.extend(restored.partitions);
+                    all.missing.extend(restored.missing);
+                }
+                Err(failure) => each.failed(failure),
+            }
+        }
+        if all != Restored::default() {
+            output::print(self.common.format, &all, |it| tables_with(it, also_missing))?;
+        }
+        each.outcome()
+    }
+
+    /// Also returns whether the store has answered.
+    async fn restore(&self, client: &Client, kept: &KeptTopics, name: &str) -> Outcome<(Restored, bool)> {
+        let new_name = self.new_name.as_deref().unwrap_or(name);
+        let Some(topic) = undo::choose(&kept.topics, name, self.id.as_deref())? else {
             // The store also has the records of topics whose tiering was switched off, and of earlier releases.
             let place =
                 format!("no disk has a deleted topic {name} that you may describe, and tiered storage says");
-            let why = kept.why_final.map(|why| format!("deletions are final: {why}"));
-            let hint = why.unwrap_or("`milena topic list --deleted` lists what can be restored".to_owned());
-            let restored = tiers::restore(&client, TierRequest::RestoreTopic { name, new_name }).await;
-            return output::print(format, &restored.map_err(|it| it.at(&place).hint(hint))?, tables);
+            let hint = match &kept.why_final {
+                Some(why) => format!("deletions are final: {why}"),
+                None => "`milena topic list --deleted` lists what is kept, and `milena cluster events` what was erased".to_owned(),
+            };
+            let request = TierRequest::RestoreTopic { name: name.to_owned(), new_name: new_name.to_owned() };
+            return Ok((tiers::restore(client, request).await.map_err(|it| it.at(&place).hint(hint))?, true));
         };
-        deleted::tell_others(&kept.topics, topic);
-        match undo::restore(&client, topic, &new_name, self.replace).await? {
-            Some(from_store) => output::print(format, &from_store, tables),
-            None => {
-                output::print(format, &deleted::restored(&client, &new_name, topic.partitions).await, |it| {
-                    tables_with(it, None)
-                })
+        if self.replace {
+            if self.id.is_none()
+                && kept.topics.iter().rfind(|it| it.name == new_name).is_some_and(|it| it.is_replaced)
+            {
+                return Err(Failure::new(format!("topic {new_name} is restored already"))
+                    .hint("--id names another one to take its place"));
             }
+            undo::check_replacement(client, kept, topic, new_name).await?;
         }
+        deleted::tell_others(&kept.topics, topic);
+        if let Some(from_store) = undo::restore(client, topic, new_name, self.replace).await? {
+            return Ok((from_store, true));
+        }
+        if self.replace {
+            complain!(
+                "note: any records of the replaced topic return with `milena topic restore {new_name} --as OTHER`"
+            );
+        }
+        Ok((deleted::restored(client, new_name, topic).await, false))
     }
 }
 
@@ -137,7 +175,7 @@ impl CommonArgs {
 
 /// What a restore from the store gives.
 pub fn tables(restored: &Restored) -> Vec<Table> {
-    tables_with(restored, Some("any records from END on, which were not uploaded"))
+    tables_with(restored, Some(NOT_UPLOADED))
 }
 
 fn tables_with(restored: &Restored, also_missing: Option<&str>) -> Vec<Table> {

@@ -81,10 +81,13 @@ pub(super) fn restore_form(visit: &Visit<'_>) -> ActionForm {
 
 pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedAction<'a>> {
     let (params, name) = (visit.params, visit.params.required("topic")?);
-    let kept = undo::topics(visit.client, &visit.live).await?.topics;
-    let topic = undo::choose(&kept, name, params.given("id"))?.cloned();
+    let kept = undo::topics(visit.client, &visit.live).await?;
+    let topic = undo::choose(&kept.topics, name, params.given("id"))?.cloned();
     let topic = topic.ok_or_else(|| PageError::missing(format!("there is no deleted topic {name}")))?;
     let (new_name, replaces) = (params.given("as").unwrap_or(name).trim(), params.has("replace"));
+    if replaces {
+        undo::check_replacement(visit.client, &kept, &topic, new_name).await?;
+    }
     let mut arguments = arguments(name, params, &["id", "as"]);
     arguments.extend(replaces.then(|| "--replace".to_owned()));
     let what = if topic.brokers.is_empty() {

@@ -35,7 +35,7 @@ pub fn delete(
     let mut records = erase(image, older.iter().map(|it| it.id).filter(|id| !kept.contains(id))).records;
     for topic in deleted {
         match kept.contains(&topic.id) {
-            true => records.extend(hide(image, topic, now_ms)),
+            true => records.extend(hide(image, topic, now_ms, false)),
             false => records.push(TopicDeleted { id: topic.id }.into()),
         }
     }
@@ -87,7 +87,7 @@ pub fn replace(
         if !can_hide(image, config, present) {
             return Err(Refusal::NotReplaceable(name.to_owned()));
         }
-        records.extend(hide(image, present, now_ms));
+        records.extend(hide(image, present, now_ms, true));
     }
     records.extend(restore(&image.with(image.index(), &records), id, name)?.records);
     Ok(Decision { records, answer: () })
@@ -151,9 +151,15 @@ fn can_hide(image: &Image, config: &BrokerConfig, topic: &Topic) -> bool {
     image.undo_ms(config).is_ok() && !topic.is_internal()
 }
 
-fn hide<'a>(image: &Image, topic: &'a Topic, time_ms: i64) -> impl Iterator<Item = Record> + use<'a> {
+fn hide<'a>(
+    image: &Image,
+    topic: &'a Topic,
+    time_ms: i64,
+    is_replaced: bool,
+) -> impl Iterator<Item = Record> + use<'a> {
     let (id, name, folder) = (topic.id, topic.name.to_string(), image.tiers().folder_of(topic.id));
-    let deletion = Deletion { id, name, time_ms, sequence: image.index(), folder, markers: Vec::new() };
+    let deletion =
+        Deletion { id, name, time_ms, sequence: image.index(), folder, is_replaced, markers: Vec::new() };
     [TopicHidden(deletion).into()].into_iter().chain(next_epochs(topic, LeaderEpoch(0)))
 }
 

@@ -187,6 +187,9 @@ pub struct TopicHidden {
     pub folder: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
     #[prost(message, repeated, tag = "6")]
     pub markers: ::prost::alloc::vec::Vec<OwedMarker>,
+    /// A restored topic has taken its name.
+    #[prost(bool, tag = "7")]
+    pub is_replaced: bool,
 }
 /// The end of a transaction that a partition of a deleted topic does not have yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

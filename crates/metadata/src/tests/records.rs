@@ -126,8 +126,16 @@ fn mirror(name: &str) -> Mirror {
 }
 
 fn hidden(id: Uuid, name: &str, folder: Option<Uuid>) -> TopicHidden {
-    let markers = vec![super::deletions::MARKER];
-    TopicHidden(crate::deletion::Deletion { id, name: name.into(), time_ms: 5, sequence: 7, folder, markers })
+    let markers = vec![deletions::MARKER];
+    TopicHidden(crate::deletion::Deletion {
+        id,
+        name: name.into(),
+        time_ms: 5,
+        sequence: 7,
+        folder,
+        is_replaced: true,
+        markers,
+    })
 }
 
 fn point() -> ConsistentPoint {
