@@ -4,8 +4,10 @@
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
+use milena_metadata::Refusal;
 use milena_metadata::decide::deletions;
 use milena_metadata::decide::topics::TopicToDelete;
+use milena_server_common::audit::Line;
 use milena_server_common::clock;
 use milena_wire::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 use milena_wire::{ErrorCode, Uuid};
@@ -38,6 +40,11 @@ pub(crate) async fn answer(
     let outcome = cluster
         .change(request.timeout_ms, |image| deletions::delete(image, &settings, &wanted, clock::unix_ms()))
         .await;
+    for refusal in outcome.iter().flatten().filter_map(|it| it.outcome.as_ref().err()) {
+        if let Refusal::Protected { topic, .. } = refusal {
+            context.actor().begin([Line::new(format!("deletion refused: {topic} is protected"))]).end(true);
+        }
+    }
     let mut responses: Vec<_> = match outcome {
         Ok(answer) => answer
             .into_iter()
