@@ -25,7 +25,7 @@ impl Transfer {
             (DeletedTopics, Restore) => Ok(""),
             (DeletedTopics, Import | Export | Mirror)
             | (HiddenTopics, Import | Export | Mirror | Restore) => Err("restore them first"),
-            (EarlierOffsets, Import | Export | Mirror | Restore) => Err("undo the reset first"),
+            (EarlierOffsets, Import | Export | Mirror | Restore) => Err("only the source can undo it"),
             (Defaults, Mirror | Restore) => Ok("where they differ"),
             (Defaults, Import | Export) => Err("keep them in the brokers' file"),
             (ClusterSettings, Import | Export | Restore) => Ok(""),
