@@ -270,6 +270,21 @@ def test_topic_that_is_created_anew_fails_until_it_is_resynced(mirror, source, t
 
 
 @pytest.mark.full
+def test_mirror_goes_on_when_its_source_and_its_copy_are_restored(mirror, source, target, topic):
+    milena(source, "topic", "delete", topic)
+    create(source, topic)
+    mirror.wait_topic(topic, lambda it: "anew" in it["reason"])
+    milena(target, "topic", "delete", topic)
+    assert "its own name" in milena(target, "topic", "restore", topic, "--as", "other", code=1).stderr
+    milena(target, "topic", "restore", topic)
+    assert read(target, topic) == list(enumerate("abc"))
+    milena(source, "topic", "restore", topic, "--replace")
+    write(source, topic, "d")
+    mirror.wait_ends(topic, 4)
+    assert batches(target, topic) == batches(source, topic)
+
+
+@pytest.mark.full
 def test_topic_that_the_source_deletes_stays_readable_and_can_be_kept(mirror, source, target, topic):
     milena(source, "topic", "delete", topic)
     assert "deleted" in mirror.wait_state(topic, "failed")["reason"]

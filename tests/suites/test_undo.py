@@ -294,6 +294,21 @@ def test_flags_choose_among_topics_of_one_name(node: Broker, topic: str) -> None
     assert deleted(node, topic, "topic_id") == [second, empty]
 
 
+def test_a_replacement_waits_for_consumers_and_is_not_repeated(node: Broker, topic: str) -> None:
+    make(node, topic, "old")
+    make(node, f"{topic}-too", "other")
+    delete(node, topic, f"{topic}-too")
+    make(node, topic, "new")
+    consumer = Consumer({"bootstrap.servers": node.address, "group.id": topic, "auto.offset.reset": "earliest"})
+    with contextlib.closing(consumer):
+        consumer.subscribe([topic])
+        assert consumer.poll(PATIENCE).value() == b"new"
+        assert "stop its consumers" in run(node, f"topic restore {topic} {topic}-too --replace", code=1)
+    run(node, f"topic restore {topic} --replace")
+    assert "restored already" in run(node, f"topic restore {topic} --replace", code=1)
+    assert [read(node, topic + it) for it in ("", "-too")] == [[(0, "old")], [(0, "other")]]
+
+
 def test_a_purge_leaves_no_byte_on_the_disk_or_in_the_store(single: Cluster, node: Broker, topic: str) -> None:
     make(node, topic, "earlier secret", **tiers.BACKUP)
     wait_for(lambda: files_with(single.directory / "store", "earlier secret"))
@@ -352,11 +367,11 @@ def cramped(tmp_path: Path) -> Iterator[Broker]:
 
 
 def pour(node: Broker, topic: str, mebibytes: int) -> None:
-    """Fails if the disk comes as far as its warning."""
+    """Fails if the disk gets past its warning, where deleted topics give way."""
     for _ in range(mebibytes * 2):
         answer = ask(node, "Produce", 9, **wire.produce_fields(topic, wire.batch([(None, bytes(MIB // 2))])))
         assert answer["responses"][0]["partition_responses"][0]["error_code"] == answer["throttle_time_ms"] == 0
-        assert values(scrape([node]), "milena_disk_level") == [0]
+        assert values(scrape([node]), "milena_disk_level") <= [1]
 
 
 def test_the_oldest_topic_gives_way_before_a_producer_is_slowed(cramped: Broker) -> None:
@@ -374,6 +389,18 @@ def test_the_oldest_topic_gives_way_before_a_producer_is_slowed(cramped: Broker)
     assert deleted(cramped) == ["newer"]
     run(cramped, "topic restore newer")
     assert len(mirrors.batches(cramped, "newer")) == 24
+
+
+def test_a_short_disk_promises_no_undo_and_allows_no_replacement(cramped: Broker) -> None:
+    make(cramped, "small", "old")
+    create(cramped, "live")
+    pour(cramped, "live", shutil.disk_usage(cramped.data).free // MIB - 14)
+    await_line(cramped, "the disk is filling up")
+    assert "can be erased at any moment" in run(cramped, "topic delete small")
+    make(cramped, "small", "new")
+    assert "nearly full" in run(cramped, "topic restore small --replace", code=1)
+    run(cramped, "topic restore small --as before")
+    assert [read(cramped, it) for it in ("before", "small")] == [[(0, "old")], [(0, "new")]]
 
 
 def test_a_deletion_makes_room_on_a_full_disk(cramped: Broker) -> None:
@@ -544,6 +571,19 @@ def test_an_undo_goes_back_several_resets_and_can_be_undone(node: Broker, topic:
     for flags, want in (("--to 9", 9), ("--to 20", 20), ("--to 1", 1), ("--undo=2", 9), ("--undo", 1), ("--undo=5", 5)):
         run(node, f"group reset-offsets {group} {flags}")
         assert committed(node, group, topic)[0] == want, flags
+
+
+@pytest.mark.parametrize(("to", "epoch"), [(0, -1), (99, -1), (99, 0)])
+def test_a_script_that_moves_each_partition_by_itself_is_undone(node: Broker, topic: str, to: int, epoch: int) -> None:
+    create(node, topic, 40)
+    with wire.Peer(node.address) as peer:
+        for indexes, at in [(range(40), 10), *(([it], to) for it in range(40))]:
+            fields = {"committed_offset": at, "committed_leader_epoch": epoch}
+            topics = [{"name": topic, "partitions": [fields | {"partition_index": it} for it in indexes]}]
+            peer.ask("OffsetCommit", 8, group_id=topic, topics=topics)
+    for flags, count in ((["--undo", "--topic", f"{topic}:0", "--dry-run"], 1), (["--undo=40"], 40)):
+        undone = milena_json(node, "group", "reset-offsets", topic, *flags)
+        assert [(it["old_offset"], it["new_offset"]) for it in undone] == [(to, 10)] * count
 
 
 def test_a_consumer_that_assigns_itself_leaves_a_reset_in_the_list(node: Broker, topic: str, group: str) -> None:
