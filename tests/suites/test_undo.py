@@ -281,7 +281,7 @@ def test_no_request_sees_a_deleted_topic(node: Broker, topic: str) -> None:
 def test_flags_choose_among_topics_of_one_name(node: Broker, topic: str) -> None:
     for records in (["first"], ["second"], ["third"], []):
         make(node, topic, *records)
-        assert f"`milena topic restore {topic}` brings it back" in run(node, f"topic delete {topic}")
+        assert run(node, f"topic delete {topic}") == f"topic {topic} deleted\n"
     first, second, _, empty = deleted(node, topic, "topic_id")
     make(node, topic, "present")
     assert "exists" in run(node, f"topic restore {topic}", code=1)

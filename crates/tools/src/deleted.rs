@@ -1,5 +1,6 @@
 //! What `milena topic` does about deleted topics that can be restored.
 
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use milena_admin::failure::Outcome;
@@ -108,6 +109,8 @@ pub(crate) async fn tell_way_back(client: &Client, names: &[String], before: Opt
             (Some(it), _) if it.brokers.iter().any(|id| now.short_of_space.contains(id)) => {
                 complain!("warning: a disk is nearly full, so {name} can be erased at any moment");
             }
+            // Scripts hear only of what cannot be undone.
+            (Some(it), _) if !it.brokers.is_empty() && !std::io::stderr().is_terminal() => {}
             (Some(it), _) => {
                 let what = if it.brokers.is_empty() { "only its uploaded records" } else { "it" };
                 complain!(
