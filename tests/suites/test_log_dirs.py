@@ -19,6 +19,7 @@ from harness.broker import KIND, Broker, free_port
 from harness.cluster import Cluster, Load, judged
 from harness.disks import ext4_disk, run
 from harness.drivers import BY_NAME, until
+from harness.monitoring import milena
 from harness.wire import Peer
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="starts, kills and reads the directories of Milena")
@@ -260,7 +261,7 @@ def test_returned_broker_deletes_its_stray_logs_except_the_last_copy_of_records(
             cluster.produce("unclean", wire.batch())
         moves = [{"name": it, "partitions": [{"partition_index": 0, "replicas": [1, 2]}]} for it in ("copied", "unclean")]
         cluster.ask("AlterPartitionReassignments", 0, to=1, timeout_ms=10_000, topics=moves)
-        cluster.ask("DeleteTopics", 4, to=1, topic_names=["deleted"], timeout_ms=10_000)
+        milena(behind, "topic", "delete", "deleted", "--purge")
 
         def replicas():
             return [cluster.partitions(it, to=1)[0]["replica_nodes"] for it in ("copied", "unclean")]
