@@ -22,6 +22,7 @@ CLOSED = {
 KINDS = {
     "topics": ("config alter topic t --set retention.bytes=7654321", "config describe topic t", "7654321"),
     "deleted topics in the store": ("topic delete gone", "tier status", "gone"),
+    "deleted topics on the disks": (None, "topic list --deleted --format json", r'"brokers": *\[\s*1'),
     "defaults of topics": (None, "config describe topic t --all", "8000000"),
     "dynamic settings of brokers": (
         "config alter broker default --set max.connections=4321",
@@ -40,6 +41,7 @@ KINDS = {
         "123456",
     ),
     "offsets of groups": (None, "kafka-consumer-groups --describe --group app", r"app +t +0 +1 "),
+    "offsets from before a reset": (None, "group reset-offsets app --undo --dry-run", r"t +0 +1 +2"),
     "settings of groups": (
         "kafka-configs --alter --group workers --add-config share.auto.offset.reset=earliest",
         "kafka-configs --describe --group workers",
@@ -96,6 +98,7 @@ def test_every_kind_arrives_or_is_named(tmp_path):
         tiers.wait_offset(source, "gone", tiers.LATEST_TIERED, 0)
         mirrors.create(source, "t")
         mirrors.write(source, "t", *"ab")
+        mirrors.commit(source, "app", "t", 2)
         mirrors.commit(source, "app", "t", 1)
         mirrors.transactional(source, "till")
         for make in filter(None, (it[0] for it in KINDS.values())):
