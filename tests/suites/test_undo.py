@@ -478,7 +478,7 @@ def test_a_deletion_is_final_below_level_10(tmp_path: Path) -> None:
         assert "deletions are final" in run(node, "topic restore trimmed", code=1)
         assert "level" in run(node, "topic alter codecs --set milena.protected=true", code=1)
         run(node, "cluster upgrade finalize")
-        assert "brings it back" in run(node, "topic delete codecs") and deleted(node) == ["codecs"]
+        assert run(node, "topic delete codecs") == "topic codecs deleted\n" and deleted(node) == ["codecs"]
 
 
 def check_protected(code: int, message: str) -> None:
