@@ -305,6 +305,24 @@ impl Producers {
         }
     }
 
+    /// Call this on the state that was rebuilt after a truncation to `log_end`. A producer that has lost all its batches
+    /// sends them again, so they count as [refused](Self::refused). Ids below `first_id` are left out.
+    pub fn expect_truncated(&mut self, before: &Self, log_end: Offset, first_id: i64, now_ms: i64) {
+        self.refused.clone_from(&before.refused);
+        for (id, producer) in
+            before.by_id.iter().filter(|(id, _)| **id >= first_id && !self.by_id.contains_key(id))
+        {
+            if let Some(first) = producer.batches.iter().find(|it| it.last_offset >= log_end)
+                && self.refused.len() < REFUSALS_KEPT
+            {
+                self.refused.insert(
+                    *id,
+                    Refused { epoch: producer.epoch, lowest: first.first_sequence, at_ms: now_ms },
+                );
+            }
+        }
+    }
+
     /// Records a batch of data from the log, with its final offsets; markers go to [`Self::record_marker`]. It cannot
     /// refuse, because the batch is already in the log.
     pub fn record(&mut self, batch: &BatchHeader) {

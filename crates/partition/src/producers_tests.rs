@@ -186,3 +186,16 @@ fn a_batch_does_not_overtake_one_that_was_refused() {
     producers.expire(REFUSAL_KEPT_MS, i64::MAX);
     assert_eq!(producers.check(&batch(3, 0, 6, 1, 0)), Ok(SequenceVerdict::Accept), "long ago");
 }
+
+#[test]
+fn a_batch_does_not_overtake_one_that_was_truncated() {
+    let (first, second) = (batch(1, 0, 0, 1, 0), batch(1, 0, 1, 1, 0));
+    let overtakes = SequenceRefusal::OutOfOrder { producer_id: 1, expected_after: -1, got: 1 };
+    for (log_end, first_id, want) in
+        [(0, 0, Err(overtakes)), (1, 0, Ok(SequenceVerdict::Accept)), (0, 2, Ok(SequenceVerdict::Accept))]
+    {
+        let mut producers = Producers::default();
+        producers.expect_truncated(&after(&[first]), Offset(log_end), first_id, 0);
+        assert_eq!([producers.check(&first), producers.check(&second)], [Ok(SequenceVerdict::Accept), want]);
+    }
+}

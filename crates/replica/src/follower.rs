@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use milena_log::{Error, ReplayEvent};
-use milena_partition::{BatchVerdict, Judgement, Position as AskedPosition, Reply};
+use milena_partition::{BatchVerdict, Judgement, Origin, Position as AskedPosition, Reply};
 use milena_records::{BatchHeader, Offset, StoredBatch};
 use tracing::{error, info, warn};
 
@@ -228,6 +228,13 @@ impl Replica {
                 event.apply(&mut producers);
             })?;
             restore_recent_batches(&self.log, &mut producers, now.unix_ms);
+            // The producers of a mirror's source send nothing again.
+            let first_id = match self.state.origin() {
+                Origin::Own => 0,
+                Origin::Promoted { shared_ids_below, .. } => shared_ids_below,
+                Origin::Mirrored => i64::MAX,
+            };
+            producers.expect_truncated(&self.producers, self.log.log_end(), first_id, now.unix_ms);
             self.producers = producers;
             self.commit_producers();
         }
