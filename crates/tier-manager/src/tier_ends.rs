@@ -47,7 +47,8 @@ impl TierManager {
 
     fn wanted_tier_ends(&self) -> Vec<(Arc<Replica>, Arc<TierPointer>)> {
         let image = self.image();
-        let folders = image.tiers().folders().filter(|it| it.deleted.is_none());
+        let folders =
+            image.tiers().folders().filter(|it| it.deleted.is_none() || image.deletion(it.topic).is_some());
         let replicas = folders.flat_map(|it| self.partitions.of_topic(it.topic));
         replicas
             .filter_map(|it| it.look(|state| state.wanted_tier_end().cloned())?.map(|pointer| (it, pointer)))
