@@ -10,6 +10,7 @@ import time
 import confluent_kafka
 import pytest
 
+from harness import mirrors, monitoring, tiers
 from harness.broker import KIND, Broker
 from harness.cluster import MILENA, Cluster, Load, judged, read_all
 from harness.drivers import BY_NAME, until
@@ -34,9 +35,9 @@ def cluster(tmp_path):
         yield cluster
 
 
-def add(cluster, node):
+def add(cluster, node, settings=QUICK):
     broker = cluster.brokers[node] = Broker(cluster.directory / f"broker-{node}")
-    broker.settings = QUICK | {
+    broker.settings = settings | {
         "node.id": str(node),
         "controller.quorum.bootstrap.servers": f"127.0.0.1:{cluster.brokers[1].port + 1}",
         "milena.peer.listener": f"127.0.0.1:{broker.port + 1}",
@@ -200,6 +201,29 @@ def test_drain_is_throttled_can_be_taken_back_and_keeps_records_of_acks_1(cluste
         assert "broker 1 is empty and may be switched off" in milena(cluster, "cluster drain 1")
         cluster.brokers[1].kill()
     assert (balanced(cluster), voters(cluster)) == ({1: 0, 2: 5}, [2])
+
+
+def test_drain_takes_deleted_topics_along_and_is_stopped_by_none(tmp_path):
+    settings = QUICK | tiers.in_folder(tmp_path / "store")
+    with Cluster(tmp_path, settings, count=1) as cluster:
+        old, topics = cluster.brokers[1], ("plain", "tiered", "on-both")
+        mirrors.create(old, "plain")
+        mirrors.create(old, "tiered", **tiers.TIERED | {"milena.tier.max.delay.ms": 0})
+        mirrors.write(old, "plain", "plain")
+        mirrors.write(old, "tiered", "tiered")
+        tiers.wait_remote(old, "tiered")
+        milena(cluster, "topic delete plain tiered")
+        add(cluster, 2, settings)
+        cluster.create("on-both", assignment=[[1, 2]])
+        mirrors.write(old, "on-both", "on-both")
+        milena(cluster, "topic delete on-both")
+        assert balanced(cluster) == {1: 0, 2: 0} and moves(cluster, "past") == []
+
+        assert "cannot leave broker 1 (on-both)" in monitoring.milena(old, "cluster", "drain", "1").stderr
+        old.stop()
+        for topic in topics:
+            milena(cluster, f"topic restore {topic}")
+            assert mirrors.read(cluster.brokers[2], topic) == [(0, topic)]
 
 
 def test_commands_need_permissions_on_the_cluster(tmp_path):

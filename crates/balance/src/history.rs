@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::decide::moves::MoveStep;
-use milena_metadata::{BrokerEpoch, BrokerId, Image, MoveCause, Partition};
+use milena_metadata::{BrokerEpoch, BrokerId, Image, MoveCause, Partition, Topic};
 use milena_wire::Uuid;
 
 use crate::copy_rate::{CopyRate, NetworkUse, UNSAMPLED_COPY_RATE};
@@ -90,9 +90,11 @@ impl History {
     ) {
         self.now_ms = now_ms;
         self.observe_brokers(image);
-        self.topics.retain(|id, _| image.topic_by_id(*id).is_some());
-        for topic in image.topics() {
-            self.topics.entry(topic.id).or_default().resize_with(topic.partitions.len(), Default::default);
+        let mut before = std::mem::take(&mut self.topics);
+        for topic in topics(image) {
+            let partitions =
+                self.topics.entry(topic.id).or_insert(before.remove(&topic.id).unwrap_or_default());
+            partitions.resize_with(topic.partitions.len(), Default::default);
         }
         for (id, sample) in samples.iter().filter(|(_, sample)| sample.is_plausible()) {
             self.take_sample(image, *id, sample, policy);
@@ -152,11 +154,12 @@ impl History {
     fn take_sample(&mut self, image: &Image, id: BrokerId, sample: &Sample, policy: &Policy) {
         let Some(broker) = self.brokers.get_mut(&id) else { return };
         let used = (sample.disk_bytes - sample.free_bytes) as f64;
-        let held: f64 = sample.replicas.iter().map(|it| it.size_bytes as f64).sum();
+        let planned = sample.replicas.iter().filter(|it| self.topics.contains_key(&it.topic));
+        let held: f64 = planned.map(|it| it.size_bytes as f64).sum();
         broker.disk = Some(DiskUse { size: sample.disk_bytes as f64, used, foreign: used - held });
         for replica in &sample.replicas {
             let known =
-                image.partition(replica.topic, replica.index).zip(self.topics.get_mut(&replica.topic));
+                image.stored_partition(replica.topic, replica.index).zip(self.topics.get_mut(&replica.topic));
             let Some((partition, histories)) = known else { continue };
             let history = &mut histories[replica.index as usize];
             if partition.leader == Some(id) {
@@ -185,7 +188,7 @@ impl History {
     fn observe_traffic(&mut self, image: &Image, samples: &BTreeMap<BrokerId, Sample>, policy: &Policy) {
         let mut network: BTreeMap<BrokerId, NetworkUse> = BTreeMap::new();
         let mut led: BTreeMap<BrokerId, f64> = BTreeMap::new();
-        for topic in image.topics() {
+        for topic in topics(image) {
             for (partition, history) in topic.partitions.iter().zip(&self.topics[&topic.id]) {
                 let Some(leader) = partition.leader else { continue };
                 *led.entry(leader).or_default() += history.traffic.unwrap_or(0.0);
@@ -258,10 +261,20 @@ impl PartitionHistory {
     }
 }
 
+/// The topics that plans know. A deleted one moves only for a drain, which could take its last replica otherwise.
+pub(crate) fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
+    let drained = BrokerList::Drain.read(image);
+    let moves =
+        move |it: &Partition| it.moving.is_some() || it.replicas.iter().any(|id| drained.contains(id));
+    image
+        .stored_topics()
+        .filter(move |topic| image.deletion(topic.id).is_none() || topic.iter().any(|it| moves(it.1)))
+}
+
 /// All brokers, including unregistered ones to which replicas are still assigned.
 pub(crate) fn broker_ids(image: &Image) -> BTreeSet<BrokerId> {
     let mut ids: BTreeSet<BrokerId> = image.brokers().map(|it| it.id).collect();
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let partitions = topics(image).flat_map(|topic| &topic.partitions);
     ids.extend(partitions.filter(|it| it.isr.len() < it.replicas.len()).flat_map(|it| &it.replicas));
     ids
 }

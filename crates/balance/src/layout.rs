@@ -6,7 +6,7 @@ use std::ops::Range;
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::{BrokerId, Image, Partition, Topic};
 
-use crate::history::{BrokerHistory, History, PartitionHistory, broker_ids};
+use crate::history::{BrokerHistory, History, PartitionHistory, broker_ids, topics};
 use crate::policy::{DISK_MARGIN, Policy};
 
 /// Number, size and traffic of replicas. The average replica counts 1 in each, so the three can be added.
@@ -88,6 +88,7 @@ pub(crate) struct PlannedPartition<'a> {
     pub(crate) history: PartitionHistory,
     pub(crate) replicas: Vec<usize>,
     pub(crate) weight: Weight,
+    pub(crate) is_deleted: bool,
     /// Whether it may move for a cause that is not urgent.
     pub(crate) is_movable: bool,
     /// Whether this plan moves one of its replicas.
@@ -120,7 +121,8 @@ impl<'a> Layout<'a> {
     ) -> Self {
         let brokers = brokers(image, history, policy, also_drained);
         let mut layout = Self { brokers, partitions: Vec::new(), topics: Vec::new() };
-        for topic in image.topics() {
+        for topic in topics(image) {
+            let is_deleted = image.deletion(topic.id).is_some();
             let (first, histories) = (layout.partitions.len(), history.topics.get(&topic.id));
             for (index, record) in topic.iter() {
                 let history = histories.and_then(|it| it.get(index as usize)).cloned().unwrap_or_default();
@@ -133,7 +135,8 @@ impl<'a> Layout<'a> {
                     replicas: record.target().into_iter().map(|id| layout.position(id)).collect(),
                     weight: [1.0, history.size_bytes as f64, history.traffic.unwrap_or(0.0)],
                     history,
-                    is_movable: is_movable(record, policy, None),
+                    is_deleted,
+                    is_movable: !is_deleted && is_movable(record, policy, None),
                     is_planned: false,
                 });
             }
@@ -272,6 +275,7 @@ pub(crate) fn is_movable(record: &Partition, policy: &Policy, excused: Option<Br
 
 fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[BrokerId]) -> Vec<PlannedBroker> {
     let (drained, filling) = (BrokerList::Drain.read(image), BrokerList::Fill.read(image));
+    let topic_count = topics(image).count();
     let broker = |id: BrokerId| {
         let is_active = image.is_active(id);
         // A report is made between two rounds, when the image may be ahead of the history.
@@ -306,7 +310,7 @@ fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[Broker
             peak_bytes: 0.0,
             soft_limit: policy.soft_disk_limit().max(tolerated),
             hard_limit: policy.hard_disk_limit().max(tolerated),
-            of_topic: vec![0; image.topic_count()],
+            of_topic: vec![0; topic_count],
         }
     };
     broker_ids(image).into_iter().map(broker).collect()

@@ -98,8 +98,9 @@ impl Plan {
         let mut made = Vec::new();
         for next in &self.moves {
             let key @ (topic, index) = (next.topic_id, next.index);
-            let same =
-                image.partition(topic, index).filter(|it| planned_on.partition(topic, index) == Some(it));
+            let same = image
+                .stored_partition(topic, index)
+                .filter(|it| planned_on.stored_partition(topic, index) == Some(it));
             let Some(before) = changed.get(&key).or(same.map(|it| &**it)) else { continue };
             if let Some(after) = next.step.take(image, before, (next.from, next.to), next.cause) {
                 changed.insert(key, after);

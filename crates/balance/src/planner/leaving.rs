@@ -23,6 +23,11 @@ impl Planner<'_> {
             }
             let to = match self.receiver(partition, from) {
                 Ok(to) => to,
+                // Deleting a topic is the way past its obstacle.
+                Err(_) if partition.is_deleted => {
+                    self.plan.brokers[from].replicas -= 1;
+                    continue;
+                }
                 Err(obstacle) => {
                     self.plan.stuck.entry((id, obstacle)).or_default().push(partition.name());
                     continue;
@@ -45,7 +50,7 @@ impl Planner<'_> {
     }
 
     /// Returns the partition and broker of each. Partitions with few in-sync replicas come first, then large ones, so
-    /// that small ones fill the gaps at the end.
+    /// that small ones fill the gaps at the end. Deleted topics come last.
     fn leaving_replicas(&self) -> Vec<(usize, usize)> {
         let mut replicas = Vec::new();
         for (at, partition) in self.layout.partitions.iter().enumerate() {
@@ -55,7 +60,7 @@ impl Planner<'_> {
         }
         replicas.sort_by_key(|(at, _)| {
             let partition = &self.layout.partitions[*at];
-            (partition.record.isr.len(), Reverse(partition.history.size_bytes))
+            (partition.is_deleted, partition.record.isr.len(), Reverse(partition.history.size_bytes))
         });
         replicas
     }

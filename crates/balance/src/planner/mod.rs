@@ -100,7 +100,7 @@ impl<'a> Planner<'a> {
         if let Some(silent) = brokers.iter().find(|it| it.now.state.is_serving() && !it.can_receive()) {
             return Some(Wait::NoSample(silent.now.id));
         }
-        for partition @ PlannedPartition { record, .. } in partitions {
+        for partition @ PlannedPartition { record, .. } in partitions.iter().filter(|it| !it.is_deleted) {
             if record.is_reassigning() && record.moving.is_none() {
                 return Some(Wait::Reassignment(partition.name()));
             }

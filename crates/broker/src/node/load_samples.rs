@@ -36,7 +36,7 @@ pub(super) fn sampler(services: &Arc<Services>) -> Sampler {
                 .iter()
                 .filter_map(|dir| dir.health().seen())
                 .any(|it| it.standstill >= STANDSTILL),
-            replicas: services.partitions.visible().iter().map(|it| sampled(it)).collect(),
+            replicas: services.partitions.all().iter().map(|it| sampled(it)).collect(),
         })
     })
 }
