@@ -90,14 +90,13 @@ impl History {
     ) {
         self.now_ms = now_ms;
         self.observe_brokers(image);
-        let mut before = std::mem::take(&mut self.topics);
-        for topic in topics(image) {
-            let partitions =
-                self.topics.entry(topic.id).or_insert(before.remove(&topic.id).unwrap_or_default());
-            partitions.resize_with(topic.partitions.len(), Default::default);
+        self.topics.retain(|id, _| image.stored_topic(*id).is_some());
+        for topic in image.stored_topics() {
+            self.topics.entry(topic.id).or_default().resize_with(topic.partitions.len(), Default::default);
         }
+        let planned = topics(image, &[]).map(|it| it.id).collect();
         for (id, sample) in samples.iter().filter(|(_, sample)| sample.is_plausible()) {
-            self.take_sample(image, *id, sample, policy);
+            self.take_sample(image, &planned, (*id, sample), policy);
         }
         self.observe_disks(policy);
         self.observe_traffic(image, samples, policy);
@@ -132,7 +131,7 @@ impl History {
     }
 
     fn observe_brokers(&mut self, image: &Image) {
-        let (ids, now_ms) = (broker_ids(image), self.now_ms);
+        let (ids, now_ms) = (broker_ids(image, &[]), self.now_ms);
         self.brokers.retain(|id, _| ids.contains(id));
         for id in ids {
             let running_as = image.broker(id).filter(|it| it.is_active()).map(|it| it.epoch);
@@ -151,11 +150,21 @@ impl History {
         self.filling = filling;
     }
 
-    fn take_sample(&mut self, image: &Image, id: BrokerId, sample: &Sample, policy: &Policy) {
+    fn take_sample(
+        &mut self,
+        image: &Image,
+        planned: &BTreeSet<Uuid>,
+        (id, sample): (BrokerId, &Sample),
+        policy: &Policy,
+    ) {
         let Some(broker) = self.brokers.get_mut(&id) else { return };
         let used = (sample.disk_bytes - sample.free_bytes) as f64;
-        let planned = sample.replicas.iter().filter(|it| self.topics.contains_key(&it.topic));
-        let held: f64 = planned.map(|it| it.size_bytes as f64).sum();
+        let held: f64 = sample
+            .replicas
+            .iter()
+            .filter(|it| planned.contains(&it.topic))
+            .map(|it| it.size_bytes as f64)
+            .sum();
         broker.disk = Some(DiskUse { size: sample.disk_bytes as f64, used, foreign: used - held });
         for replica in &sample.replicas {
             let known =
@@ -188,7 +197,7 @@ impl History {
     fn observe_traffic(&mut self, image: &Image, samples: &BTreeMap<BrokerId, Sample>, policy: &Policy) {
         let mut network: BTreeMap<BrokerId, NetworkUse> = BTreeMap::new();
         let mut led: BTreeMap<BrokerId, f64> = BTreeMap::new();
-        for topic in topics(image) {
+        for topic in image.stored_topics() {
             for (partition, history) in topic.partitions.iter().zip(&self.topics[&topic.id]) {
                 let Some(leader) = partition.leader else { continue };
                 *led.entry(leader).or_default() += history.traffic.unwrap_or(0.0);
@@ -262,19 +271,24 @@ impl PartitionHistory {
 }
 
 /// The topics that plans know. A deleted one moves only for a drain, which could take its last replica otherwise.
-pub(crate) fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
-    let drained = BrokerList::Drain.read(image);
-    let moves =
-        move |it: &Partition| it.moving.is_some() || it.replicas.iter().any(|id| drained.contains(id));
+pub(crate) fn topics<'a>(
+    image: &'a Image,
+    also_drained: &[BrokerId],
+) -> impl Iterator<Item = &'a Topic> + use<'a> {
+    let mut drained = BrokerList::Drain.read(image);
+    drained.extend(also_drained);
+    let moves = move |it: &Partition| {
+        (it.moving.is_some() && it.leader.is_some()) || it.replicas.iter().any(|id| drained.contains(id))
+    };
     image
         .stored_topics()
         .filter(move |topic| image.deletion(topic.id).is_none() || topic.iter().any(|it| moves(it.1)))
 }
 
 /// All brokers, including unregistered ones to which replicas are still assigned.
-pub(crate) fn broker_ids(image: &Image) -> BTreeSet<BrokerId> {
+pub(crate) fn broker_ids(image: &Image, also_drained: &[BrokerId]) -> BTreeSet<BrokerId> {
     let mut ids: BTreeSet<BrokerId> = image.brokers().map(|it| it.id).collect();
-    let partitions = topics(image).flat_map(|topic| &topic.partitions);
+    let partitions = topics(image, also_drained).flat_map(|topic| &topic.partitions);
     ids.extend(partitions.filter(|it| it.isr.len() < it.replicas.len()).flat_map(|it| &it.replicas));
     ids
 }

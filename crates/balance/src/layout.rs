@@ -40,7 +40,7 @@ pub struct BrokerSummary {
     pub id: BrokerId,
     /// Its state, as the balancer sees it.
     pub state: BrokerState,
-    /// Its replicas, including those that are being added or removed.
+    /// Its replicas, including those that are being added or removed. Those of deleted topics count only in a drain.
     pub replicas: usize,
     /// Their size.
     pub size_bytes: u64,
@@ -121,12 +121,12 @@ impl<'a> Layout<'a> {
     ) -> Self {
         let brokers = brokers(image, history, policy, also_drained);
         let mut layout = Self { brokers, partitions: Vec::new(), topics: Vec::new() };
-        for topic in topics(image) {
+        for topic in topics(image, also_drained) {
             let is_deleted = image.deletion(topic.id).is_some();
             let (first, histories) = (layout.partitions.len(), history.topics.get(&topic.id));
             for (index, record) in topic.iter() {
                 let history = histories.and_then(|it| it.get(index as usize)).cloned().unwrap_or_default();
-                layout.count_present(record, &history);
+                layout.count_present(record, &history, is_deleted);
                 layout.partitions.push(PlannedPartition {
                     topic,
                     topic_at: layout.topics.len(),
@@ -175,11 +175,14 @@ impl<'a> Layout<'a> {
         self.brokers[to].peak_bytes += partition.bytes();
     }
 
-    fn count_present(&mut self, record: &Partition, history: &PartitionHistory) {
+    fn count_present(&mut self, record: &Partition, history: &PartitionHistory, is_deleted: bool) {
         for id in &record.replicas {
             let at = self.position(*id);
             let broker = &mut self.brokers[at];
             broker.peak_bytes += history.size_bytes as f64;
+            if is_deleted && broker.now.state != BrokerState::Draining {
+                continue;
+            }
             broker.now.replicas += 1;
             broker.now.size_bytes = broker.now.size_bytes.saturating_add(history.size_bytes);
             if record.leader == Some(*id) {
@@ -275,7 +278,7 @@ pub(crate) fn is_movable(record: &Partition, policy: &Policy, excused: Option<Br
 
 fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[BrokerId]) -> Vec<PlannedBroker> {
     let (drained, filling) = (BrokerList::Drain.read(image), BrokerList::Fill.read(image));
-    let topic_count = topics(image).count();
+    let topic_count = topics(image, also_drained).count();
     let broker = |id: BrokerId| {
         let is_active = image.is_active(id);
         // A report is made between two rounds, when the image may be ahead of the history.
@@ -313,5 +316,5 @@ fn brokers(image: &Image, all: &History, policy: &Policy, also_drained: &[Broker
             of_topic: vec![0; topic_count],
         }
     };
-    broker_ids(image).into_iter().map(broker).collect()
+    broker_ids(image, also_drained).into_iter().map(broker).collect()
 }

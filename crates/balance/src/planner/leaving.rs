@@ -13,6 +13,10 @@ impl Planner<'_> {
     pub(super) fn empty_leaving_brokers(&mut self) -> bool {
         let outage = self.outage();
         self.plan.waiting.extend(self.down_brokers().into_iter().chain(outage.clone()));
+        // No other tool lists the reassignment of a deleted topic.
+        let mut deleted = self.layout.partitions.iter().filter(|it| it.is_deleted);
+        let unlisted = deleted.find(|it| it.record.is_reassigning() && it.record.moving.is_none());
+        self.plan.waiting.extend(unlisted.map(|it| Wait::Reassignment(it.name())));
         let mut is_emptying = false;
         for (at, from) in self.leaving_replicas() {
             let (partition, giver) = (&self.layout.partitions[at], &self.layout.brokers[from]);
@@ -54,9 +58,14 @@ impl Planner<'_> {
     fn leaving_replicas(&self) -> Vec<(usize, usize)> {
         let mut replicas = Vec::new();
         for (at, partition) in self.layout.partitions.iter().enumerate() {
-            let leaving =
-                partition.replicas.iter().filter(|it| self.layout.brokers[**it].now.state.is_leaving());
-            replicas.extend(leaving.map(|from| (at, *from)));
+            // A move that has lost its leader does not go on.
+            let halted = partition.record.removing.iter().filter(|_| partition.record.leader.is_none());
+            let all = partition.replicas.iter().copied().chain(halted.map(|id| self.layout.position(*id)));
+            let leaving = all.filter(|it| match self.layout.brokers[*it].now.state {
+                BrokerState::Dead => !partition.is_deleted,
+                state => state.is_leaving(),
+            });
+            replicas.extend(leaving.map(|from| (at, from)));
         }
         replicas.sort_by_key(|(at, _)| {
             let partition = &self.layout.partitions[*at];
@@ -72,13 +81,13 @@ impl Planner<'_> {
             return Err(Obstacle::NoLeader);
         } else if record.is_reassigning() && record.moving.is_none() {
             return Err(Obstacle::Reassignment);
-        } else if copy_raises_minimum(record) {
+        } else if copy_raises_minimum(record) && !partition.is_deleted {
             return Err(Obstacle::MinimumAboveReplicas);
         }
         let (mut best, mut obstacle) = (None, Obstacle::NoBroker);
         for (to, broker) in layout.brokers.iter().enumerate() {
             let holds_it = partition.replicas.contains(&to) || record.replicas.contains(&broker.now.id);
-            if holds_it || broker.now.state.is_leaving() {
+            if holds_it || broker.now.state.is_leaving() || self.image.broker(broker.now.id).is_none() {
                 continue;
             }
             let disk_use = broker.disk_use(broker.peak_bytes + partition.bytes());

@@ -3,6 +3,7 @@
 use milena_balance::{Obstacle, Wait, forecast};
 use milena_levels::{FEATURE, Level};
 use milena_metadata::decide::broker_lists::BrokerList;
+use milena_metadata::decide::brokers;
 use milena_metadata::decide::moves::MoveStep;
 use milena_metadata::decide::reassign::{self, Reassignment};
 use milena_metadata::decide::topics::NewTopic;
@@ -206,6 +207,40 @@ fn partition_is_not_copied_if_that_would_stop_its_producers() {
     cluster.settle();
     assert_eq!(cluster.made, []);
     assert_eq!(cluster.last_plan.stuck[&(BrokerId(1), Obstacle::MinimumAboveReplicas)].len(), 4);
+}
+
+fn create_on(cluster: &mut SimulatedCluster, name: &str, replicas: &[i32]) {
+    let assignments = vec![(0, replicas.iter().copied().map(BrokerId).collect())];
+    cluster.create(NewTopic {
+        name: name.into(),
+        partitions: -1,
+        replication_factor: -1,
+        assignments,
+        configs: vec![],
+    });
+}
+
+#[test]
+fn move_that_has_lost_its_leader_is_an_obstacle() {
+    let mut cluster = SimulatedCluster::new(2, 1, 1);
+    create_on(&mut cluster, "single", &[1]);
+    cluster.set("drain.brokers", "1");
+    cluster.run(1);
+    assert_eq!((cluster.made.len(), cluster.last_plan.stuck.len()), (1, 0));
+    cluster.stop(1);
+    cluster.run(1);
+    assert_eq!(cluster.last_plan.stuck[&(BrokerId(1), Obstacle::NoLeader)], ["single-0"]);
+}
+
+#[test]
+fn drain_waits_for_no_unregistered_broker() {
+    let mut cluster = SimulatedCluster::new(4, 1, 1);
+    create_on(&mut cluster, "moved", &[1, 2]);
+    create_on(&mut cluster, "other", &[3, 4]);
+    cluster.commit(brokers::unregister(&cluster.image, &cluster.config, BrokerId(4)).unwrap());
+    cluster.set("drain.brokers", "1");
+    cluster.run(1);
+    assert_eq!(Vec::from_iter(cluster.made.iter().map(|it| it.1.to)), [BrokerId(3)]);
 }
 
 #[test]
