@@ -75,7 +75,7 @@ DATA: Changes = {
     "InitProducerId": ("transaction aborted", None),
     "AlterReplicaLogDirs": ("replica moves: t-0", "/.*/disk-[ab]"),
     "DeleteTopics": ("topic deleted: t", OUTLINE),
-    "Undo.Restore": ("topic restored: u", "t"),
+    "Undo.Restore": ("topic restored: u", "t id=.{22}"),
     "Undo.Purge": ("deleted topic erased: u", OUTLINE),
     "UpdateFeatures": ("feature set: streams.version to 0", "1"),
 }
@@ -107,7 +107,7 @@ CONSOLE: Changes = {
     "group/delete": ('group deleted: "web"', "web-0=2"),
     "topic/empty": ("records deleted: web-0", "0"),
     "topic/delete": ("topic deleted: web", OUTLINE),
-    "topic/restore": ("topic restored: web", "web"),
+    "topic/restore": ("topic restored: web", "web id=.{22}"),
     "access/password": ("password set: .* of user shop", None),
     "access/delete": ("password removed: .* of user shop", "a hidden value"),
     "access/grant": ("ACL added: .*User:shop", None),

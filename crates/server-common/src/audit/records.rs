@@ -29,9 +29,10 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
             };
             (what, Some(outline(before, topic)))
         }
-        TopicRestored(it) => {
-            (format!("topic restored: {}", it.name), before.deletion(it.id).map(|it| it.name.clone()))
-        }
+        TopicRestored(it) => (
+            format!("topic restored: {}", it.name),
+            before.deletion(it.id).map(|it| format!("{} id={}", it.name, it.id)),
+        ),
         PartitionSet(it) => return partition(before, it),
         TierFolderSet(it) => {
             let deleted = it.0.deleted.as_ref()?;
