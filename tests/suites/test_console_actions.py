@@ -152,7 +152,7 @@ def test_a_deleted_topic_is_listed_and_restored(broker: Broker, admin: Viewer, t
     tool(broker, f"produce {topic} -v new")
     (link,) = re.findall(r'topic/restore\?[^"]*', admin.get(f"topics/deleted?q={topic}")[1])
     form = admin.hidden(admin.get(html.unescape(link))[1])
-    assert "exists" in admin.refusal("topic/restore", **form, confirmed="yes")
+    assert "exists; give another name, or" in admin.refusal("topic/restore", **form, confirmed="yes")
     admin.do("topic/restore", **form, replace="yes")
     run_command(broker, admin.preview("topic/restore", topic=topic, **{"as": f"{topic}-new"})[0])
     assert [tool(broker, f"consume {it} -o start -e") for it in (topic, f"{topic}-new")] == ["old\n", "new\n"]

@@ -1,6 +1,7 @@
 //! Creates, deletes and restores a topic.
 
 use maud::html;
+use milena_admin::failure::Failure;
 use milena_admin::topics::{self, NewTopic};
 use milena_admin::undo;
 
@@ -87,6 +88,11 @@ pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActi
     let (new_name, replaces) = (params.given("as").unwrap_or(name).trim(), params.has("replace"));
     if replaces {
         undo::check_replacement(visit.client, &kept, &topic, new_name).await?;
+    } else if topics::list(visit.client).await?.iter().any(|it| it.name == new_name) {
+        return Err(Failure::new(format!(
+            "topic {new_name} exists; give another name, or have that topic deleted"
+        ))
+        .into());
     }
     let mut arguments = arguments(name, params, &["id", "as"]);
     arguments.extend(replaces.then(|| "--replace".to_owned()));
