@@ -212,14 +212,16 @@ def test_drain_takes_deleted_topics_along_and_is_stopped_by_none(tmp_path):
         mirrors.write(old, "plain", "plain")
         mirrors.write(old, "tiered", "tiered")
         tiers.wait_remote(old, "tiered")
+        milena(cluster, "topic alter plain --set min.insync.replicas=2")
         milena(cluster, "topic delete plain tiered")
         add(cluster, 2, settings)
         cluster.create("on-both", assignment=[[1, 2]])
         mirrors.write(old, "on-both", "on-both")
         milena(cluster, "topic delete on-both")
         assert balanced(cluster) == {1: 0, 2: 0} and moves(cluster, "past") == []
+        assert "plain~" in milena(cluster, "cluster balance --if-drained 1")
 
-        assert "cannot leave broker 1 (on-both)" in monitoring.milena(old, "cluster", "drain", "1").stderr
+        assert "lose their replicas on broker 1 (on-both)" in monitoring.milena(old, "cluster", "drain", "1").stderr
         old.stop()
         for topic in topics:
             milena(cluster, f"topic restore {topic}")

@@ -305,8 +305,19 @@ def test_a_replacement_waits_for_consumers_and_is_not_repeated(node: Broker, top
         assert consumer.poll(PATIENCE).value() == b"new"
         assert "stop its consumers" in run(node, f"topic restore {topic} {topic}-too --replace", code=1)
     run(node, f"topic restore {topic} --replace")
-    assert "restored already" in run(node, f"topic restore {topic} --replace", code=1)
+    assert "an earlier --replace" in run(node, f"topic restore {topic} --replace", code=1)
     assert [read(node, topic + it) for it in ("", "-too")] == [[(0, "old")], [(0, "other")]]
+
+
+def test_a_topic_without_a_leader_replaces_none(three: Cluster) -> None:
+    node = three.brokers[1]
+    three.create("t", assignment=[[3]])
+    delete(node, "t")
+    three.create("t", assignment=[[1]])
+    take_down(three, 3)
+    run(node, "cluster remove-voter 3")
+    assert "lose their replicas on broker 3 (t)" in run(node, "cluster unregister 3")
+    assert "has no leader" in run(node, "topic restore t --replace", code=1)
 
 
 def test_a_purge_leaves_no_byte_on_the_disk_or_in_the_store(single: Cluster, node: Broker, topic: str) -> None:

@@ -67,6 +67,12 @@ pub async fn check_replacement(client: &Client, kept: &KeptTopics, topic: &KeptT
     if topic.brokers.is_empty() {
         return refuse("the deleted one is only in the store".to_owned(), "delete it first, or use --as");
     }
+    if topic.offline > 0 {
+        return refuse(
+            "a partition of the deleted one has no leader".to_owned(),
+            "start its brokers first, or use --as",
+        );
+    }
     if let Some(id) = kept.short_of_space.first() {
         return refuse(format!("a disk of broker {id} is nearly full, and it would be erased"), "use --as");
     }

@@ -138,12 +138,12 @@ pub(crate) async fn tell_absent_brokers(client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Names the deleted topics that lose a replica with this broker, because the balancer could not move it.
+/// Names the deleted topics that lose a replica with this broker.
 pub(crate) async fn tell_left_on(client: &Client, broker: i32) -> Outcome {
     let kept = undo::topics_in_brief(client).await?.topics;
     if let Some(names) = listed(kept.iter().filter(|it| it.brokers.contains(&broker)).map(|it| &it.name)) {
         complain!(
-            "warning: replicas of deleted topics cannot leave broker {broker} ({names}); to keep one, restore it and drain again"
+            "warning: deleted topics lose their replicas on broker {broker} ({names}); to keep one, restore it and drain the running broker"
         );
     }
     Ok(())

@@ -108,7 +108,9 @@ impl RestoreClusterArgs {
 }
 
 impl RestoreTopicArgs {
-    pub(crate) async fn run(self) -> Outcome {
+    pub(crate) async fn run(mut self) -> Outcome {
+        self.names.sort();
+        self.names.dedup();
         if self.names.len() > 1 && (self.new_name.is_some() || self.id.is_some()) {
             return Err(Failure::new("--as and --id are for one topic"));
         }
@@ -149,7 +151,7 @@ impl RestoreTopicArgs {
             if self.id.is_none()
                 && kept.topics.iter().rfind(|it| it.name == new_name).is_some_and(|it| it.is_replaced)
             {
-                return Err(Failure::new(format!("topic {new_name} is restored already"))
+                return Err(Failure::new(format!("topic {new_name} is the result of an earlier --replace"))
                     .hint("--id names another one to take its place"));
             }
             undo::check_replacement(client, kept, topic, new_name).await?;
@@ -160,7 +162,7 @@ impl RestoreTopicArgs {
         }
         if self.replace {
             complain!(
-                "note: any records of the replaced topic return with `milena topic restore {new_name} --as OTHER`"
+                "note: if a topic had the name, its records return with `milena topic restore {new_name} --as OTHER`"
             );
         }
         Ok((deleted::restored(client, new_name, topic).await, false))

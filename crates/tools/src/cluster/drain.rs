@@ -104,6 +104,7 @@ impl ReplaceArgs {
         begin(&client, id, self.as_far_as_possible).await?;
         let report = until_empty(&client, id).await?;
         pass_vote_on(&client, &report, id, self.connection.timeout).await?;
+        crate::deleted::tell_left_on(&client, id).await?;
         match registered {
             Some(_) => voters::unregister(&client, id).await?,
             None => balance::put_on(&client, None, &[id]).await?,

@@ -57,6 +57,8 @@ impl MemberArgs {
             }
         }
         as_broker?;
+        // The broker is forgotten even if this fails.
+        let _ = crate::deleted::tell_left_on(&client, self.id).await;
         let holds =
             |topic: &TopicDescription| topic.partitions.iter().any(|it| it.replicas.contains(&self.id));
         let is_empty = topics::describe_all(&client).await.is_ok_and(|all| !all.iter().any(holds));
