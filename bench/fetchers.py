@@ -8,7 +8,8 @@ import delay
 from table import Bench
 
 BYTES_PER_SECOND = 20_000_000
-PARTITIONS = 8
+# Each has five requests of 64 KiB under way. With fewer partitions the producers would be the limit.
+PARTITIONS = 32
 
 
 def run(bench: Bench, folder: pathlib.Path) -> None:
