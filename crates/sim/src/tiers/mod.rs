@@ -61,6 +61,8 @@ struct World {
     acknowledged: BTreeMap<Offset, Bytes>,
     /// The highest last stable offset of their leaders.
     stable_end: Offset,
+    /// Their highest log end. As in Apache Kafka, retention by size counts records that the next leader may lack.
+    highest_end: Offset,
     /// Whether an operator deletes records, and the highest offset that was asked for.
     deleted_to: Option<Offset>,
 }
@@ -131,6 +133,7 @@ impl World {
             tiered: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             stable_end: Offset::ZERO,
+            highest_end: Offset::ZERO,
             deleted_to: random.per_mille(300).then_some(Offset::ZERO),
             random,
         };
@@ -324,6 +327,7 @@ impl World {
         self.nodes = (0..NODES).map(|at| self.new_node(at)).collect();
         let kept = self.image.tiers().pointer(TOPIC, 0).filter(|_| self.config.compacts());
         self.stable_end = kept.map_or(Offset::ZERO, |it| it.end);
+        self.highest_end = self.stable_end;
         self.acknowledged.split_off(&self.stable_end);
         self.check_tier()?;
         Ok(self.store.bucket().objects.keys().cloned().collect())

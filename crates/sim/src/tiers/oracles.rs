@@ -41,6 +41,7 @@ impl World {
         for leader in self.nodes.iter().map(|it| it.replica()).filter(|it| !self.is_unclean && it.is_leader())
         {
             self.stable_end = self.stable_end.max(leader.last_stable_offset());
+            self.highest_end = self.highest_end.max(leader.log_end());
             let from = self.acknowledged.last_key_value().map_or(Offset::ZERO, |(last, _)| *last + 1);
             self.acknowledged.extend(local(&leader, from, leader.high_watermark()));
         }
@@ -149,7 +150,8 @@ impl World {
             && self.acknowledged.get(&(start + -1)).is_none_or(|it| self.now.unix_ms - time_of(it) > kept.ms);
         // No batch has more than 80 bytes. A restored cluster lacks the newest ones.
         let is_full = kept.bytes >= 0
-            && ((end.0 - start.0 + 20) * 80 >= kept.bytes || !self.acknowledged.contains_key(&(start + -1)));
+            && ((self.highest_end.0 - start.0) * 80 >= kept.bytes
+                || !self.acknowledged.contains_key(&(start + -1)));
         ensure(start <= self.deleted_to.unwrap_or_default() || is_old || is_full || may_differ, || {
             format!("the log start has moved to {start}")
         })
