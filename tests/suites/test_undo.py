@@ -4,6 +4,7 @@
 import contextlib
 import re
 import shutil
+import struct
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -29,6 +30,7 @@ from test_disk import fill
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka has no undo")
 
 UNKNOWN_TOPIC, INVALID_TOPIC, POLICY_VIOLATION, UNKNOWN_TOPIC_ID = 3, 17, 44, 100
+REBALANCE_IN_PROGRESS = 27
 TOPIC, BROKER = 2, 4
 MIB = 1 << 20
 
@@ -307,6 +309,25 @@ def test_a_replacement_waits_for_consumers_and_is_not_repeated(node: Broker, top
     run(node, f"topic restore {topic} --replace")
     assert "an earlier --replace" in run(node, f"topic restore {topic} --replace", code=1)
     assert [read(node, topic + it) for it in ("", "-too")] == [[(0, "old")], [(0, "other")]]
+
+
+def test_only_the_subscribers_of_a_restored_topic_rejoin(node: Broker, topic: str) -> None:
+    make(node, topic, "kept")
+    delete(node, topic)
+    members = []
+    for name in (topic, f"{topic}-other"):
+        subscription = struct.pack(f">hih{len(name)}si", 0, 1, len(name), name.encode(), -1)
+        offer = {"protocol_type": "consumer", "protocols": [{"name": "range", "metadata": subscription}]}
+        joined = ask(node, "JoinGroup", 0, group_id=name, session_timeout_ms=60_000, **offer)
+        members.append({"group_id": name, "member_id": joined["member_id"], "generation_id": joined["generation_id"]})
+        ask(node, "SyncGroup", 0, **members[-1])
+
+    def heartbeats() -> list[int]:
+        return [ask(node, "Heartbeat", 0, **it)["error_code"] for it in members]
+
+    assert heartbeats() == [0, 0]
+    run(node, f"topic restore {topic}")
+    assert heartbeats() == [REBALANCE_IN_PROGRESS, 0]
 
 
 def test_a_topic_without_a_leader_replaces_none(three: Cluster) -> None:

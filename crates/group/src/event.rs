@@ -75,6 +75,8 @@ pub enum Event {
     /// These topics are gone from the cluster's metadata; their offsets go too. At most a few thousand at
     /// once.
     TopicsDeleted(Vec<TopicId>),
+    /// A deleted topic is back under this name.
+    TopicRestored(String),
     /// The proposal was committed and applied. The `groups` of this step include it.
     Committed {
         /// As in [`Effect::Propose`](crate::Effect::Propose).

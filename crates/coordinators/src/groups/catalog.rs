@@ -19,12 +19,14 @@ pub struct Catalogs {
     /// The lists of the last catalog, and how often they have changed.
     acls: Acls,
     acl_changes: u64,
+    /// The topics that were hidden at the last call of [`Self::restored`].
+    hidden: Vec<Uuid>,
 }
 
 impl Catalogs {
     /// Catalogs of the topics in `view`.
     pub fn new(view: Arc<View>, settings: Arc<Settings>, access: Arc<Access>) -> Self {
-        Self { view, settings, access, acls: Acls::default(), acl_changes: 0 }
+        Self { view, settings, access, acls: Acls::default(), acl_changes: 0, hidden: Vec::new() }
     }
 
     /// Of a cluster without topics.
@@ -40,6 +42,14 @@ impl Catalogs {
         let view = Arc::new(View::new(Arc::new(state.image().clone())));
         let settings = Settings::new(BrokerConfig::new(Default::default()).unwrap());
         Self::new(Arc::clone(&view), Arc::new(settings), Arc::new(Access::without_rules(view)))
+    }
+
+    /// The names of the topics that were restored since the last call.
+    pub(super) fn restored(&mut self) -> Vec<String> {
+        let image = self.view.image();
+        let before =
+            std::mem::replace(&mut self.hidden, image.deletions().iter().map(|it| it.0.id).collect());
+        before.into_iter().filter_map(|id| Some(image.topic_by_id(id)?.name.to_string())).collect()
     }
 
     pub(super) fn current(&mut self) -> SharedCatalog {

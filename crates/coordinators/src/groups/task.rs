@@ -233,6 +233,9 @@ impl Task {
     fn pass_catalog(&mut self) {
         let catalog = self.catalogs.current();
         self.step(Event::CatalogChanged(catalog));
+        for name in self.catalogs.restored() {
+            self.step(Event::TopicRestored(name));
+        }
     }
 
     fn take(&mut self, call: Call) {

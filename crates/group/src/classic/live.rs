@@ -113,6 +113,7 @@ pub(crate) enum Deferred {
     Delete(RequestId),
     MemberTimer(Arc<str>),
     GroupTimer,
+    Rebalance,
 }
 
 impl LiveClassicGroup {

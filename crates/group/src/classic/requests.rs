@@ -10,6 +10,7 @@ use crate::coordinator::step::{PendingRequest, Step};
 use crate::coordinator::timers::{Timer, Timers};
 use crate::effect::{Effect, Reply};
 use crate::event::RequestId;
+use crate::offsets::expiry::Subscription;
 use crate::refusal::Refusal;
 
 /// The classic groups with members or pending requests. For all others the applied record is the whole state.
@@ -120,6 +121,17 @@ impl Step<'_> {
         }
     }
 
+    /// Lets the topic's subscribers rejoin. A leader of librdkafka that has left the missing topic out of its assignment
+    /// may never notice its return.
+    pub fn on_topic_restored(&mut self, live: &mut ClassicGroups, name: &str) {
+        for id in Vec::from_iter(live.0.keys().cloned()) {
+            let subscription = self.groups.record(&id).map(|it| it.protected_topics());
+            if matches!(subscription, Some(Ok(Subscription::Topics(names))) if names.contains(name)) {
+                self.enqueue(live, &id, Deferred::Rebalance);
+            }
+        }
+    }
+
     pub fn on_group_timer(&mut self, live: &mut ClassicGroups, id: &Arc<str>) {
         let Some(group) = live.0.get_mut(id) else { return };
         let timer = || Timer::Group(Arc::clone(id));
@@ -165,6 +177,8 @@ impl Step<'_> {
             Deferred::Sync(request, sync) => self.sync(group, request, sync),
             Deferred::Leave(request, leave) => self.leave(group, request, leave),
             Deferred::Delete(request) => self.delete_group(group, request),
+            Deferred::Rebalance if group.state == ClassicState::Empty => {}
+            Deferred::Rebalance => self.rebalance_or_complete_join(group),
             Deferred::GroupTimer if !group.deadline.is_due(now) => {}
             Deferred::GroupTimer => match group.state {
                 ClassicState::Empty => {}

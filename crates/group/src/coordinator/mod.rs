@@ -180,6 +180,7 @@ impl Step<'_> {
             Event::KeepOffsets(it) => {
                 self.propose(ProposalOwner::Housekeeping, Kind::KeepOffsets(it.into_command()))
             }
+            Event::TopicRestored(name) => self.on_topic_restored(live, &name),
             Event::TopicsDeleted(topics) => self.delete_topics(&topics),
             Event::Committed { proposal, answer } => {
                 self.on_committed(live, epochs, commits, proposal, answer)
