@@ -128,13 +128,16 @@ impl Replica {
             }
             next = if are_all { FollowStep::SendPosition } else { FollowStep::SendPositionLater };
         }
+        // This replica's own retention, or the tier, may have raised its log start first.
+        let mut is_start_new =
+            std::mem::replace(&mut self.leader_start, response.log_start) < response.log_start;
         if let Some(start) = self.state.followed(response.high_watermark, response.log_start) {
             self.raise_log_start(start);
-            // The leader must learn the new log start, because DeleteRecords waits for it (KIP-107).
-            next = if next == FollowStep::Wait { FollowStep::SendPosition } else { next };
+            is_start_new = true;
         }
         self.commit_producers();
-        Ok(next)
+        // The leader must learn the new log start, because DeleteRecords waits for it (KIP-107).
+        Ok(if is_start_new && next == FollowStep::Wait { FollowStep::SendPosition } else { next })
     }
 
     /// Collects the batches that continue this log and have valid checksums. Returns whether all of them do.

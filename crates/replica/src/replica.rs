@@ -50,6 +50,8 @@ pub struct Replica {
     pub(crate) kept_from: Option<Offset>,
     /// See [`Replica::want_upload`].
     pub(crate) wanted_upload: Offset,
+    /// The log start offset in the latest response of a leader.
+    pub(crate) leader_start: Offset,
 }
 
 impl Replica {
@@ -77,6 +79,7 @@ impl Replica {
             is_short_of_space: false,
             kept_from: None,
             wanted_upload: Offset::ZERO,
+            leader_start: Offset::ZERO,
         }
     }
 

@@ -49,6 +49,15 @@ fn position_is_the_log_end_whatever_failed_in_a_truncation() {
 }
 
 #[test]
+fn leader_learns_a_log_start_that_the_follower_has_raised_first() {
+    let (_, mut replica) = follower();
+    replica.raise_log_start(Offset(2));
+    let notice =
+        Response { log_start: Offset(2), ..response(&replica, Outcome::Batches(Default::default())) };
+    assert_eq!([(); 2].map(|()| replica.follow(&notice, NOW)), [FollowStep::SendPosition, FollowStep::Wait]);
+}
+
+#[test]
 fn log_without_space_to_start_over_asks_for_what_comes_next() {
     let mut failed_and_empty = 0;
     for nth in 0..12 {
