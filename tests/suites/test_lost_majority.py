@@ -56,6 +56,8 @@ def test_recipe_leads_from_the_last_voter_back_to_three(tmp_path):
         broker.settings[REGISTRY] = f"127.0.0.1:{free_port(1)}"
     with cluster:
         cluster.create("t")
+        cluster.create("deleted")
+        milena(last, "topic", "delete", "deleted")
         new_ids(cluster, 1, "known")
         wanted = fill(cluster.bootstrap, "t", 3)
         assert_all_is_read(cluster.bootstrap, "t", wanted)

@@ -10,7 +10,7 @@ use milena_cluster::{ClusterMachine, Committed};
 use milena_coordinators::groups::{CoordinationMachine, CoordinationState};
 use milena_coordinators::transactions::framed;
 use milena_metadata::decide::recovery::{self, Losses};
-use milena_metadata::{BrokerId, Command};
+use milena_metadata::{BrokerId, Command, names};
 use milena_quorum::{GroupId, StoredLog};
 use milena_registry_manager::{SchemaMachine, StoredSchemas};
 use milena_wire::Uuid;
@@ -75,6 +75,8 @@ impl Plan {
         }
 
         let Losses { without_replica, behind, shrunk } = decision.answer;
+        // No client can reassign a deleted topic.
+        let (deleted, present): (Vec<_>, Vec<_>) = shrunk.iter().partition(|it| names::is_hidden(&it.0));
         let mut effects = vec![
             format!(
                 "node {me} becomes the only voter; its metadata ends at term {}, index {}",
@@ -87,6 +89,11 @@ impl Plan {
                 counted(shrunk.len(), "partition")
             ),
         ];
+        effects.extend(
+            deleted
+                .first()
+                .map(|_| "deleted topics get no replicas back; reassign one after its restore".to_owned()),
+        );
         let idle: BTreeSet<_> = idle.iter().map(|it| &*it.transactional_id).collect();
         let open = transactions.iter().map(|(id, _)| id).filter(|id| !idle.contains(id)).map(str::to_owned);
         let others =
@@ -109,7 +116,7 @@ impl Plan {
             let replicas: Vec<_> = replicas.iter().map(|id| id.0).collect();
             json!({"topic": topic, "partition": index, "replicas": replicas})
         };
-        let partitions: Vec<_> = shrunk.iter().map(partition).collect();
+        let partitions: Vec<_> = present.into_iter().map(partition).collect();
         Ok(Self { commands, effects, assignment: json!({"version": 1, "partitions": partitions}) })
     }
 }
