@@ -78,9 +78,10 @@ build_broker() {
 }
 
 # Cargo takes the crates of build_broker without looking at the sources, so this needs a tree without changes.
+# They fit only with the same compiler flags, which `cargo install --git` does not read by itself.
 install_from_git() {
     CARGO_NET_GIT_FETCH_WITH_CLI=true cargo install --quiet --locked --git "file://$PWD" --root "$scratch/installed" \
-        --target-dir "$built" milena-cli || return
+        --config .cargo/config.toml --target-dir "$built" milena-cli || return
     # Cargo moves the binary out of the target directory, where the suites look for it.
     [ -e "$built/release/milena" ] || cp "$scratch/installed/bin/milena" "$built/release/milena"
     "$scratch/installed/bin/milena" --version
