@@ -152,6 +152,7 @@ def test_a_topic_returns_after_open_transactions_an_absent_broker_a_namesake_and
     dropped.abort_transaction(PATIENCE)
     restart_all(three)
 
+    wait_for(lambda: deleted(first, "orders", "offline") == [0])
     run(first, "topic restore orders --replace")
     assert topic_id(first, "orders") == old_id
     wait_for(lambda: (6, "last") in read(first, "orders"))
