@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from confluent_kafka import OFFSET_END, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
+from confluent_kafka import OFFSET_END, KafkaError, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -117,14 +117,8 @@ def undo_reset(world, draw):
     if not offers("group reset-offsets", "--undo") or not world.bookmark:
         return SKIPPED
     reset = ["group", "reset-offsets", "bookmark"]
-    if draw.random() < 0.5:
-        world.change(lambda it: it.delete_consumer_groups(["bookmark"]), KafkaError.GROUP_ID_NOT_FOUND)
-    else:
-        at_start = ConsumerGroupTopicPartitions("bookmark", [TopicPartition("orders", 0, 0)])
-        insist(
-            "an operator's request succeeds",
-            lambda: expect_commit(world.site.admin(lambda it: it.alter_consumer_group_offsets([at_start]))),
-        )
+    deletes_group = draw.random() < 0.5
+    insist("an operator's request succeeds", lambda: lose_bookmark(world.site, deletes_group))
 
     def undo() -> None:
         # A second undo would take the first one back.
@@ -135,8 +129,16 @@ def undo_reset(world, draw):
     insist("a reset can be undone", undo)
 
 
-def expect_commit(groups: list[ConsumerGroupTopicPartitions]) -> None:
-    expect(not any(it.error for group in groups for it in group.topic_partitions), groups)
+def lose_bookmark(site: Site, deletes_group: bool) -> None:
+    """Not with librdkafka, which aborts if the coordinator is away (its issue 3663)."""
+    to = site.ask("FindCoordinator", 2, key="bookmark")["node_id"]
+    expect(to in site.brokers, "there is no coordinator")
+    if deletes_group:
+        (result,) = site.ask("DeleteGroups", 1, to, groups_names=["bookmark"])["results"]
+    else:
+        topics = [{"name": "orders", "partitions": [{"partition_index": 0, "committed_offset": 0}]}]
+        (result,) = site.ask("OffsetCommit", 7, to, group_id="bookmark", topics=topics)["topics"][0]["partitions"]
+    expect(result["error_code"] in (0, KafkaError.GROUP_ID_NOT_FOUND), result)
 
 
 @operator(BESIDE_A_FAULT)
