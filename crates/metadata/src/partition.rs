@@ -92,6 +92,11 @@ impl Partition {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
+    /// Whether a reassignment is under way that the balancer has not begun.
+    pub fn is_reassigned_by_client(&self) -> bool {
+        self.is_reassigning() && self.moving.is_none()
+    }
+
     /// The replicas that remain when a reassignment under way is complete.
     pub fn target(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()

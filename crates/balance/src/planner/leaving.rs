@@ -15,7 +15,7 @@ impl Planner<'_> {
         self.plan.waiting.extend(self.down_brokers().into_iter().chain(outage.clone()));
         // No other tool lists the reassignment of a deleted topic.
         let mut deleted = self.layout.partitions.iter().filter(|it| it.is_deleted);
-        let unlisted = deleted.find(|it| it.record.is_reassigning() && it.record.moving.is_none());
+        let unlisted = deleted.find(|it| it.record.is_reassigned_by_client());
         self.plan.waiting.extend(unlisted.map(|it| Wait::Reassignment(it.name())));
         let mut is_emptying = false;
         for (at, from) in self.leaving_replicas() {
@@ -79,7 +79,7 @@ impl Planner<'_> {
         let (layout, record) = (&self.layout, partition.record);
         if record.leader.is_none() {
             return Err(Obstacle::NoLeader);
-        } else if record.is_reassigning() && record.moving.is_none() {
+        } else if record.is_reassigned_by_client() {
             return Err(Obstacle::Reassignment);
         } else if copy_raises_minimum(record) && !partition.is_deleted {
             return Err(Obstacle::MinimumAboveReplicas);

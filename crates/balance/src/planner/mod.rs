@@ -101,7 +101,7 @@ impl<'a> Planner<'a> {
             return Some(Wait::NoSample(silent.now.id));
         }
         for partition @ PlannedPartition { record, .. } in partitions.iter().filter(|it| !it.is_deleted) {
-            if record.is_reassigning() && record.moving.is_none() {
+            if record.is_reassigned_by_client() {
                 return Some(Wait::Reassignment(partition.name()));
             }
             let mut missing =

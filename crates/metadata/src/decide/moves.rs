@@ -39,7 +39,7 @@ impl MoveStep {
         (from, to): (BrokerId, BrokerId),
         cause: MoveCause,
     ) -> Option<Partition> {
-        if before.leader.is_none() || (before.is_reassigning() && before.moving.is_none()) {
+        if before.leader.is_none() || before.is_reassigned_by_client() {
             return None;
         }
         let is_active = |id| image.is_active(id);
