@@ -84,6 +84,7 @@ impl Planner<'_> {
                 }
             };
             if relief >= SMALLEST_RELIEF
+                && !partition.is_deleted
                 && partition.replicas.contains(&from)
                 && best.is_none_or(|(_, least)| miss < least)
                 && may_move()
