@@ -203,7 +203,7 @@ def test_drain_is_throttled_can_be_taken_back_and_keeps_records_of_acks_1(cluste
     assert (balanced(cluster), voters(cluster)) == ({1: 0, 2: 5}, [2])
 
 
-def test_drain_takes_deleted_topics_along_and_is_stopped_by_none(tmp_path):
+def test_drain_takes_deleted_topics_along_and_passes_over_a_spare_replica(tmp_path):
     settings = QUICK | tiers.in_folder(tmp_path / "store")
     with Cluster(tmp_path, settings, count=1) as cluster:
         old, topics = cluster.brokers[1], ("plain", "tiered", "on-both")
@@ -226,6 +226,30 @@ def test_drain_takes_deleted_topics_along_and_is_stopped_by_none(tmp_path):
         for topic in topics:
             milena(cluster, f"topic restore {topic}")
             assert mirrors.read(cluster.brokers[2], topic) == [(0, topic)]
+
+
+def test_drain_keeps_the_last_replica_of_a_deleted_topic(tmp_path):
+    with Cluster(tmp_path, QUICK, count=1) as cluster:
+        first = cluster.brokers[1]
+        add(cluster, 2, QUICK)
+        add(cluster, 3, QUICK)
+        for topic, replicas in {"last-in-sync": [2, 3], "offline": [3], "moving": [2]}.items():
+            cluster.create(topic, assignment=[replicas])
+            mirrors.write(first, topic, topic)
+        cluster.brokers[3].stop()
+        to_absent = [{"name": "moving", "partitions": [{"partition_index": 0, "replicas": [2, 3]}]}]
+        cluster.ask("AlterPartitionReassignments", 0, topics=to_absent)
+        milena(cluster, "topic delete last-in-sync offline moving")
+
+        refusal = run(first.address, "cluster drain 2", code=1)
+        assert "cannot be emptied: moving~" in refusal and "--purge --only-deleted" in refusal
+        milena(cluster, "topic delete moving --purge --only-deleted")
+        assert "deleted topics that are offline (offline)" in run(first.address, "cluster drain 3", code=1)
+        assert "replaced and forgotten" in milena(cluster, "cluster replace 3")
+        assert "may be switched off" in milena(cluster, "cluster drain 2")
+        cluster.brokers[2].stop()
+        milena(cluster, "topic restore last-in-sync")
+        assert mirrors.read(first, "last-in-sync") == [(0, "last-in-sync")]
 
 
 def test_commands_need_permissions_on_the_cluster(tmp_path):

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use milena_admin::failure::Outcome;
+use milena_admin::failure::{Failure, Outcome};
 use milena_admin::offsets::{self, Answers, at};
 use milena_admin::{TopicPartition, cluster, live_brokers, time, undo};
 use milena_client::Client;
@@ -136,6 +136,16 @@ pub(crate) async fn tell_absent_brokers(client: &Client) -> Outcome {
         );
     }
     Ok(())
+}
+
+/// Fails if this broker may have the last copy of a deleted topic that is offline.
+pub(crate) async fn check_none_offline_on(client: &Client, broker: i32) -> Outcome {
+    let kept = undo::topics_in_brief(client).await?.topics;
+    let offline = kept.iter().filter(|it| it.offline > 0 && it.brokers.contains(&broker));
+    let Some(names) = listed(offline.map(|it| &it.name)) else { return Ok(()) };
+    Err(Failure::new(format!("broker {broker} has replicas of deleted topics that are offline ({names})")).hint(
+        "start their brokers, or give them up with `milena topic delete NAME --purge --only-deleted`; then run this again",
+    ))
 }
 
 /// Names the deleted topics that lose a replica with this broker.

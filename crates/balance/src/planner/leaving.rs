@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use milena_metadata::MoveCause;
+use milena_metadata::{MoveCause, Partition};
 
 use super::{Planner, TOPIC_WEIGHT};
 use crate::layout::{BrokerState, PlannedPartition, copy_raises_minimum};
@@ -28,7 +28,7 @@ impl Planner<'_> {
             let to = match self.receiver(partition, from) {
                 Ok(to) => to,
                 // Deleting a topic is the way past its obstacle.
-                Err(_) if partition.is_deleted => {
+                Err(_) if partition.is_deleted && !self.loses_last_copy(partition.record) => {
                     self.plan.brokers[from].replicas -= 1;
                     continue;
                 }
@@ -51,6 +51,12 @@ impl Planner<'_> {
             }
         }
         is_emptying
+    }
+
+    /// Whether the partition is online, and no replica that stays is in sync.
+    fn loses_last_copy(&self, record: &Partition) -> bool {
+        let leaves = |id| record.removing.contains(id) || self.layout.broker(*id).now.state.is_leaving();
+        record.leader.is_some() && record.isr.iter().all(leaves)
     }
 
     /// Returns the partition and broker of each. Partitions with few in-sync replicas come first, then large ones, so

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use milena_balance::{BrokerState, BrokerSummary, History, Move, Plan, Policy, Wait, forecast};
 use milena_metadata::decide::moves::MoveStep;
-use milena_metadata::{BrokerId, Image};
+use milena_metadata::{BrokerId, Image, names};
 use milena_wire::Text;
 use milena_wire::describe_cluster::{BalanceBroker, BalanceMove, BalanceReport};
 
@@ -61,6 +61,11 @@ fn broker(image: &Image, history: &History, plan: &Plan, broker: &BrokerSummary)
         BrokerState::Draining => ("draining", false),
     };
     let stuck = plan.stuck.iter().filter(|((id, _), _)| *id == broker.id);
+    let obstacles = stuck.map(|((_, why), partitions)| {
+        let purge = "; `milena topic delete NAME --purge --only-deleted` gives up the deleted topic NAME~ID";
+        let hint = if partitions.iter().any(|it| names::is_hidden(it)) { purge } else { "" };
+        Text::from(format!("{}: {why}{hint}", named(partitions)))
+    });
     BalanceBroker {
         broker_id: broker.id.0,
         state: state.into(),
@@ -70,9 +75,7 @@ fn broker(image: &Image, history: &History, plan: &Plan, broker: &BrokerSummary)
         disk_percent: broker.disk_use.map_or(-1, |used| (100.0 * used).round() as i32),
         leader_rate: broker.leader_rate as i64,
         copy_rate: broker.disk_use.map_or(0, |_| history.copy_rate(broker.id) as i64),
-        obstacles: stuck
-            .map(|((_, why), partitions)| Text::from(format!("{}: {why}", named(partitions))))
-            .collect(),
+        obstacles: obstacles.collect(),
         may_vote: stays && image.broker(broker.id).is_some_and(|it| !it.broker_only),
     }
 }

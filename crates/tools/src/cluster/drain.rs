@@ -68,6 +68,8 @@ impl DrainArgs {
             ));
         }
         let report = until_empty(&client, id).await?;
+        // The balancer passes over them, because `replace` must not wait for a lost broker.
+        crate::deleted::check_none_offline_on(&client, id).await?;
         pass_vote_on(&client, &report, id, self.connection.timeout).await?;
         crate::deleted::tell_left_on(&client, id).await?;
         say(format_args!(
