@@ -57,7 +57,9 @@ def test_recipe_leads_from_the_last_voter_back_to_three(tmp_path):
     with cluster:
         cluster.create("t")
         cluster.create("deleted")
-        milena(last, "topic", "delete", "deleted")
+        cluster.create("deleted-single", assignment=[[1]])
+        deleted = fill(cluster.bootstrap, "deleted", 3)
+        milena(last, "topic", "delete", "deleted", "deleted-single")
         new_ids(cluster, 1, "known")
         wanted = fill(cluster.bootstrap, "t", 3)
         assert_all_is_read(cluster.bootstrap, "t", wanted)
@@ -85,6 +87,9 @@ def test_recipe_leads_from_the_last_voter_back_to_three(tmp_path):
             lambda: all(len(it["isr_nodes"]) == 3 for it in cluster.partitions("t").values()), 30, lambda: "no copies"
         )
         milena(last, "cluster", "verify")
+        assert "has removed replicas of deleted;" in milena(last, "topic", "restore", "deleted").stderr
+        assert "warning" not in milena(last, "topic", "restore", "deleted-single").stderr
+        assert_all_is_read(last.address, "deleted", deleted)
         last.kill()
         assert_all_is_read(emptied.address, "t", wanted)
         assert_all_is_read(emptied.address, "t", fill(emptied.address, "t", 3))

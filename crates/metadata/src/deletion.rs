@@ -27,6 +27,8 @@ pub struct Deletion {
     pub folder: Option<Uuid>,
     /// Whether a restored topic has taken its name.
     pub is_replaced: bool,
+    /// Whether a recovery from a lost majority has removed some of its replicas.
+    pub has_lost_replicas: bool,
     /// The leaders write these when they can, so that no transaction waits for a deleted topic.
     pub markers: Vec<OwedMarker>,
 }

@@ -69,6 +69,7 @@ fn topics(services: &Services, context: &Context) -> KeptTopics {
         offline: topic.partitions.iter().filter(|it| it.leader.is_none()).count(),
         deleted_ms: deletion.time_ms,
         is_replaced: deletion.is_replaced,
+        has_lost_replicas: deletion.has_lost_replicas,
         kept_until_ms: deletion.expires_ms(&config),
         brokers: Vec::from_iter(BTreeSet::from_iter(
             topic.partitions.iter().flat_map(|it| &it.replicas).map(|it| it.0),

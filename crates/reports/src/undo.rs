@@ -53,6 +53,8 @@ pub struct KeptTopic {
     pub deleted_ms: i64,
     /// Whether a restore with `--replace` has deleted it.
     pub is_replaced: bool,
+    /// Whether a recovery from a lost majority has removed some of its replicas.
+    pub has_lost_replicas: bool,
     /// When it is erased at the latest.
     pub kept_until_ms: i64,
     /// The brokers with its replicas; none if it is only in tiered storage.
@@ -69,6 +71,16 @@ impl KeptTopic {
     /// False if it is known to be empty.
     pub fn may_have_records(&self) -> bool {
         self.bytes + self.remote_bytes > 0 || self.offline > 0
+    }
+
+    /// What the operator has to do after a restore.
+    pub fn warning(&self) -> Option<String> {
+        self.has_lost_replicas.then(|| {
+            format!(
+                "`milena cluster recover` has removed replicas of {}; add them to the restored topic with kafka-reassign-partitions",
+                self.name
+            )
+        })
     }
 }
 

@@ -160,6 +160,9 @@ impl RestoreTopicArgs {
         if let Some(from_store) = undo::restore(client, topic, new_name, self.replace).await? {
             return Ok((from_store, true));
         }
+        if let Some(warning) = topic.warning() {
+            complain!("warning: {warning}");
+        }
         if self.replace {
             complain!(
                 "note: if a topic had the name, its records return with `milena topic restore {new_name} --as OTHER`"

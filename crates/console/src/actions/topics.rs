@@ -1,7 +1,6 @@
 //! Creates, deletes and restores a topic.
 
 use maud::html;
-use milena_admin::failure::Failure;
 use milena_admin::topics::{self, NewTopic};
 use milena_admin::undo;
 
@@ -89,10 +88,9 @@ pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActi
     if replaces {
         undo::check_replacement(visit.client, &kept, &topic, new_name).await?;
     } else if topics::list(visit.client).await?.iter().any(|it| it.name == new_name) {
-        return Err(Failure::new(format!(
+        return Err(PageError::invalid(format!(
             "topic {new_name} exists; give another name, or have that topic deleted"
-        ))
-        .into());
+        )));
     }
     let mut arguments = arguments(name, params, &["id", "as"]);
     arguments.extend(replaces.then(|| "--replace".to_owned()));
@@ -104,6 +102,7 @@ pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActi
     Ok(ProposedAction {
         effect: html! {
             p { "The topic that was deleted at " (time(topic.deleted_ms)) " returns as " b { (new_name) } ", with " (what) "." }
+            @if let Some(warning) = topic.warning() { (notice(Tone::Warning, &warning)) }
             @if replaces { (notice(Tone::Warning, &format!("a present topic {new_name} will be deleted"))) }
         },
         command: visit.command("topic restore", &words(&arguments)),

@@ -158,8 +158,16 @@ fn hide<'a>(
     is_replaced: bool,
 ) -> impl Iterator<Item = Record> + use<'a> {
     let (id, name, folder) = (topic.id, topic.name.to_string(), image.tiers().folder_of(topic.id));
-    let deletion =
-        Deletion { id, name, time_ms, sequence: image.index(), folder, is_replaced, markers: Vec::new() };
+    let deletion = Deletion {
+        id,
+        name,
+        time_ms,
+        sequence: image.index(),
+        folder,
+        is_replaced,
+        has_lost_replicas: false,
+        markers: Vec::new(),
+    };
     [TopicHidden(deletion).into()].into_iter().chain(next_epochs(topic, LeaderEpoch(0)))
 }
 

@@ -6,7 +6,10 @@ use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
 use super::Decision;
-use crate::records::{BrokerUnregistered, ControllerUnregistered, PartitionSet, ProducerIdsAllocated};
+use crate::deletion::Deletion;
+use crate::records::{
+    BrokerUnregistered, ControllerUnregistered, PartitionSet, ProducerIdsAllocated, TopicHidden,
+};
 use crate::{Broker, BrokerId, DedicatedController, Image, Partition, PartitionEpoch, Record};
 
 /// The lost voters may have gone on without this node, so epochs and ids skip more than they can have used.
@@ -78,6 +81,10 @@ pub fn recover(image: &Image, me: BrokerId, directory: Uuid, lost: &BTreeSet<Bro
             ..Partition::new(replicas, Vec::new(), before.min_insync_replicas)
         };
         records.push(PartitionSet { topic: topic.id, index, partition }.into());
+    }
+    let shrunk = BTreeSet::from_iter(losses.shrunk.iter().map(|(topic, ..)| topic.as_str()));
+    for (deletion, _) in image.deletions().into_iter().filter(|(_, topic)| shrunk.contains(&*topic.name)) {
+        records.push(TopicHidden(Deletion { has_lost_replicas: true, ..deletion.clone() }).into());
     }
     Decision { records, answer: losses }
 }

@@ -190,6 +190,9 @@ pub struct TopicHidden {
     /// A restored topic has taken its name.
     #[prost(bool, tag = "7")]
     pub is_replaced: bool,
+    /// A recovery from a lost majority has removed some of its replicas.
+    #[prost(bool, tag = "8")]
+    pub has_lost_replicas: bool,
 }
 /// The end of a transaction that a partition of a deleted topic does not have yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

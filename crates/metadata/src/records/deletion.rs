@@ -25,7 +25,8 @@ impl Kind for TopicHidden {
     }
 
     fn to_message(&self) -> proto::TopicHidden {
-        let Deletion { id, name, time_ms, sequence, folder, is_replaced, markers } = self.0.clone();
+        let Deletion { id, name, time_ms, sequence, folder, is_replaced, has_lost_replicas, markers } =
+            self.0.clone();
         let markers = markers.into_iter().map(|it| proto::OwedMarker {
             partition: it.partition,
             producer_id: it.producer_id,
@@ -35,11 +36,29 @@ impl Kind for TopicHidden {
             transaction_version: it.transaction_version,
         });
         let (id, folder) = (id.0.to_vec(), folder.map(|it| it.0.to_vec()));
-        proto::TopicHidden { id, name, time_ms, sequence, folder, is_replaced, markers: markers.collect() }
+        proto::TopicHidden {
+            id,
+            name,
+            time_ms,
+            sequence,
+            folder,
+            is_replaced,
+            has_lost_replicas,
+            markers: markers.collect(),
+        }
     }
 
     fn from_message(it: proto::TopicHidden) -> Result<Self, DecodeError> {
-        let proto::TopicHidden { id, name, time_ms, sequence, folder, is_replaced, markers } = it;
+        let proto::TopicHidden {
+            id,
+            name,
+            time_ms,
+            sequence,
+            folder,
+            is_replaced,
+            has_lost_replicas,
+            markers,
+        } = it;
         let markers = markers.into_iter().map(|it| OwedMarker {
             partition: it.partition,
             producer_id: it.producer_id,
@@ -49,7 +68,16 @@ impl Kind for TopicHidden {
             transaction_version: it.transaction_version,
         });
         let (id, folder) = (uuid(&id)?, folder.as_deref().map(uuid).transpose()?);
-        Ok(Self(Deletion { id, name, time_ms, sequence, folder, is_replaced, markers: markers.collect() }))
+        Ok(Self(Deletion {
+            id,
+            name,
+            time_ms,
+            sequence,
+            folder,
+            is_replaced,
+            has_lost_replicas,
+            markers: markers.collect(),
+        }))
     }
 
     fn replay(&self, image: &mut Image, changes: &mut Changes) {

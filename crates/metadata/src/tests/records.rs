@@ -134,6 +134,7 @@ fn hidden(id: Uuid, name: &str, folder: Option<Uuid>) -> TopicHidden {
         sequence: 7,
         folder,
         is_replaced: true,
+        has_lost_replicas: true,
         markers,
     })
 }
