@@ -135,10 +135,11 @@ def lose_bookmark(site: Site, deletes_group: bool) -> None:
     expect(to in site.brokers, "there is no coordinator")
     if deletes_group:
         (result,) = site.ask("DeleteGroups", 1, to, groups_names=["bookmark"])["results"]
+        expect(result["error_code"] in (0, KafkaError.GROUP_ID_NOT_FOUND), result)
     else:
         topics = [{"name": "orders", "partitions": [{"partition_index": 0, "committed_offset": 0}]}]
         (result,) = site.ask("OffsetCommit", 7, to, group_id="bookmark", topics=topics)["topics"][0]["partitions"]
-    expect(result["error_code"] in (0, KafkaError.GROUP_ID_NOT_FOUND), result)
+        expect(result["error_code"] == 0, result)
 
 
 @operator(BESIDE_A_FAULT)
