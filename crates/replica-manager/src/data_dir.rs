@@ -17,7 +17,7 @@ use bytes::Bytes;
 use milena_config::TopicConfig;
 use milena_disk::Health;
 use milena_levels::{Ability, Level};
-use milena_log::fs::{RealFs, WatchedFs};
+use milena_log::fs::{FileSystem, RealFs, WatchedFs};
 use milena_log::{
     Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
     TopicId,
@@ -67,9 +67,13 @@ pub struct DataDir {
 impl DataDir {
     /// Opens or creates the directory.
     pub fn open(root: &Path, open_files: usize) -> Result<Self, Error> {
+        Self::open_on(RealFs, root, open_files)
+    }
+
+    fn open_on(fs: impl FileSystem + 'static, root: &Path, open_files: usize) -> Result<Self, Error> {
         let health = Arc::<Health>::default();
         health.hold_ballast_in(root);
-        let fs = Arc::new(WatchedFs::new(RealFs, Arc::clone(&health)));
+        let fs = Arc::new(WatchedFs::new(fs, Arc::clone(&health)));
         let root = LogDir::open(fs.clone(), root)?;
         health.anchor(root.root()).map_err(|source| Error::Io {
             action: "open",
@@ -470,6 +474,8 @@ fn refuse_other_case(path: &Path) -> Result<(), Error> {
     Err(failed(io::Error::new(io::ErrorKind::AlreadyExists, why)))
 }
 
+#[cfg(test)]
+mod renaming_tests;
 #[cfg(test)]
 mod reopening_tests;
 

@@ -18,7 +18,7 @@ fn open(data_dir: &DataDir, topic: Uuid, on_damage: OnDamage) -> Result<OpenedLo
 }
 
 /// Appends that many batches of one record.
-fn append(log: &mut Log, batches: i64) {
+pub(super) fn append(log: &mut Log, batches: i64) {
     for _ in 0..batches {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(1_000, None, Some(b"word"), &[]);
