@@ -1,4 +1,4 @@
-//! A follower whose files fail.
+//! A follower that truncates its log, or whose files fail.
 
 use milena_log::fs::Fault;
 use milena_partition::EpochEnd;
@@ -94,4 +94,15 @@ fn producers_of_truncated_records_are_forgotten_though_the_log_cannot_be_read_at
         assert_eq!(repeated, if readable_again { Ok(Offset(2)) } else { Err(ErrorCode::KafkaStorageError) });
         assert_eq!(replica.log_end(), Offset(if readable_again { 3 } else { 2 }));
     }
+}
+
+#[test]
+fn late_batch_does_not_overtake_those_that_a_new_leader_has_truncated() {
+    let (_, mut replica) = follower();
+    let nothing_in_common = Outcome::Diverging(EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset(0) });
+    assert_eq!(replica.follow(&response(&replica, nothing_in_common), NOW), FollowStep::SendPosition);
+    replica.lead(leadership(1, 4, &[0, 1]), NOW);
+    let appended =
+        [3, 0].map(|it| produce(&mut replica, batch(it), Guard::WAIVED, NOW).map(|it| it.base_offset));
+    assert_eq!(appended, [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(Offset(0))]);
 }
