@@ -87,6 +87,13 @@ def write(broker: Any, topic: str, *values: object, partition: int = 0, **settin
     assert producer.flush(PATIENCE) == 0 and errors == [None] * len(values), errors
 
 
+def renew_id(broker: Any, topic: str) -> None:
+    """Restores a topic under another name and back, so that its id for clients is not the stored one."""
+    for old, new in ((topic, "renamed"), ("renamed", topic)):
+        milena(broker, "topic", "delete", old)
+        milena(broker, "topic", "restore", old, "--as", new)
+
+
 def transactional(broker: Any, name: str) -> Producer:
     producer = Producer({"bootstrap.servers": broker.address, "transactional.id": name})
     producer.init_transactions(PATIENCE)

@@ -68,7 +68,10 @@ def consume_one(address):
         return record.offset()
 
 
-def test_way_back_returns_offsets_and_rights_and_drops_no_record_unasked(main, standby):
+@pytest.mark.parametrize("was_renamed", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_way_back_returns_offsets_and_rights_and_drops_no_record_unasked(main, standby, was_renamed):
+    if was_renamed:
+        mirrors.renew_id(main, "t")
     for user in ("former", "stays"):
         right(main, "add", user)
     assert consume_one(main.address) == 0

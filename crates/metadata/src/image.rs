@@ -42,6 +42,8 @@ pub struct Image {
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
     pub(crate) deleted_epochs: DeletedEpochs,
     pub(crate) deletions: OrdMap<Uuid, Arc<Deletion>>,
+    /// Stored and public ids that differ, in both directions.
+    pub(crate) exchanged_ids: OrdMap<Uuid, Uuid>,
 }
 
 /// A topic of an [`Image`].
@@ -49,7 +51,7 @@ pub struct Image {
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id; a topic created again under the same name has another one (KIP-516).
+    /// Its id; a topic created again under the same name has another one (KIP-516). Clients get [`Image::public_id`].
     pub id: Uuid,
     /// Its partitions by number, without gaps.
     pub partitions: Vector<Arc<Partition>>,
@@ -153,6 +155,22 @@ impl Image {
     /// The topic with this id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Topic> {
         self.stored_topic(id).filter(|_| !self.deletions.contains_key(&id))
+    }
+
+    /// The id of a topic in requests and responses. It differs from the stored id after a restore under another name:
+    /// clients that still have the former id would write to this topic when they mean the former name.
+    pub fn public_id(&self, stored_id: Uuid) -> Uuid {
+        self.exchanged_ids.get(&stored_id).copied().unwrap_or(stored_id)
+    }
+
+    /// The inverse of [`Self::public_id`]. A former id gives one that no topic has.
+    pub fn stored_id(&self, public_id: Uuid) -> Uuid {
+        self.public_id(public_id)
+    }
+
+    /// The topic that a request means by this id.
+    pub fn topic_by_public_id(&self, id: Uuid) -> Option<&Topic> {
+        self.topic_by_id(self.stored_id(id))
     }
 
     /// The partition `index` of the topic `id`.

@@ -50,7 +50,7 @@ impl MirrorManager {
             .values;
         let adopt_settings = |image: &Image| Ok(followed::adopt_settings(image, &mirror, &settings));
         let replaced: BTreeMap<_, _> =
-            request.replaced.into_iter().map(|(name, id)| (name, Uuid(id))).collect();
+            request.replaced.into_iter().map(|(name, id)| (name, image.stored_id(Uuid(id)))).collect();
 
         let begin = |image: &Image| failback::begin(image, &mirror, &mut milena_random::word);
         let begun = in_turn(&image, &[&begin, &adopt_settings], usize::MAX).map_err(refused)?.preview(&image);

@@ -64,7 +64,7 @@ fn topics(services: &Services, context: &Context) -> KeptTopics {
     topics.sort_by_key(|it| it.deleted_ms);
     topics.extend(image.deletions().into_iter().map(|(deletion, topic)| KeptTopic {
         name: deletion.name.clone(),
-        topic_id: topic.id.to_string(),
+        topic_id: image.public_id(topic.id).to_string(),
         partitions: topic.partitions.len(),
         offline: topic.partitions.iter().filter(|it| it.leader.is_none()).count(),
         deleted_ms: deletion.time_ms,
@@ -95,6 +95,7 @@ async fn restore(
     (id, name): (Uuid, &str),
     replaces: bool,
 ) -> Result<(), Explained> {
+    let id = cluster.committed.image().stored_id(id);
     let deletion = cluster.committed.image().deletion(id).filter(|it| describes(context, &it.name)).cloned();
     let deletion = deletion.ok_or_else(|| Explained::from(&Refusal::NotRestorable))?;
     check_topic(context, Operation::Read, &deletion.name)?;
@@ -107,8 +108,14 @@ async fn restore(
     drop(tokio::time::timeout(MARKER_TIMEOUT, cluster.view.indexes().wait_for(has_markers)).await);
     let decide = |image: &Image| match image.deletion(id).filter(|it| it.name == deletion.name) {
         None => Err(Refusal::NotRestorable),
-        Some(_) if replaces => deletions::replace(image, &cluster.settings(), (id, name), clock::unix_ms()),
-        Some(_) => deletions::restore(image, id, name),
+        Some(_) if replaces => deletions::replace(
+            image,
+            &cluster.settings(),
+            (id, name),
+            clock::unix_ms(),
+            &mut milena_random::word,
+        ),
+        Some(_) => deletions::restore(image, id, name, &mut milena_random::word),
     };
     cluster.change(TIMEOUT_MS, decide).await
 }

@@ -33,7 +33,7 @@ const MIN_FETCH_BYTES: usize = 1 << 20;
 pub enum TopicRef {
     /// By name.
     Name(Text),
-    /// By id (KIP-516).
+    /// By its public id (KIP-516).
     Id(Uuid),
 }
 
@@ -171,7 +171,7 @@ impl Partitions {
                 // No other broker has taken over yet.
                 (Some(_), _) if self.is_lost_here(topic, index) => ErrorCode::KafkaStorageError,
                 (Some(_), _) => ErrorCode::NotLeaderOrFollower,
-                (None, TopicRef::Id(id)) if self.view.image().topic_by_id(*id).is_none() => {
+                (None, TopicRef::Id(id)) if self.view.image().topic_by_public_id(*id).is_none() => {
                     ErrorCode::UnknownTopicId
                 }
                 (None, _) => ErrorCode::UnknownTopicOrPartition,
@@ -185,12 +185,20 @@ impl Partitions {
     }
 
     fn replica(&self, topic: &TopicRef, index: i32) -> Option<Arc<Replica>> {
-        let map = self.map.read().unwrap();
         let id = match topic {
-            TopicRef::Name(name) => *map.ids.get(&**name)?,
-            TopicRef::Id(id) => *id,
+            TopicRef::Name(name) => *self.map.read().unwrap().ids.get(&**name)?,
+            TopicRef::Id(id) => {
+                // A restored replica is here before the image with its new public id is published.
+                let image = self.view.image();
+                Some(image.stored_id(*id)).filter(|id| image.deletion(*id).is_none())?
+            }
         };
-        map.topics.get(&id)?.get(usize::try_from(index).ok()?)?.clone()
+        self.get(id, index)
+    }
+
+    /// How a request would name the topic with this stored id.
+    pub fn reference(&self, id: Uuid) -> TopicRef {
+        TopicRef::Id(self.view.image().public_id(id))
     }
 
     /// Id of the partition's leader, -1 if it has none, and the leader epoch; `None` if there is no such partition.
@@ -198,7 +206,7 @@ impl Partitions {
         let image = self.view.image();
         let topic = match topic {
             TopicRef::Name(name) => image.topic(name)?,
-            TopicRef::Id(id) => image.topic_by_id(*id)?,
+            TopicRef::Id(id) => image.topic_by_public_id(*id)?,
         };
         let partition = topic.partition(index)?;
         Some((partition.leader.map_or(-1, |id| id.0), partition.leader_epoch.0))
@@ -209,7 +217,7 @@ impl Partitions {
         let image = self.view.image();
         let topic = match topic {
             TopicRef::Name(name) => image.topic(name),
-            TopicRef::Id(id) => image.topic_by_id(*id),
+            TopicRef::Id(id) => image.topic_by_public_id(*id),
         };
         let Some((topic, partition)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
             return false;
@@ -283,7 +291,7 @@ impl Partitions {
             let is_here = it.index == replica.index
                 && match &it.topic {
                     TopicRef::Name(name) => **name == *replica.topic,
-                    TopicRef::Id(id) => *id == replica.topic_id,
+                    TopicRef::Id(id) => self.view.image().stored_id(*id) == replica.topic_id,
                 };
             of_it.extend(is_here.then_some(it.batch));
             !is_here && now - it.at_ms < RETRY_WINDOW_MS
@@ -359,7 +367,7 @@ impl Partitions {
 
     /// One partition by topic id, even if the topic is hidden.
     pub fn get(&self, id: Uuid, index: i32) -> Option<Arc<Replica>> {
-        self.replica(&TopicRef::Id(id), index)
+        self.map.read().unwrap().topics.get(&id)?.get(usize::try_from(index).ok()?)?.clone()
     }
 
     /// The partitions that clients may know of: those of hidden topics are left out.

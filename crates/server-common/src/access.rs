@@ -73,10 +73,16 @@ impl Access {
         self.view.image().topic_by_id(id).map(|topic| (&*topic.name).into())
     }
 
-    /// The name that decides on permissions for this id. A hidden topic has one too: it may be restored before the request
-    /// reaches its replica.
+    /// The public id and the name of the topic with this stored id, if there is one.
+    pub fn topic_for_client(&self, id: Uuid) -> Option<(Uuid, Text)> {
+        Some((self.view.image().public_id(id), self.topic_name(id)?))
+    }
+
+    /// The name that decides on permissions for this public id. A hidden topic has one too: it may be restored before the
+    /// request reaches its replica.
     pub fn name_for_permissions(&self, id: Uuid) -> Option<Text> {
         let image = self.view.image();
+        let id = image.stored_id(id);
         let name = image.topic_by_id(id).map(|it| &*it.name).or_else(|| Some(&image.deletion(id)?.name));
         name.map(Into::into)
     }

@@ -105,6 +105,11 @@ impl View {
         self.image().topic_by_id(id).map(TopicSummary::of)
     }
 
+    /// The topic that a request means by this id.
+    pub fn topic_by_public_id(&self, id: Uuid) -> Option<TopicSummary> {
+        self.image().topic_by_public_id(id).map(TopicSummary::of)
+    }
+
     /// The address of a broker for clients of a listener, if the broker is not fenced.
     pub fn endpoint(&self, id: BrokerId, listener: &str) -> Option<Endpoint> {
         let image = self.image();

@@ -29,7 +29,7 @@ use std::time::Duration;
 use milena_cluster::{Cluster, raft_status};
 use milena_coordinators::groups::CoordinationState;
 use milena_group::{ShareQuorum, TopicId};
-use milena_replica_manager::partitions::{Partitions, TopicRef};
+use milena_replica_manager::partitions::Partitions;
 use milena_share::{ConnectionId, Member, Sessions, SharePartitionId};
 use milena_wire::{ErrorCode, Uuid};
 use tokio::sync::{Notify, watch};
@@ -244,7 +244,7 @@ impl Shares {
 
     /// The replica, leader epoch and start with which this broker leads the share partition now.
     fn tenure(&self, id: &SharePartitionId) -> Result<Option<Tenure>, ErrorCode> {
-        let replica = self.partitions.find(&TopicRef::Id(id.topic_id), id.partition)?;
+        let replica = self.partitions.find(&self.partitions.reference(id.topic_id), id.partition)?;
         let leader_epoch = replica.leading_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let groups = self.coordinated.groups.read().unwrap();
         let start = groups.share_start(&id.group, TopicId(id.topic_id.0), id.partition);

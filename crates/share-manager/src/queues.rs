@@ -7,7 +7,6 @@ use std::time::Duration;
 use milena_group::ShareStart;
 use milena_metadata::Resource;
 use milena_records::Offset;
-use milena_replica_manager::partitions::TopicRef;
 use milena_reports::KeptLog;
 use milena_server_common::clock;
 use milena_share::{QueueRules, SharePartitionId};
@@ -54,7 +53,7 @@ impl Shares {
             let Queue { id, .. } = &queue;
             let replica = self
                 .partitions
-                .find(&TopicRef::Id(id.topic_id), id.partition)
+                .find(&self.partitions.reference(id.topic_id), id.partition)
                 .ok()
                 .filter(|it| it.is_leader())?;
             let offset = self.kept_from(&queue)?.max(replica.log_start());

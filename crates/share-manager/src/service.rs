@@ -13,7 +13,6 @@ use milena_peer::share::{
 };
 use milena_quorum::NodeId;
 use milena_replica::Acks;
-use milena_replica_manager::partitions::TopicRef;
 use milena_replica_manager::replica::Replica;
 use milena_share::{SharePartitionId, Window};
 use milena_wire::{ErrorCode, Uuid};
@@ -103,13 +102,13 @@ impl Shares {
     }
 
     pub(crate) fn leader(&self, topic_id: Uuid, index: i32) -> Option<NodeId> {
-        let (leader, _) = self.partitions.leader(&TopicRef::Id(topic_id), index)?;
+        let (leader, _) = self.partitions.leader(&self.partitions.reference(topic_id), index)?;
         leader.try_into().ok().map(NodeId)
     }
 
     pub(crate) fn led_here(&self, partition: &Partition) -> Result<Arc<Replica>, ErrorCode> {
         let topic_id = Uuid(partition.topic_id[..].try_into().map_err(|_| ErrorCode::InvalidRequest)?);
-        let replica = self.partitions.find(&TopicRef::Id(topic_id), partition.index)?;
+        let replica = self.partitions.find(&self.partitions.reference(topic_id), partition.index)?;
         if self.partitions.may_lead() { Ok(replica) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 

@@ -84,7 +84,7 @@ impl Kind {
             TopicCreated(_) | TopicDeleted(_) | PartitionSet(_) | TierFolderSet(_) | TierPointerSet(_) => {
                 Self::Topics
             }
-            TopicHidden(_) | TopicRestored(_) => Self::HiddenTopics,
+            TopicHidden(_) | TopicRestored(_) | PublicIdSet(_) => Self::HiddenTopics,
             ConfigSet(it) => Self::of_settings(&it.resource),
             ScramCredentialSet(_) => Self::Users,
             AclAdded(_) | AclRemoved(_) => Self::Acls,

@@ -6,12 +6,12 @@ use milena_config::BrokerConfig;
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
-use super::Decision;
 use super::mirrors::in_epoch;
 use super::tiers::EXPIRED;
 use super::topics::{self, DeletedTopic, TopicToDelete};
+use super::{Decision, Random};
 use crate::deletion::{Deletion, OwedMarker};
-use crate::records::{TierFolderSet, TopicDeleted, TopicHidden, TopicRestored};
+use crate::records::{PublicIdSet, TierFolderSet, TopicDeleted, TopicHidden, TopicRestored};
 use crate::tier::{DeletedTier, TierFolder};
 use crate::{Image, Record, Refusal, Topic};
 
@@ -27,7 +27,7 @@ pub fn delete(
 ) -> Result<Decision<Vec<DeletedTopic>>, Refusal> {
     let answer = topics::delete(image, config, wanted)?.answer;
     let deleted = Vec::from_iter(
-        answer.iter().filter(|it| it.outcome.is_ok()).filter_map(|it| image.topic_by_id(it.id)),
+        answer.iter().filter(|it| it.outcome.is_ok()).filter_map(|it| image.topic_by_public_id(it.id)),
     );
     let older = Vec::from_iter(image.deletions().into_iter().map(|(_, topic)| topic));
     let candidates = older.iter().chain(deleted.iter().filter(|it| can_hide(image, config, it)));
@@ -42,8 +42,8 @@ pub fn delete(
     Ok(Decision { records, answer })
 }
 
-/// Brings a hidden topic back as `name`.
-pub fn restore(image: &Image, id: Uuid, name: &str) -> Result<Decision<()>, Refusal> {
+/// Brings a hidden topic back as `name`. With another name it gets a new public id.
+pub fn restore(image: &Image, id: Uuid, name: &str, random: Random<'_>) -> Result<Decision<()>, Refusal> {
     let deletion = image.deletion(id).filter(|it| is_restorable(image, it));
     let (deletion, topic) = deletion.zip(image.stored_topic(id)).ok_or(Refusal::NotRestorable)?;
     if crate::names::is_internal(name) {
@@ -66,6 +66,9 @@ pub fn restore(image: &Image, id: Uuid, name: &str) -> Result<Decision<()>, Refu
         });
     }
     let mut records = vec![TopicRestored { id, name: name.to_owned() }.into()];
+    if name != deletion.name {
+        records.push(PublicIdSet { id, public_id: topics::topic_id(random) }.into());
+    }
     records.extend(next_epochs(topic, image.deleted_epochs.first_of(name)));
     records.extend(
         deletion.folder.map(|it| TierFolderSet(TierFolder { id: it, topic: id, deleted: None }).into()),
@@ -79,17 +82,19 @@ pub fn replace(
     config: &BrokerConfig,
     (id, name): (Uuid, &str),
     now_ms: i64,
+    random: Random<'_>,
 ) -> Result<Decision<()>, Refusal> {
     let mut records = Vec::new();
     if let Some(present) = image.topic(name) {
-        let deleted = topics::delete(image, config, &[TopicToDelete { name: None, id: present.id }])?;
+        let deleted =
+            topics::delete(image, config, &[TopicToDelete { name: Some(name.to_owned()), id: Uuid::ZERO }])?;
         deleted.answer.into_iter().try_for_each(|it| it.outcome)?;
         if !can_hide(image, config, present) {
             return Err(Refusal::NotReplaceable(name.to_owned()));
         }
         records.extend(hide(image, present, now_ms, true));
     }
-    records.extend(restore(&image.with(image.index(), &records), id, name)?.records);
+    records.extend(restore(&image.with(image.index(), &records), id, name, random)?.records);
     Ok(Decision { records, answer: () })
 }
 

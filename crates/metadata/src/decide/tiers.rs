@@ -119,7 +119,7 @@ pub fn restore_deleted(
     let newest = kept.max_by_key(|(folder, it)| (has_records(folder), it.since_ms.unwrap_or(i64::MAX)));
     let (folder, deleted) = newest.ok_or(Refusal::UnknownTopic)?;
     if image.deletion(folder.topic).is_some_and(|it| it.folder == Some(folder.id)) {
-        let records = deletions::restore(image, folder.topic, new_name)?.records;
+        let records = deletions::restore(image, folder.topic, new_name, random)?.records;
         return Ok(Decision { records, answer: folder.topic });
     }
     let deleted = DeletedTier { name: new_name.to_owned(), ..deleted.clone() };

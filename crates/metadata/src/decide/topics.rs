@@ -299,7 +299,7 @@ pub(super) fn topic_id(random: Random<'_>) -> Uuid {
 pub struct TopicToDelete {
     /// Name, or null.
     pub name: Option<String>,
-    /// Id, or zero.
+    /// Public id, or zero.
     pub id: Uuid,
 }
 
@@ -308,7 +308,7 @@ pub struct TopicToDelete {
 pub struct DeletedTopic {
     /// The name, where it was given or the id is known.
     pub name: Option<String>,
-    /// The id, where it was given or the name is known; else zero.
+    /// The public id, where it was given or the name is known; else zero.
     pub id: Uuid,
     /// Whether it is gone.
     pub outcome: Result<(), Refusal>,
@@ -340,7 +340,7 @@ pub fn delete(
         answer.push(match found {
             Ok((name, id)) => {
                 records.push(Record::TopicDeleted(TopicDeleted { id }));
-                DeletedTopic { name: Some(name), id, outcome: Ok(()) }
+                DeletedTopic { name: Some(name), id: image.public_id(id), outcome: Ok(()) }
             }
             Err(refusal) => DeletedTopic { name: topic.name.clone(), id: topic.id, outcome: Err(refusal) },
         });
@@ -359,12 +359,12 @@ fn find_to_delete(
         (Some(_), id) if !id.is_zero() => return Err(Refusal::NameAndId),
         (Some(name), _) => {
             let found = image.topic(name).ok_or(Refusal::UnknownTopic)?;
-            if all.iter().any(|other| other.name.is_none() && other.id == found.id) {
+            if all.iter().any(|other| other.name.is_none() && other.id == image.public_id(found.id)) {
                 return Err(Refusal::NameOfGivenId);
             }
             found
         }
-        (None, id) => image.topic_by_id(id).ok_or(Refusal::UnknownTopicId(id))?,
+        (None, id) => image.topic_by_public_id(id).ok_or(Refusal::UnknownTopicId(id))?,
     };
     Ok((found.name.to_string(), found.id))
 }

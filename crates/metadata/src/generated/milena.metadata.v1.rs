@@ -16,7 +16,7 @@ pub struct Command {
 pub struct Record {
     #[prost(
         oneof = "record::Change",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 50, 51, 52"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 50, 51, 52, 53"
     )]
     pub change: ::core::option::Option<record::Change>,
 }
@@ -96,6 +96,8 @@ pub mod record {
         TopicHidden(super::TopicHidden),
         #[prost(message, tag = "52")]
         TopicRestored(super::TopicCreated),
+        #[prost(message, tag = "53")]
+        PublicIdSet(super::PublicId),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -193,6 +195,14 @@ pub struct TopicHidden {
     /// A recovery from a lost majority has removed some of its replicas.
     #[prost(bool, tag = "8")]
     pub has_lost_replicas: bool,
+}
+/// The id that clients know a topic by since its restore under another name. Also its stored form. Level 10.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublicId {
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_id: ::prost::alloc::vec::Vec<u8>,
 }
 /// The end of a transaction that a partition of a deleted topic does not have yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -20,6 +20,7 @@ mod mirror_acl;
 mod mirror_point;
 mod mirror_setting;
 mod partition;
+mod public_id;
 mod quota;
 mod registry;
 mod tier;
@@ -139,6 +140,7 @@ records! {
     mirror_point b"rp/": MirrorPointSet;
     mirror_setting b"rs/": MirroredSettingSet;
     mirror b"r/": MirrorSet, MirrorRemoved, MirroredTopicSet, MirroredPartitionSet, ProducerIdsMoved;
+    public_id b"y/": PublicIdSet;
     quota b"q/": QuotaSet;
     registry b"g/": RegistryStageSet;
     tier b"s/": TierStoreSet, TierFolderSet, TierFolderRemoved, TierPointerSet;

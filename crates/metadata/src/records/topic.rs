@@ -10,7 +10,7 @@ use milena_state::Changes;
 use milena_wire::Uuid;
 
 pub use super::partition::PartitionSet;
-use super::{ConfigSet, Kind, Record, TierFolderSet, config, deletion, mirror, partition};
+use super::{ConfigSet, Kind, Record, TierFolderSet, config, deletion, mirror, partition, public_id};
 use crate::stored::{DecodeError, encoded, proto, uuid};
 use crate::{Image, Resource, Topic, names};
 
@@ -61,6 +61,7 @@ impl Kind for TopicDeleted {
     fn replay(&self, image: &mut Image, changes: &mut Changes) {
         let Some((topic, _)) = remove(image, self.id, changes) else { return };
         changes.remove(key(topic.id));
+        public_id::forget(image, topic.id, changes);
         for (index, _) in topic.iter() {
             changes.remove(partition::key(topic.id, index));
             mirror::forget_partition(image, topic.id, index, changes);

@@ -55,11 +55,11 @@ fn hidden_topic_is_found_by_no_name_or_id_and_returns_with_its_settings() {
 
     let new = lab.assign("a_b", &[&[1]]);
     let collision = Refusal::CollidingTopic { name: "a.b".into(), existing: "a_b".into() };
-    assert_eq!(deletions::restore(lab.image(), id, "a.b"), Err(collision));
-    lab.commit(deletions::replace(lab.image(), &lab.config, (id, "a_b"), 0).unwrap());
+    assert_eq!(deletions::restore(lab.image(), id, "a.b", &mut || 7), Err(collision));
+    lab.commit(deletions::replace(lab.image(), &lab.config, (id, "a_b"), 0, &mut || 7).unwrap());
     assert_eq!((lab.image().topic("a_b").unwrap().id, lab.image().deletions()[0].0.id), (id, new));
     assert_eq!(lab.image().overrides(&Resource::Topic("a_b".into())), settings);
-    assert_eq!(deletions::restore(lab.image(), id, "c"), Err(Refusal::NotRestorable));
+    assert_eq!(deletions::restore(lab.image(), id, "c", &mut || 7), Err(Refusal::NotRestorable));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn hidden_topic_has_elections_and_returns_only_with_its_markers() {
             records: deletions::note_markers(lab.image(), &[(id, MARKER)], is_owed),
             answer: (),
         });
-        assert_eq!(deletions::restore(lab.image(), id, "a").map(|it| lab.commit(it)), want);
+        assert_eq!(deletions::restore(lab.image(), id, "a", &mut || 7).map(|it| lab.commit(it)), want);
     }
     assert_eq!(numbers(&lab.partition("a", 0).isr), [2]);
 }

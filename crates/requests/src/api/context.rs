@@ -76,11 +76,6 @@ impl Session {
         !self.has_token && self.client.principal != Principal::anonymous()
     }
 
-    /// The name of the topic with this id, if there is one.
-    pub(crate) fn topic_name(&self, id: Uuid) -> Option<Text> {
-        self.access.topic_name(id)
-    }
-
     /// The name by which permissions are checked for a topic that a request names, or gives the id of.
     pub(crate) fn topic_named(&self, name: &Text, id: Uuid) -> Option<Text> {
         if id.is_zero() { Some(name.clone()) } else { self.access.name_for_permissions(id) }

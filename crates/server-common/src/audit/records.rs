@@ -31,7 +31,7 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
         }
         TopicRestored(it) => (
             format!("topic restored: {}", it.name),
-            before.deletion(it.id).map(|it| format!("{} id={}", it.name, it.id)),
+            before.deletion(it.id).map(|it| format!("{} id={}", it.name, before.public_id(it.id))),
         ),
         PartitionSet(it) => return partition(before, it),
         TierFolderSet(it) => {
@@ -105,6 +105,7 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
         | TierStoreSet(_)
         | TierFolderRemoved(_)
         | TierPointerSet(_)
+        | PublicIdSet(_)
         | TierOwnershipSet(_) => return None,
     };
     Some(Line { what, before })
@@ -116,7 +117,7 @@ fn outline(image: &Image, topic: &Topic) -> String {
     let settings = String::from_iter(settings.iter().map(|(name, value)| format!(" {name}={value}")));
     format!(
         "id={} partitions={} replicas={}{settings}",
-        topic.id,
+        image.public_id(topic.id),
         topic.partitions.len(),
         topic.replication_factor()
     )

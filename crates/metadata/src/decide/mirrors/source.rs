@@ -134,6 +134,7 @@ pub(super) fn create(
 /// id: a broker that has missed the deletion would take its old log for the copy, and join the ISR with it.
 fn may_keep_id(image: &Image, mirror: &Mirror, theirs: &SourceTopic) -> bool {
     let was_used = image.stored_topic(theirs.id).is_some()
+        || image.stored_topic(image.stored_id(theirs.id)).is_some()
         || image.mirrors().topic(theirs.id).is_some()
         || image.tiers().deleted().any(|(folder, _)| folder.topic == theirs.id);
     // A mirror and a restore raise the leader epochs. An import and an export keep the cluster id.

@@ -102,8 +102,8 @@ fn member(caller: &Caller, member: DescribedConsumer) -> Member {
 /// Without topics that were deleted.
 fn assignment(caller: &Caller, partitions: PartitionSet) -> Assignment {
     let topics = by_topic(partitions).into_iter().filter_map(|(id, partitions)| {
-        let topic_id = Uuid(id.0);
-        Some(TopicPartitions { topic_id, topic_name: caller.session.topic_name(topic_id)?, partitions })
+        let (topic_id, topic_name) = caller.session.access.topic_for_client(Uuid(id.0))?;
+        Some(TopicPartitions { topic_id, topic_name, partitions })
     });
     Assignment { topic_partitions: topics.collect() }
 }

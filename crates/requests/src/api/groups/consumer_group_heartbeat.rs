@@ -71,11 +71,11 @@ async fn answer(
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let (coordination, view, settings) = &context.parts;
-    let outcome = match check_enabled(view, settings).and_then(|()| heartbeat(&context, &request)) {
+    let outcome = match check_enabled(view, settings).and_then(|()| heartbeat(&context, view, &request)) {
         Ok(heartbeat) => coordination.consumer_heartbeat(heartbeat).await,
         Err(refused) => Err(refused),
     };
-    outcome.map_or_else(|it| refused(&context, &request, it), accepted)
+    outcome.map_or_else(|it| refused(&context, &request, it), |it| accepted(view, it))
 }
 
 /// Refuses as Apache Kafka does with `group.version` at 0.
@@ -108,6 +108,7 @@ pub(crate) fn check_protocol(
 /// The regular expression is compiled here, so that it takes no time of the coordinator's task.
 fn heartbeat(
     caller: &Caller,
+    view: &View,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Box<ConsumerHeartbeat>, HeartbeatRefused> {
     let compile = |text: &str| {
@@ -115,10 +116,13 @@ fn heartbeat(
         TopicPattern::new(text).map_err(|why| Refusal::InvalidRegularExpression.because(invalid(why)))
     };
     let needs_id = caller.version == 0 && request.member_epoch == JOIN_EPOCH && request.member_id.is_empty();
+    let image = view.image();
     let owned = request.topic_partitions.as_ref().map(|topics| {
         topics
             .iter()
-            .flat_map(|it| it.partitions.iter().map(|index| (TopicId(it.topic_id.0), *index)))
+            .flat_map(|it| {
+                it.partitions.iter().map(|index| (TopicId(image.stored_id(it.topic_id).0), *index))
+            })
             .collect()
     });
     Ok(Box::new(ConsumerHeartbeat {
@@ -138,8 +142,11 @@ fn heartbeat(
     }))
 }
 
-fn accepted(update: MemberUpdate) -> ConsumerGroupHeartbeatResponse {
-    let topic = |(id, partitions): (TopicId, _)| TopicPartitions { topic_id: Uuid(id.0), partitions };
+fn accepted(view: &View, update: MemberUpdate) -> ConsumerGroupHeartbeatResponse {
+    let topic = |(id, partitions): (TopicId, _)| TopicPartitions {
+        topic_id: view.image().public_id(Uuid(id.0)),
+        partitions,
+    };
     ConsumerGroupHeartbeatResponse {
         member_id: Some(update.member_id.into()),
         member_epoch: update.member_epoch,

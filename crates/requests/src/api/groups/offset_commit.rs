@@ -84,7 +84,7 @@ fn resolve(
     topic: &OffsetCommitRequestTopic,
 ) -> Result<TopicSummary, ErrorCode> {
     if caller.version >= 10 {
-        view.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+        view.topic_by_public_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
     } else {
         view.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }

@@ -81,11 +81,12 @@ async fn describe(
                 }
             }
         }
+        topic.topic_id = shares.partitions.view().image().public_id(topic.topic_id);
     }
     Ok(topics)
 }
 
-/// The partitions of the response, still without offsets.
+/// The partitions of the response, still without offsets, and with the stored ids of their topics.
 fn listed(context: &Context<Parts>, groups: &Groups, asked: &RequestGroup) -> Vec<ResponseTopic> {
     let (view, session) = (context.parts.1.partitions.view(), &context.session);
     let blank =

@@ -19,7 +19,7 @@ use crate::api::context::Context;
 /// Most characters of a member id, as in Kafka.
 const MAX_MEMBER_ID: usize = 36;
 
-/// Topic id and partition index.
+/// Public topic id and partition index.
 pub(super) type PartitionId = (Uuid, i32);
 
 /// A request of a member to the leader of its partitions.
@@ -79,6 +79,7 @@ impl MemberRequest {
         let session = &self.context.session;
         let name =
             session.access.has_rules().then(|| session.access.name_for_permissions(topic_id)).flatten();
+        let topic_id = self.shares().partitions.view().image().stored_id(topic_id);
         match name.is_none_or(|name| self.context.may(Operation::Read, ResourceType::Topic, &name)) {
             true => Ok(SharePartitionId { group: Arc::clone(&self.member.group), topic_id, partition }),
             false => Err(ErrorCode::TopicAuthorizationFailed),
@@ -117,7 +118,7 @@ impl MemberRequest {
     fn leader(&self, (topic_id, index): PartitionId) -> Option<Leader> {
         let partitions = &self.shares().partitions;
         let (id, epoch) = partitions.leader(&TopicRef::Id(topic_id), index)?;
-        if partitions.get(topic_id, index).is_some_and(|it| it.is_leader()) {
+        if partitions.find(&TopicRef::Id(topic_id), index).is_ok_and(|it| it.is_leader()) {
             return None;
         }
         let endpoint = partitions.view().endpoint(BrokerId(id), &self.context.session.listener)?;

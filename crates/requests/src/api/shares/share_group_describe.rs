@@ -71,8 +71,8 @@ fn describe(
 /// Without topics that were deleted.
 fn member(caller: &Caller, member: DescribedShareMember, member_epoch: i32) -> Member {
     let topics = by_topic(member.assignment).into_iter().filter_map(|(id, partitions)| {
-        let topic_id = Uuid(id.0);
-        Some(TopicPartitions { topic_id, topic_name: caller.session.topic_name(topic_id)?, partitions })
+        let (topic_id, topic_name) = caller.session.access.topic_for_client(Uuid(id.0))?;
+        Some(TopicPartitions { topic_id, topic_name, partitions })
     });
     Member {
         member_id: member.member_id.into(),

@@ -48,7 +48,10 @@ async fn heartbeat(
     });
     let update = coordination.share_heartbeat(heartbeat).await;
     let update = update.map_err(|it| Explained::new(group_code(it.refusal), it.message))?;
-    let topic = |(id, partitions): (TopicId, _)| TopicPartitions { topic_id: Uuid(id.0), partitions };
+    let topic = |(id, partitions): (TopicId, _)| TopicPartitions {
+        topic_id: view.image().public_id(Uuid(id.0)),
+        partitions,
+    };
     Ok(ShareGroupHeartbeatResponse {
         member_id: Some(update.member_id.into()),
         member_epoch: update.member_epoch,

@@ -70,7 +70,7 @@ fn refuse(
     wanted.into_iter().partition(|topic| {
         let found = match &topic.name {
             Some(name) => image.topic(name),
-            None => image.topic_by_id(topic.id),
+            None => image.topic_by_public_id(topic.id),
         };
         found.is_some_and(|topic| !mutations.allows(topic.partitions.len()))
     })

@@ -105,7 +105,7 @@ impl PartitionPage<'_> {
         self.left -= partitions.len();
         let next = first + partitions.len() as i32;
         let described = partitions.iter().map(|(index, it)| partition(self.image, *index, it)).collect();
-        self.response.topics.push(found(self.caller, topic, described));
+        self.response.topics.push(found(self.image, self.caller, topic, described));
         if (next as usize) < topic.partitions.len() {
             self.response.next_cursor = Some(Cursor { topic_name: name.into(), partition_index: next });
             return false;
@@ -129,13 +129,14 @@ fn failed(caller: &Caller, name: Text, code: ErrorCode) -> DescribeTopicPartitio
 }
 
 fn found(
+    image: &Image,
     caller: &Caller,
     topic: &Topic,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
 ) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
         name: Some((&*topic.name).into()),
-        topic_id: topic.id,
+        topic_id: image.public_id(topic.id),
         is_internal: topic.is_internal(),
         partitions,
         topic_authorized_operations: caller.operations(true, ResourceType::Topic, &topic.name),

@@ -61,7 +61,7 @@ fn named(cluster: &Cluster, caller: &Caller, request: &MetadataRequest) -> Named
             .iter()
             .filter_map(|asked| match name_of(asked) {
                 Some(name) => image.topic(name),
-                None => image.topic_by_id(asked.topic_id),
+                None => image.topic_by_public_id(asked.topic_id),
             })
             .for_each(add),
     }
@@ -195,7 +195,7 @@ fn one(
 ) -> MetadataResponseTopic {
     let (topic, unknown) = match name_of(asked) {
         Some(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-        None => (image.topic_by_id(asked.topic_id), ErrorCode::UnknownTopicId),
+        None => (image.topic_by_public_id(asked.topic_id), ErrorCode::UnknownTopicId),
     };
     let name = name_of(asked).or(topic.map(|topic| &*topic.name));
     if name.is_some_and(|name| !caller.may(Operation::Describe, ResourceType::Topic, name)) {
@@ -227,7 +227,7 @@ fn one(
 fn found(image: &Image, caller: &Caller, topic: &Topic, tells_operations: bool) -> MetadataResponseTopic {
     MetadataResponseTopic {
         name: Some((&*topic.name).into()),
-        topic_id: topic.id,
+        topic_id: image.public_id(topic.id),
         is_internal: topic.is_internal(),
         partitions: topic.iter().map(|(index, it)| partition(image, caller, index, it)).collect(),
         topic_authorized_operations: caller.operations(tells_operations, ResourceType::Topic, &topic.name),
