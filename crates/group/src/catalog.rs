@@ -20,6 +20,10 @@ pub trait Catalog: Send + Sync {
     fn topic(&self, name: &str) -> Option<CatalogTopic<'_>>;
     /// The name of a topic.
     fn topic_name(&self, id: TopicId) -> Option<&str>;
+    /// The id that clients know a topic by. It changes when the topic is restored under another name.
+    fn public_id(&self, id: TopicId) -> TopicId {
+        id
+    }
     /// Whether a client may describe a topic. `client_host` is an address with a leading slash.
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool;
     /// Differs between two catalogs of one broker if `may_describe` may differ.

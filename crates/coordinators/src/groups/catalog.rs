@@ -85,6 +85,10 @@ impl Catalog for ImageCatalog {
         self.image.topic_by_id(Uuid(id.0)).map(|topic| &*topic.name)
     }
 
+    fn public_id(&self, id: TopicId) -> TopicId {
+        TopicId(self.image.public_id(Uuid(id.0)).0)
+    }
+
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool {
         if !self.access.has_rules() {
             return true;

@@ -56,7 +56,10 @@ impl Step<'_> {
         let is_overdue =
             !is_acknowledged && unacknowledged.is_some_and(|at| now >= at + REPEAT_ASSIGNMENT_MS);
         let has_missed_answer = heartbeat.member_epoch < ownership.unchanged_since && !is_acknowledged;
-        let sends_assignment = has_changed || heartbeat.is_full() || is_overdue || has_missed_answer;
+        let may_have_former_id = heartbeat.member_epoch < group.state.epoch_of(member)
+            && self.has_renamed_topic(ownership.assigned.keys());
+        let sends_assignment =
+            has_changed || may_have_former_id || heartbeat.is_full() || is_overdue || has_missed_answer;
         if is_acknowledged || sends_assignment {
             *unacknowledged = (!is_acknowledged).then_some(now);
         }

@@ -43,11 +43,9 @@ impl ResolvedSubscriptions {
                 let found: SubscribedTopics =
                     named.chain(visible.copied()).map(|it| (it.id, it.partitions)).collect();
                 *indexes.entry(found).or_insert_with_key(|found| {
-                    hashes.push(
-                        found
-                            .iter()
-                            .fold(TopicsHash::default(), |hash, (id, count)| hash.with_topic(*id, *count)),
-                    );
+                    hashes.push(found.iter().fold(TopicsHash::default(), |hash, (id, count)| {
+                        hash.with_topic(catalog.public_id(*id), *count)
+                    }));
                     distinct.push(found.clone());
                     distinct.len() - 1
                 })
@@ -88,7 +86,9 @@ impl TopicsHash {
     /// Changes with everything that can change the topics of a subscription.
     pub fn of_catalog(catalog: &dyn Catalog) -> Self {
         let permissions = Self::default().with(&catalog.permissions_version().to_be_bytes());
-        catalog.topics().fold(permissions, |hash, it| hash.with_topic(it.id, it.partitions))
+        catalog
+            .topics()
+            .fold(permissions, |hash, it| hash.with_topic(catalog.public_id(it.id), it.partitions))
     }
 
     fn with_topic(self, id: TopicId, partitions: i32) -> Self {

@@ -11,7 +11,7 @@ use crate::effect::GroupChange;
 use crate::epochs::live::LiveEpochGroup;
 use crate::epochs::ownership::Ownership;
 use crate::epochs::subscriptions::ResolvedSubscriptions;
-use crate::topic::PartitionSet;
+use crate::topic::{PartitionSet, TopicId};
 
 /// The members whose target changes, each with its new partitions.
 pub(crate) type Retargeted = Vec<(Arc<str>, Ownership)>;
@@ -52,6 +52,14 @@ impl Step<'_> {
         if !group.state.is_assigning() && self.resolve(group).hash != group.state.header.topics_hash {
             group.raise_epoch("the subscribed topics changed");
         }
+    }
+
+    /// Whether a topic has got a new public id. That raises the group's epoch and leaves the assignment as it is.
+    pub(crate) fn has_renamed_topic<'a>(
+        &self,
+        mut partitions: impl Iterator<Item = &'a (TopicId, i32)>,
+    ) -> bool {
+        partitions.any(|(id, _)| self.term.catalog.public_id(*id) != *id)
     }
 
     /// Whether the target was computed from newer metadata than this broker has. Topics would seem deleted.

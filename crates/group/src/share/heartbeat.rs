@@ -58,7 +58,10 @@ impl Step<'_> {
         self.renew_session(group, id);
         self.update_target(group);
         let member = group.state.member(id).ok_or(Refusal::UnknownMemberId)?;
-        let sends_assignment = heartbeat.topics.is_some() || sent < member.ownership.unchanged_since;
+        let may_have_former_id =
+            sent < group.state.epoch_of(member) && self.has_renamed_topic(member.ownership.target.iter());
+        let sends_assignment =
+            heartbeat.topics.is_some() || may_have_former_id || sent < member.ownership.unchanged_since;
         Ok(MemberUpdate {
             member_id: id.clone(),
             member_epoch: group.state.epoch_of(member),
