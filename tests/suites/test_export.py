@@ -68,6 +68,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Stopped:
     with new_milena(tmp_path_factory.mktemp("milena"), disks=2) as cluster:
         producers = fill(cluster)
         share_group(cluster).leave_unfinished()
+        mirrors.renew_id(cluster.brokers[1], share_group(cluster).topic)
         seen = everything(cluster)
         stop_one_by_one(cluster)
     return Stopped(cluster, seen, producers)

@@ -73,7 +73,7 @@ impl ExportArgs {
         let mut plan = plan::of(&state, self.release);
         let shared = Shared::new(&state, self.release, now_ms, &mut plan)?;
         plan::check(&plan, self.release)?;
-        let replicas = partitions::find(&node, &shared.metadata, &mut plan)?;
+        let replicas = partitions::find(&node, &shared.metadata, &state.image, &mut plan)?;
         partitions::check_whole(&replicas, node.id, &shared.metadata, &state.image, &mut plan);
         plan::check(&plan, self.release)?;
         let written = self.write(&node, &shared, &replicas, now_ms)?;

@@ -264,10 +264,11 @@ fn add_share_group(
             let Some(start_offset) = share_start(state, &id) else {
                 continue;
             };
-            let key = ShareKey { group: group.to_owned(), topic_id: topic.id, partition };
+            let key =
+                ShareKey { group: group.to_owned(), topic_id: state.image.public_id(topic.id), partition };
             let start = SharePartition { state_epoch: 0, start_offset, ranges: 0 };
             starts.push(&key.coordinator_key(), start.to_entry(&key, now_ms))?;
-            begun.entry((topic.id, topic.name.to_string())).or_default().push(partition);
+            begun.entry((key.topic_id, topic.name.to_string())).or_default().push(partition);
         }
     }
     offsets.push(group, Group::Share { epoch }.to_entry(group))?;

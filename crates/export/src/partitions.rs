@@ -13,14 +13,13 @@ use milena_log::{Checkpoint, DirEntryKind, LastShutdown, LogDir};
 use milena_metadata::{Image, names};
 use milena_records::{BatchHeader, Offset};
 use milena_transfer::{Kind, Plan};
+use milena_wire::Uuid;
 
 use crate::node::Node;
 use crate::{cannot, failure};
 
 /// The file with the leader epochs of a log.
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
-/// The file with the id of a log's topic.
-pub(crate) const TOPIC_ID: &str = "partition.metadata";
 /// The files that are named by an offset and that Kafka has too.
 const SUFFIXES: [&str; 5] = ["log", "index", "timeindex", "txnindex", "snapshot"];
 const RUN_ONCE: &str =
@@ -36,6 +35,7 @@ pub(crate) struct Replicas {
 /// One replica, with what the checkpoints say about it.
 pub(crate) struct Replica {
     pub topic: String,
+    pub topic_id: Uuid,
     pub partition: i32,
     pub offsets: Vec<(Checkpoint, Offset)>,
     path: PathBuf,
@@ -44,9 +44,14 @@ pub(crate) struct Replica {
 }
 
 /// The replicas in each directory of `node`. Fails unless they are all that Kafka will rely on.
-pub(crate) fn find(node: &Node, metadata: &Metadata, plan: &mut Plan) -> Outcome<Vec<Replicas>> {
+pub(crate) fn find(
+    node: &Node,
+    metadata: &Metadata,
+    image: &Image,
+    plan: &mut Plan,
+) -> Outcome<Vec<Replicas>> {
     let mut strays = Vec::new();
-    let found = node.dirs.iter().map(|dir| in_dir(dir, node.id, metadata, &mut strays));
+    let found = node.dirs.iter().map(|dir| in_dir(dir, node.id, metadata, image, &mut strays));
     let found = found.collect::<Outcome<Vec<_>>>()?;
     let mut seen = BTreeSet::new();
     for replica in found.iter().flat_map(|dir| &dir.all) {
@@ -88,7 +93,9 @@ pub(crate) fn check_whole(
 ) {
     let is_partial = |replica: &&Replica| {
         let topic = &metadata.topics[&replica.topic];
-        let Some(tier) = image.tiers().pointer(topic.id, replica.partition) else { return false };
+        let Some(tier) = image.tiers().pointer(image.stored_id(topic.id), replica.partition) else {
+            return false;
+        };
         let start = replica.offset(Checkpoint::LogStart).max(tier.start);
         let first = replica.segments().first().map_or(tier.end, |(base, _)| *base);
         // After a restore or an unclean election, a leader may not have moved to the tier's end yet.
@@ -111,7 +118,13 @@ pub(crate) fn check_whole(
     plan.refuse(Kind::Topics, format!("{what}; {remedy}"));
 }
 
-fn in_dir(dir: &LogDir, node: i32, metadata: &Metadata, strays: &mut Vec<String>) -> Outcome<Replicas> {
+fn in_dir(
+    dir: &LogDir,
+    node: i32,
+    metadata: &Metadata,
+    image: &Image,
+    strays: &mut Vec<String>,
+) -> Outcome<Replicas> {
     let last = dir.last_run().map_err(failure)?;
     let registered = metadata.brokers.get(&node).map(|broker| broker.epoch);
     let may_have_lost = last.shutdown == LastShutdown::Unclean || last.broker_epoch != registered;
@@ -132,7 +145,7 @@ fn in_dir(dir: &LogDir, node: i32, metadata: &Metadata, strays: &mut Vec<String>
         let same_id = metadata
             .topics
             .get(&topic)
-            .filter(|it| dir.topic_id(&folder.path).is_ok_and(|id| id.0 == it.id.0));
+            .filter(|it| dir.topic_id(&folder.path).is_ok_and(|id| id.0 == image.stored_id(it.id).0));
         let Some(assigned) =
             same_id.and_then(|it| it.partitions.get(&partition)).filter(|it| it.replicas.contains(&node))
         else {
@@ -152,7 +165,14 @@ fn in_dir(dir: &LogDir, node: i32, metadata: &Metadata, strays: &mut Vec<String>
         }
         let (offsets, files) =
             (checkpoints.of(&(topic.clone(), partition), are_closed), files_of(&folder.path)?);
-        all.push(Replica { topic, partition, offsets, path: folder.path, files });
+        all.push(Replica {
+            topic_id: metadata.topics[&topic].id,
+            topic,
+            partition,
+            offsets,
+            path: folder.path,
+            files,
+        });
     }
     Ok(Replicas { all, are_closed })
 }
@@ -174,10 +194,7 @@ fn files_of(folder: &Path) -> Outcome<Vec<String>> {
             let what = format!("{} was in the middle of a compaction", folder.display());
             return Err(Failure::new(what).hint(RUN_ONCE));
         }
-        if name == EPOCHS
-            || name == TOPIC_ID
-            || parse(&name).is_some_and(|(_, suffix)| SUFFIXES.contains(&suffix))
-        {
+        if name == EPOCHS || parse(&name).is_some_and(|(_, suffix)| SUFFIXES.contains(&suffix)) {
             files.push(name);
         }
     }

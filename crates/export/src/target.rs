@@ -13,7 +13,7 @@ use milena_wire::Uuid;
 
 use crate::internal_topics::{InternalTopic, Segment};
 use crate::node::{Node, lock};
-use crate::partitions::{CHECKPOINTS, EPOCHS, Replica, TOPIC_ID, Written};
+use crate::partitions::{CHECKPOINTS, EPOCHS, Replica, Written};
 use crate::{cannot, failure};
 
 /// A folder that exists until the export is whole. Kafka does not start beside a folder without a dash in its name.
@@ -66,6 +66,7 @@ impl Target {
 
     pub fn add_replica(&mut self, replica: &Replica, link: bool, written: &mut Written) -> Outcome {
         replica.write_to(self.dir.root(), link, written)?;
+        write_topic_id(&self.dir.partition_path(&replica.topic, replica.partition), replica.topic_id)?;
         for &(kind, offset) in &replica.offsets {
             self.note(kind, &replica.topic, replica.partition, offset);
         }
@@ -84,7 +85,7 @@ impl Target {
         fs::create_dir(&folder).map_err(cannot("create", &folder))?;
         let first = |suffix: &str| folder.join(format!("{:020}.{suffix}", 0));
         write(&first("log"), &segment.bytes)?;
-        write(&folder.join(TOPIC_ID), format!("version: 0\ntopic_id: {id}").as_bytes())?;
+        write_topic_id(&folder, id)?;
         write(&folder.join(EPOCHS), format!("0\n1\n{} 0\n", topic.leader_epoch).as_bytes())?;
         // Without indexes Kafka reads the segment at its start, and so learns of the open transactions.
         if !segment.has_open_transactions {
@@ -135,6 +136,10 @@ impl Target {
     fn note(&mut self, kind: Checkpoint, topic: &str, partition: i32, offset: Offset) {
         self.checkpoints.push((kind, CheckpointEntry { topic: topic.to_owned(), partition, offset }));
     }
+}
+
+fn write_topic_id(folder: &Path, id: Uuid) -> Outcome {
+    write(&folder.join("partition.metadata"), format!("version: 0\ntopic_id: {id}").as_bytes())
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Outcome {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_config::BrokerConfig;
 use milena_metadata::decide::{Decision, Random, tiers};
-use milena_metadata::records::{ClusterSecretSet, TierFolderSet, TierPointerSet};
+use milena_metadata::records::{ClusterSecretSet, PublicIdSet, TierFolderSet, TierPointerSet};
 use milena_metadata::tier::{TierFolder, TierPointer};
 use milena_metadata::{Image, Record, Topic};
 use milena_records::Offset;
@@ -256,6 +256,7 @@ impl Restore {
             was.configs = defaults.clone().into_iter().chain(was.configs).collect();
             let created = tiers::create_again(image, config, (topic.id, &was), random);
             records.extend(created.map_err(|refusal| format!("topic {}: {refusal}", topic.name))?);
+            records.extend(PublicIdSet::of(&self.old, topic.id));
             let folder = self.old.tiers().folder_of(topic.id).map(|id| TierFolder {
                 id,
                 topic: topic.id,

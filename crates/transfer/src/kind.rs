@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use milena_config::Overrides;
 use milena_metadata::records::{
-    AclAdded, ConfigSet, PartitionSet, QuotaSet, ScramCredentialSet, TierFolderSet, TierPointerSet,
-    TopicCreated,
+    AclAdded, ConfigSet, PartitionSet, PublicIdSet, QuotaSet, ScramCredentialSet, TierFolderSet,
+    TierPointerSet, TopicCreated,
 };
 use milena_metadata::{Image, Record, Resource, names};
 use milena_state::RaftGroup;
@@ -81,10 +81,9 @@ impl Kind {
         Some(match record {
             TierFolderSet(it) if it.0.deleted.is_some() => Self::DeletedTopics,
             TierFolderRemoved(_) => Self::DeletedTopics,
-            TopicCreated(_) | TopicDeleted(_) | PartitionSet(_) | TierFolderSet(_) | TierPointerSet(_) => {
-                Self::Topics
-            }
-            TopicHidden(_) | TopicRestored(_) | PublicIdSet(_) => Self::HiddenTopics,
+            TopicCreated(_) | TopicDeleted(_) | PublicIdSet(_) | PartitionSet(_) | TierFolderSet(_)
+            | TierPointerSet(_) => Self::Topics,
+            TopicHidden(_) | TopicRestored(_) => Self::HiddenTopics,
             ConfigSet(it) => Self::of_settings(&it.resource),
             ScramCredentialSet(_) => Self::Users,
             AclAdded(_) | AclRemoved(_) => Self::Acls,
@@ -185,7 +184,10 @@ fn topics(image: &Image) -> impl Iterator<Item = Record> {
         let partitions = topic
             .iter()
             .map(|(index, it)| PartitionSet { topic: topic.id, index, partition: (**it).clone() }.into());
-        [TopicCreated { id: topic.id, name: topic.name.to_string() }.into()].into_iter().chain(partitions)
+        [TopicCreated { id: topic.id, name: topic.name.to_string() }.into()]
+            .into_iter()
+            .chain(partitions)
+            .chain(PublicIdSet::of(image, topic.id))
     })
 }
 

@@ -18,6 +18,13 @@ pub struct PublicIdSet {
     pub public_id: Uuid,
 }
 
+impl PublicIdSet {
+    /// The record of a topic whose two ids differ.
+    pub fn of(image: &Image, id: Uuid) -> Option<Record> {
+        Some(Self { id, public_id: *image.exchanged_ids.get(&id)? }.into())
+    }
+}
+
 impl Kind for PublicIdSet {
     type Message = proto::PublicId;
 
