@@ -80,25 +80,43 @@ def delete_by_mistake(world: World, draw: random.Random, meanwhile: Callable[[],
     if is_name_taken or "streams" in world.features:
         world.stop_clients()
 
-    def present_ids() -> list[str]:
-        return [it["topic_id"] for it in json.loads(site.do("topic", "list", ledger.name, "--format", "json"))]
-
-    (id,) = present_ids()
-    world.change(lambda it: it.delete_topics([ledger.name]), KafkaError.UNKNOWN_TOPIC_OR_PART)
+    id = delete_for_now(world, ledger.name)
     if is_name_taken:
         world.create(ledger)
     meanwhile()
+    if is_name_taken and draw.random() < 0.5:
+        # All later steps meet a topic whose id for clients is not the stored one.
+        restore(site, "renamed", ledger.name, id)
+        restore(site, ledger.name, "renamed", delete_for_now(world, "renamed"), "--replace")
+    else:
+        restore(site, ledger.name, ledger.name, id, *["--replace"] * is_name_taken)
+    return None
 
-    def restore() -> None:
+
+def present_ids(site: Site, name: str) -> list[str]:
+    return [it["topic_id"] for it in json.loads(site.do("topic", "list", "--format", "json")) if it["name"] == name]
+
+
+def delete_for_now(world: World, name: str) -> str:
+    """Returns the id that the topic had."""
+    (id,) = present_ids(world.site, name)
+    world.change(lambda it: it.delete_topics([name]), KafkaError.UNKNOWN_TOPIC_OR_PART)
+    return id
+
+
+def restore(site: Site, new_name: str, name: str, id: str, *flags: str) -> None:
+    namesakes = set(present_ids(site, new_name)) - {id}
+
+    def attempt() -> None:
         try:
-            site.run("topic", "restore", ledger.name, "--id", id, *["--replace"] * is_name_taken)
+            site.run("topic", "restore", name, "--as", new_name, "--id", id, *flags)
         except Failed:
             # An attempt that timed out may have taken effect.
-            if present_ids() != [id]:
+            present = set(present_ids(site, new_name))
+            if not (present == {id} if name == new_name else present - namesakes):
                 raise
 
-    insist("a deleted topic returns", restore)
-    return None
+    insist("a deleted topic returns", attempt)
 
 
 @operator(BESIDE_A_FAULT)
