@@ -4,7 +4,18 @@ from typing import Any
 
 from harness.cluster import Cluster
 from harness.golden import DAY_MS, tool
-from harness.mirrors import PATIENCE, begin, commit, committed, delete_records, read, settings_of, transactional, write
+from harness.mirrors import (
+    PATIENCE,
+    begin,
+    commit,
+    committed,
+    delete_records,
+    read,
+    renew_id,
+    settings_of,
+    transactional,
+    write,
+)
 from harness.monitoring import milena
 
 DELETED, PROTECTED, GROUP = "regretted", "protected", "slipped"
@@ -22,6 +33,7 @@ def add_slips(cluster: Cluster) -> dict[str, Any]:
         commit(node, GROUP, topic, 3, f"in {topic}")
     begin(transactional(node, GROUP), DELETED, "aborted").abort_transaction(PATIENCE)
     assert delete_records(cluster.brokers[cluster.leader(DELETED)], DELETED, 2) == 0
+    renew_id(node, DELETED)
     before = state(cluster)
     tool(cluster, f"group reset-offsets {GROUP} --topic {PROTECTED} --to start")
     tool(cluster, f"topic delete {DELETED}")
