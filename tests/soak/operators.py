@@ -86,10 +86,10 @@ def delete_by_mistake(world: World, draw: random.Random, meanwhile: Callable[[],
     meanwhile()
     if is_name_taken and draw.random() < 0.5:
         # All later steps meet a topic whose id for clients is not the stored one.
-        restore(site, "renamed", ledger.name, id)
-        restore(site, ledger.name, "renamed", delete_for_now(world, "renamed"), "--replace")
+        restore_deleted(site, "renamed", ledger.name, id)
+        restore_deleted(site, ledger.name, "renamed", delete_for_now(world, "renamed"), "--replace")
     else:
-        restore(site, ledger.name, ledger.name, id, *["--replace"] * is_name_taken)
+        restore_deleted(site, ledger.name, ledger.name, id, *["--replace"] * is_name_taken)
     return None
 
 
@@ -104,7 +104,7 @@ def delete_for_now(world: World, name: str) -> str:
     return id
 
 
-def restore(site: Site, new_name: str, name: str, id: str, *flags: str) -> None:
+def restore_deleted(site: Site, new_name: str, name: str, id: str, *flags: str) -> None:
     namesakes = set(present_ids(site, new_name)) - {id}
 
     def attempt() -> None:
