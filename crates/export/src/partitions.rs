@@ -322,6 +322,7 @@ mod tests {
                 (Checkpoint::RecoveryPoint, Offset(recovery_point)),
             ];
             let replica = Replica {
+                topic_id: Uuid::ZERO,
                 topic: "t".into(),
                 partition: 0,
                 offsets,
