@@ -14,7 +14,7 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from harness import apache_edits, wire
+from harness import apache_edits, mirrors, wire
 from harness.apache import CLUSTER_ID, CURRENT, ApacheCluster
 from harness.apache_moves import everything, leader_epochs, milena, on_dirs, succeeds
 from harness.apache_records import APACHE_SETTINGS, Recording, as_json, one_node, unpack
@@ -405,9 +405,13 @@ def test_broker_with_the_last_records_cannot_be_done_without(tmp_path):
 @pytest.mark.full
 def test_three_nodes_that_are_killed_during_their_import_lose_nothing(tmp_path):
     recorded = unpack(THREE, tmp_path)
+    # The kills go on after the import, where an unclean election may lose records.
+    unclean = "unclean.leader.election.enable"
+    apache_edits.set_topic_config(recorded.dirs[3][0], "load", unclean, "false")
     cluster = milena_on(recorded, tmp_path, milena_import="true")
     kill_while_starting(cluster, 20, 1.5)
     with cluster:
+        assert mirrors.settings_of(cluster.brokers[1], "load", unclean) == {unclean: "false"}
         assert_nothing_is_lost(recorded, cluster)
         assert_commit_is_completed(cluster)
 
