@@ -11,8 +11,13 @@ use milena_reports::{BrokerCondition, BrokerReport};
 /// All registered brokers. `health` is empty on a single node.
 pub fn of_all(image: &Image, health: &BTreeMap<BrokerId, PeerHealth>) -> Vec<BrokerReport> {
     let drained = BrokerList::Drain.read(image);
-    let holds_replicas =
-        |id| image.topics().flat_map(|topic| &topic.partitions).any(|it| it.replicas.contains(&id));
+    // A deleted topic needs the broker only while it is offline.
+    let holds_replicas = |id| {
+        image.stored_topics().any(|topic| {
+            let mut held = topic.partitions.iter().filter(|it| it.replicas.contains(&id));
+            held.any(|it| it.leader.is_none() || image.deletion(topic.id).is_none())
+        })
+    };
     let report = |broker: &Broker| BrokerReport {
         id: broker.id.0,
         condition: condition(

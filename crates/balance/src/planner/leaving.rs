@@ -13,8 +13,10 @@ impl Planner<'_> {
     pub(super) fn empty_leaving_brokers(&mut self) -> bool {
         let outage = self.outage();
         self.plan.waiting.extend(self.down_brokers().into_iter().chain(outage.clone()));
-        // No other tool lists the reassignment of a deleted topic.
+        // No other tool lists the partitions of a deleted topic.
         let mut deleted = self.layout.partitions.iter().filter(|it| it.is_deleted);
+        let offline = deleted.clone().find(|it| it.record.leader.is_none());
+        self.plan.waiting.extend(offline.map(|it| Wait::Unhealthy(it.name())));
         let unlisted = deleted.find(|it| it.record.is_reassigned_by_client());
         self.plan.waiting.extend(unlisted.map(|it| Wait::Reassignment(it.name())));
         let mut is_emptying = false;
