@@ -84,7 +84,8 @@ def delete_by_mistake(world: World, draw: random.Random, meanwhile: Callable[[],
     if is_name_taken:
         world.create(ledger)
     meanwhile()
-    if is_name_taken and draw.random() < 0.5:
+    # A mirror takes a topic with a new id for another one.
+    if is_name_taken and draw.random() < 0.5 and not world.standby:
         # All later steps meet a topic whose id for clients is not the stored one.
         restore_deleted(site, "renamed", ledger.name, id)
         restore_deleted(site, ledger.name, "renamed", delete_for_now(world, "renamed"), "--replace")
