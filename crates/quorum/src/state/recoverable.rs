@@ -230,6 +230,17 @@ mod tests {
     }
 
     #[test]
+    fn database_opens_again_after_an_opening_without_space() {
+        let root = tempfile::tempdir().unwrap();
+        let (store, [mut tree, _other]) = open(&SimDisk::default(), &root.path().join("state"));
+        tree.store(vec![change("a", 1)], at(1)).unwrap();
+        tree.flush().unwrap();
+        std::fs::write(store.dir().join("snap.0000000000FFFFFF.generating"), "").unwrap();
+        tree.tree.give_up();
+        assert_eq!(pairs(&mut tree), BTreeMap::from([("a".to_owned(), "1".to_owned())]));
+    }
+
+    #[test]
     fn state_that_went_behind_its_last_flush_is_not_built_on() {
         let root = tempfile::tempdir().unwrap();
         let (store, [mut tree, _other]) = open(&SimDisk::default(), &root.path().join("state"));

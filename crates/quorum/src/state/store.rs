@@ -418,6 +418,13 @@ fn open_when_there_is_space(
 }
 
 fn open_db(dir: &Path, cache_bytes: u64) -> io::Result<sled::Db> {
+    // An opening on a full disk leaves an unfinished snapshot, which sled would read as its latest one.
+    for entry in std::fs::read_dir(dir).into_iter().flatten() {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "generating") {
+            std::fs::remove_file(path)?;
+        }
+    }
     let config = sled::Config::new()
         .path(dir)
         .cache_capacity(cache_bytes)
