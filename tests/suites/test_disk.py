@@ -206,7 +206,8 @@ def test_leader_that_finds_rot_repairs_it(disks):
     load = begin(cluster, "rotting", ROTTEN)
     try:
         segment = broker.data / "rotting-0" / f"{0:020}.log"
-        until(lambda: len(batch_ends(segment)) > 5, 20, lambda: f"batches end at {batch_ends(segment)}")
+        # A leader serves its last batches from memory, so the one in the middle must be older.
+        until(lambda: len(batch_ends(segment)) > 20, 20, lambda: f"batches end at {batch_ends(segment)}")
         repaired = metric(broker, "milena_repaired_segments_total")
         rot(segment)
         # Reads all of it, with its producer writing on.
