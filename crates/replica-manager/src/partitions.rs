@@ -90,6 +90,12 @@ pub(crate) enum Loss {
     InMetadata,
 }
 
+impl Map {
+    fn get(&self, id: Uuid, index: i32) -> Option<Arc<Replica>> {
+        self.topics.get(&id)?.get(usize::try_from(index).ok()?)?.clone()
+    }
+}
+
 impl Partitions {
     /// No partitions yet. A fetch gets at most `fetch_max_bytes`, and all fetches together little more than the memory
     /// budget `answers`. `view` knows the partitions of other brokers, `lease` says whether this broker may act as a
@@ -185,15 +191,16 @@ impl Partitions {
     }
 
     fn replica(&self, topic: &TopicRef, index: i32) -> Option<Arc<Replica>> {
+        let map = self.map.read().unwrap();
         let id = match topic {
-            TopicRef::Name(name) => *self.map.read().unwrap().ids.get(&**name)?,
+            TopicRef::Name(name) => *map.ids.get(&**name)?,
             TopicRef::Id(id) => {
                 // A restored replica is here before the image with its new public id is published.
                 let image = self.view.image();
                 Some(image.stored_id(*id)).filter(|id| image.deletion(*id).is_none())?
             }
         };
-        self.get(id, index)
+        map.get(id, index)
     }
 
     /// How a request would name the topic with this stored id.
@@ -367,7 +374,7 @@ impl Partitions {
 
     /// One partition by topic id, even if the topic is hidden.
     pub fn get(&self, id: Uuid, index: i32) -> Option<Arc<Replica>> {
-        self.map.read().unwrap().topics.get(&id)?.get(usize::try_from(index).ok()?)?.clone()
+        self.map.read().unwrap().get(id, index)
     }
 
     /// The partitions that clients may know of: those of hidden topics are left out.
