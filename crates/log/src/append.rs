@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::flush;
 use crate::fs::{File, write_all_at};
 use crate::log::Log;
+use crate::removal::{self, Reason, Records};
 use crate::segment::{BatchExtent, Place, Segment};
 
 /// A batch of the call, with what is needed to place it.
@@ -70,7 +71,7 @@ impl Log {
         let result = self.append_runs(&batches, now_ms);
         if result.is_err() && self.log_end != before {
             // Some batches went into a segment that has been closed since. Remove them too.
-            if let Err(error) = self.truncate_to(before) {
+            if let Err(error) = self.truncate(before, Reason::NeverCommitted, now_ms) {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot take back a failed append");
                 self.offline = true;
             }
@@ -166,7 +167,9 @@ impl Log {
             self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         }
         if let Err(source) = write_batches(&*file, batches, active.size) {
-            if let Err(error) = file.set_len(active.size) {
+            let torn =
+                Records::Tail { segment: active, file: &*file, position: active.size, first: self.log_end };
+            if let Err(error) = removal::remove(place, torn, Reason::NeverCommitted, now_ms) {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot cut off a failed write");
                 self.offline = true;
             }

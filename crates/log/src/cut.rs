@@ -1,18 +1,16 @@
 //! Decides where a partly unreadable log ends. Data that never reached the disk is truncated; damage to durable data is
 //! an error.
 
-use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::sync::Arc;
 
 use milena_records::Offset;
 
 use crate::error::{Damage, Error};
-use crate::fs::{File, Open, read_up_to, write_all_at};
 use crate::log_dir::LastShutdown;
-use crate::names::{self, LOG, LOST};
+use crate::names::LOG;
 use crate::open::{DamagePolicy, TornTail};
 use crate::recovery::Recovery;
+use crate::removal::{self, Reason, Records};
 use crate::segment::Place;
 
 /// The position where a segment becomes unreadable.
@@ -30,11 +28,8 @@ impl Recovery<'_> {
     pub fn bad(&mut self, cut: Cut, dirty: bool, followed: bool) -> Result<Offset, Error> {
         let later = self.log.segments[cut.at + 1..].iter().any(|segment| segment.size > 0);
         let torn = dirty && !followed && !later && cut.expected >= self.options.recovery_point;
-        if !torn {
-            if !self.may_cut_at(cut.expected) {
-                return Err(self.damaged(cut.at, cut.position, cut.damage));
-            }
-            self.keep_lost(cut.at, cut.expected, followed.then_some(cut.position..cut.end))?;
+        if !torn && !self.may_cut_at(cut.expected) {
+            return Err(self.damaged(cut.at, cut.position, cut.damage));
         }
         while self.log.segments.len() > cut.at + 1 {
             self.remove_segment(self.log.segments.len() - 1)?;
@@ -45,9 +40,11 @@ impl Recovery<'_> {
         let place = Place { storage: &storage, dir: &dir };
         let segment = &mut self.log.segments[cut.at];
         let path = place.path(segment.base_offset, LOG);
-        segment.unlink_batches(place, cut.position)?;
         let file = segment.log_file(place)?;
-        file.set_len(cut.position).and_then(|()| file.sync()).map_err(Error::io("cut", &path))?;
+        let tail = Records::Tail { segment, file: &*file, position: cut.position, first: cut.expected };
+        let reason = if torn { Reason::NeverCommitted } else { Reason::Damage };
+        self.log.aside.extend(removal::remove(place, tail, reason, self.options.now_ms)?);
+        file.sync().map_err(Error::io("sync", &path))?;
         segment.truncate_entries(place, cut.expected)?;
         segment.rescan(place, cut.position, self.log.config.index_interval_bytes)?;
         segment.load_first_timestamp(place)?;
@@ -79,11 +76,8 @@ impl Recovery<'_> {
         let later = &self.log.segments[at..];
         let (bytes, base) = (later.iter().map(|segment| segment.size).sum(), later[0].base_offset);
         let damage = Damage::Gap { from: end, to: base };
-        if bytes > 0 {
-            if !self.may_cut_at(end) {
-                return Err(self.damaged(at, 0, damage));
-            }
-            self.keep_lost(at - 1, end, None)?;
+        if bytes > 0 && !self.may_cut_at(end) {
+            return Err(self.damaged(at, 0, damage));
         }
         while self.log.segments.len() > at {
             self.remove_segment(self.log.segments.len() - 1)?;
@@ -108,51 +102,4 @@ impl Recovery<'_> {
             DamagePolicy::CutThere => true,
         }
     }
-
-    /// Saves the readable data after a hole at `end` outside the log, because no operator chose to discard it: the
-    /// segments after number `last`, and the `tail` of that one. Removes the files saved after an earlier loss.
-    fn keep_lost(&mut self, last: usize, end: Offset, tail: Option<Range<u64>>) -> Result<(), Error> {
-        if self.options.damage != DamagePolicy::CutUnflushed {
-            return Ok(());
-        }
-        let (fs, dir) = (Arc::clone(&self.log.storage.fs), self.log.dir.clone());
-        for entry in fs.list(&dir).map_err(Error::io("list", &dir))? {
-            // Keep the files that an interrupted opening saved.
-            let is_older = |(offset, suffix): (Offset, &str)| suffix.ends_with(LOST) && offset < end;
-            if names::parse(&entry.name).is_some_and(is_older) {
-                let path = dir.join(&entry.name);
-                fs.remove_file(&path).map_err(Error::io("remove", &path))?;
-            }
-        }
-        if let Some(tail) = tail {
-            let path = names::file(&dir, end, &format!("tail.{LOST}"));
-            let from = self.log.segments[last].log_file(self.log.place())?;
-            let copy = || copy(&*from, tail, &*fs.open(&path, Open::Truncate)?);
-            copy().map_err(Error::io("write", &path))?;
-        }
-        while self.log.segments.len() > last + 1 {
-            self.log.active().rename(self.log.place(), LOST)?;
-            self.log.segments.pop();
-        }
-        fs.sync_dir(&dir).map_err(Error::io("sync", &dir))?;
-        tracing::warn!(dir = %dir.display(), log_end = %end, "records that were not flushed were lost in a power failure; the log ends before them, and later records are kept in files that end in .lost");
-        Ok(())
-    }
 }
-
-pub(crate) fn copy(from: &dyn File, range: Range<u64>, to: &dyn File) -> io::Result<()> {
-    let (mut at, mut bytes) = (range.start, Vec::new());
-    while at < range.end {
-        bytes.clear();
-        read_up_to(from, &mut bytes, at, (range.end - at).min(CHUNK) as usize)?;
-        if bytes.is_empty() {
-            break;
-        }
-        write_all_at(to, &mut [IoSlice::new(&bytes)], at - range.start)?;
-        at += bytes.len() as u64;
-    }
-    to.sync()
-}
-
-/// Bytes copied at once.
-const CHUNK: u64 = 1 << 20;

@@ -7,11 +7,11 @@
 use std::io;
 use std::path::Path;
 
-use crate::cut::copy;
 use crate::error::Error;
 use crate::fs::{FileSystem, Open};
 use crate::log::Log;
 use crate::names::{LOG, TEMPORARY};
+use crate::removal::copy;
 use crate::segment::{Place, Segment};
 
 impl Log {

@@ -15,6 +15,7 @@ use crate::flush::FlushState;
 use crate::log_dir::Synced;
 use crate::names::{self, SNAPSHOT, TopicId};
 use crate::read::Hints;
+use crate::removal::Aside;
 use crate::segment::{Place, Segment};
 use crate::snapshot;
 use crate::storage::Storage;
@@ -53,6 +54,8 @@ pub struct Log {
     pub(crate) bytes_since_snapshot: u64,
     /// Bases of segments renamed to `.deleted`, with the time of it.
     pub(crate) deleted: Vec<(Offset, i64)>,
+    /// The files with records that were set aside.
+    pub(crate) aside: Vec<Aside>,
     pub(crate) flush: Arc<Mutex<FlushState>>,
     pub(crate) hints: Arc<Mutex<Hints>>,
     /// Everything below has been cleaned (`cleanup.policy=compact`).
@@ -112,6 +115,7 @@ impl Log {
             interim_snapshot: None,
             bytes_since_snapshot: 0,
             deleted: Vec::new(),
+            aside: Vec::new(),
             flush: Arc::new(Mutex::new(FlushState::new(Offset::ZERO, true))),
             hints: Arc::default(),
             cleaned_to: Offset::ZERO,

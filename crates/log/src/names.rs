@@ -22,8 +22,10 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const REBUILDING: &str = "rebuilding";
 /// Second suffix of a file that is to be unlinked soon.
 pub(crate) const DELETED: &str = "deleted";
-/// Second suffix of a file with data that was truncated because a power failure lost the data before it.
+/// Last suffix of a file with records that were set aside although they may have been acknowledged.
 pub(crate) const LOST: &str = "lost";
+/// Last suffix of a file with records that the leader did not have, and that were not known to be committed.
+pub(crate) const DIVERGED: &str = "diverged";
 
 /// End of the name of a file that is being written and will be renamed.
 pub(crate) const TEMPORARY: &str = ".tmp";

@@ -21,6 +21,7 @@ use crate::log::{EPOCHS, Log, PARTITION_METADATA};
 use crate::log_dir::{Checkpoint, LastShutdown};
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
 use crate::recovery::Recovery;
+use crate::removal::Aside;
 use crate::replay::ReplayEvent;
 use crate::segment::Place;
 use crate::storage::Storage;
@@ -175,6 +176,7 @@ impl Log {
             interim_snapshot: None,
             bytes_since_snapshot: 0,
             deleted: files.deleted.iter().map(|base| (*base, options.now_ms)).collect(),
+            aside: files.aside.clone(),
             // The process that created the directory may have died before it was durable.
             flush: Arc::new(Mutex::new(FlushState::new(
                 options.recovery_point,
@@ -227,6 +229,7 @@ pub(crate) struct Files {
     pub is_rebuilding: bool,
     snapshots: Vec<Offset>,
     deleted: Vec<Offset>,
+    aside: Vec<Aside>,
     /// Whether there are files of other kinds, which an interrupted cleaning may have left.
     has_others: bool,
     has_summary: bool,
@@ -283,6 +286,7 @@ impl Files {
                 _ if suffix.ends_with(DELETED) && !files.deleted.contains(&offset) => {
                     files.deleted.push(offset)
                 }
+                _ if let Some(aside) = Aside::parse(offset, suffix) => files.aside.push(aside),
                 _ => files.has_others = true,
             }
         }

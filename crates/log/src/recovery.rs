@@ -17,6 +17,7 @@ use crate::log_dir::LastShutdown;
 use crate::names::LOG;
 use crate::offset_sums::{OffsetSum, SumAt};
 use crate::open::{DamagePolicy, Files, OpenOptions, OpenReport};
+use crate::removal::Reason;
 use crate::replay::{ReplayEvent, Sequences, newest_snapshot};
 use crate::scan::{Found, Scanner};
 use crate::segment::{Place, Segment, TimestampOffset};
@@ -361,9 +362,7 @@ impl Recovery<'_> {
     }
 
     pub fn remove_segment(&mut self, at: usize) -> Result<(), Error> {
-        let segment = self.log.segments.remove(at);
-        segment.rename_deleted(self.log.place())?;
-        self.log.deleted.push((segment.base_offset, self.options.now_ms));
+        self.log.remove_segment(at, Reason::Damage, self.options.now_ms)?;
         self.log.flush.lock().expect("the log is not shared yet").pending.names_changed();
         Ok(())
     }
@@ -417,7 +416,7 @@ impl Recovery<'_> {
         log.epochs_changed |= log.epochs.truncate_from_end(end + 1);
         if log.log_start > end {
             let start = log.log_start;
-            log.truncate_fully_and_start_at(start, options.now_ms)?;
+            log.start_at(start, Reason::Retention, options.now_ms)?;
         }
         log.correct_last_epoch()?;
         log.restore_early_epochs()?;

@@ -13,7 +13,7 @@ use crate::checkpoint::Durability;
 use crate::error::Error;
 use crate::fs::{FileSystem, Open, read_exact_at, write_all_at};
 use crate::log::{EPOCHS, Log, PARTITION_METADATA};
-use crate::names::{self, LOG, LOST, SNAPSHOT, TXN_INDEX};
+use crate::names::{self, DIVERGED, LOG, LOST, SNAPSHOT, TXN_INDEX};
 use crate::storage::Storage;
 
 const PIECE_BYTES: u64 = 256 << 10;
@@ -121,7 +121,7 @@ impl Relocation {
             Err(error) => return checked("", Err(error)),
         };
         for it in listed {
-            if it.name.ends_with(LOST) {
+            if it.name.ends_with(LOST) || it.name.ends_with(DIVERGED) {
                 let part = Part { identity: None, bytes: it.stat.len, modified_ms: it.stat.modified_ms };
                 parts.insert(it.name, part);
             } else if [PARTITION_METADATA, EPOCHS].contains(&&*it.name) || it.name.ends_with(SNAPSHOT) {

@@ -10,6 +10,7 @@ use milena_records::Offset;
 use crate::error::Error;
 use crate::log::Log;
 use crate::names::{self, DELETED};
+use crate::removal::Reason;
 use crate::segment::Segment;
 use crate::storage::Storage;
 
@@ -65,7 +66,7 @@ impl Log {
         upper: Offset,
         producers: impl FnOnce() -> Vec<ProducerEntry>,
     ) -> Result<Vec<(Offset, Expired)>, Error> {
-        self.expire(Segment::largest_timestamp, limits, now_ms, upper, producers)
+        self.expire(Reason::Retention, limits, now_ms, upper, producers)
     }
 
     /// The same for segments that tiered storage has. None counts as newer than its last write.
@@ -76,12 +77,12 @@ impl Log {
         upper: Offset,
         producers: impl FnOnce() -> Vec<ProducerEntry>,
     ) -> Result<Vec<(Offset, Expired)>, Error> {
-        self.expire(Segment::local_time, limits, now_ms, upper, producers)
+        self.expire(Reason::Moved, limits, now_ms, upper, producers)
     }
 
     fn expire(
         &mut self,
-        time_of: fn(&Segment) -> i64,
+        reason: Reason,
         (max_age_ms, max_bytes): (i64, i64),
         now_ms: i64,
         upper: Offset,
@@ -92,11 +93,12 @@ impl Log {
             limit if limit >= 0 => self.size_bytes().saturating_sub(limit as u64),
             _ => 0,
         };
+        let time_of = if reason == Reason::Moved { Segment::local_time } else { Segment::largest_timestamp };
         let by_time = |segment: &Segment| {
             let age_ms = now_ms.saturating_sub(time_of(segment));
             max_age_ms >= 0 && age_ms > max_age_ms
         };
-        let mut reasons = Vec::new();
+        let mut causes = Vec::new();
         for (at, segment) in self.segments.iter().enumerate() {
             let end = self.segment_end(at);
             let is_active = at + 1 == self.segments.len();
@@ -105,24 +107,24 @@ impl Log {
             }
             let by_size = excess >= segment.size && excess > 0;
             let by_start = !is_active && end <= self.log_start;
-            let reason = match () {
+            let cause = match () {
                 () if by_start => Expired::LogStart,
                 () if by_time(segment) => Expired::Time,
                 () if by_size => Expired::Size,
                 () => break,
             };
             excess = excess.saturating_sub(segment.size);
-            reasons.push(reason);
+            causes.push(cause);
         }
-        if reasons.len() == self.segments.len() {
+        if causes.len() == self.segments.len() {
             self.roll(now_ms)?;
             if let Err(error) = self.take_snapshot(&producers(), self.log_end) {
                 // Continue anyway: on a full disk, retention is what frees space.
                 tracing::warn!(%error, "producer snapshot not written");
             }
         }
-        let removed = self.remove_oldest(reasons.len(), now_ms)?;
-        Ok(removed.into_iter().zip(reasons).collect())
+        let removed = self.remove_oldest(causes.len(), reason, now_ms)?;
+        Ok(removed.into_iter().zip(causes).collect())
     }
 
     /// Unlinks files of segments removed at least `file.delete.delay.ms` ago; returns how many segments.
@@ -149,7 +151,7 @@ impl Log {
         !self.deleted.is_empty()
     }
 
-    fn remove_oldest(&mut self, count: usize, now_ms: i64) -> Result<Vec<Offset>, Error> {
+    fn remove_oldest(&mut self, count: usize, reason: Reason, now_ms: i64) -> Result<Vec<Offset>, Error> {
         if count == 0 {
             return Ok(Vec::new());
         }
@@ -159,11 +161,9 @@ impl Log {
             // Move the log start first, so that no reader is sent to a file being removed.
             let next = self.segments[1].base_offset;
             self.advance_log_start(next);
-            self.segments[0].rename_deleted(self.place())?;
-            let segment = self.segments.remove(0);
+            removed.push(self.segments[0].base_offset);
+            self.remove_segment(0, reason, now_ms)?;
             self.removals += 1;
-            self.deleted.push((segment.base_offset, now_ms));
-            removed.push(segment.base_offset);
             // These snapshots are useless without the batches that followed them.
             while self.snapshots.first().is_some_and(|oldest| *oldest < next) {
                 self.remove_snapshot(0)?;

@@ -13,7 +13,7 @@ use crate::config::LogConfig;
 use crate::entries::{Entries, Entry, IndexEntry, TimeEntry};
 use crate::error::{Damage, Error};
 use crate::fs::{File, Open, read_exact_at};
-use crate::names::{self, DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX};
+use crate::names::{self, INDEX, LOG, TIME_INDEX, TXN_INDEX};
 use crate::offset_sums::{OffsetSum, PartialSums};
 use crate::scan::{Batches, Scanner};
 use crate::storage::Storage;
@@ -378,27 +378,6 @@ impl Segment {
         };
         cut().map_err(Error::io("truncate the indexes of", &place.path(self.base_offset, LOG)))?;
         self.truncate_aborted(place, end)
-    }
-
-    /// Closes what is open and renames the files, so that they can be unlinked later.
-    pub fn rename_deleted(&self, place: Place<'_>) -> Result<(), Error> {
-        self.rename(place, DELETED)
-    }
-
-    /// Closes what is open and gives the files a second suffix.
-    pub fn rename(&self, place: Place<'_>, second: &str) -> Result<(), Error> {
-        self.forget(place.storage);
-        for (_, suffix) in self.keys().into_iter().rev() {
-            let from = place.path(self.base_offset, suffix);
-            let to = place.path(self.base_offset, &format!("{suffix}.{second}"));
-            match place.storage.fs.rename(&from, &to) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(Error::io("rename", &from)(error));
-                }
-                _ => {}
-            }
-        }
-        Ok(())
     }
 
     /// Reserves room for `bytes` of batches.

@@ -9,6 +9,7 @@ use crate::checkpoint::Durability;
 use crate::error::Error;
 use crate::log::Log;
 use crate::names::LOG;
+use crate::removal::{self, Reason, Records};
 use crate::scan::Batches;
 use crate::segment::{Place, Segment};
 
@@ -20,10 +21,10 @@ impl Log {
     /// crash right after would look like lost durable data), and afterwards rebuilds its producers by [`Log::replay`]
     /// and bounds its high watermark, even after an error. An error takes the log offline only if its content is
     /// uncertain. A call that ran out of descriptors can be retried.
-    pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, Error> {
+    pub fn truncate(&mut self, offset: Offset, reason: Reason, now_ms: i64) -> Result<Offset, Error> {
         self.check_online()?;
         if offset < self.segments[0].base_offset {
-            return self.truncate_fully_and_start_at(offset, self.active().modified_ms).map(|()| offset);
+            return self.start_at(offset, reason, now_ms).map(|()| offset);
         }
         let has_records = offset < self.log_end;
         if has_records {
@@ -31,7 +32,7 @@ impl Log {
                 self.storage.forget_end(&self.dir)?;
             }
             self.forget_summary()?;
-            self.cut(offset)?;
+            self.cut(offset, reason, now_ms)?;
             self.note_and_save_end();
         }
         if has_records || !is_on(Bug::KeepEpochsAfterTruncation) {
@@ -42,6 +43,11 @@ impl Log {
             self.summarize();
         }
         Ok(self.log_end)
+    }
+
+    /// [`Log::truncate`] at a user's request.
+    pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, Error> {
+        self.truncate(offset, Reason::Request, self.active().modified_ms)
     }
 
     /// Forgets that what lies from `offset` on is durable, so that the owner can checkpoint this before it
@@ -56,26 +62,26 @@ impl Log {
     ///
     /// The owner checkpoints recovery point and log start offset before the call. An error that does not leave the log
     /// offline, as for lack of room, leaves it empty at `offset`, ready for what comes next.
-    pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
+    pub fn start_at(&mut self, offset: Offset, reason: Reason, now_ms: i64) -> Result<(), Error> {
         self.check_online()?;
-        self.start_over(offset, now_ms)?;
+        self.start_over(offset, reason, now_ms)?;
         self.note_and_save_end();
         self.save_epochs(Durability::Synced)
     }
 
-    fn start_over(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
+    /// [`Log::start_at`] at a user's request.
+    pub fn truncate_fully_and_start_at(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
+        self.start_at(offset, Reason::Request, now_ms)
+    }
+
+    fn start_over(&mut self, offset: Offset, reason: Reason, now_ms: i64) -> Result<(), Error> {
         // Until files and memory agree again.
         self.offline = true;
         self.storage.forget_end(&self.dir)?;
         self.forget_summary()?;
         self.forget_positions(offset);
         // Newest first, so that a crash in between leaves a log without a hole.
-        while let Some(segment) = self.segments.last() {
-            let base = segment.base_offset;
-            segment.rename_deleted(self.place())?;
-            self.deleted.push((base, now_ms));
-            self.segments.pop();
-        }
+        (0..self.segments.len()).rev().try_for_each(|at| self.remove_segment(at, reason, now_ms))?;
         let created = match Segment::create(self.place(), offset, now_ms) {
             Ok(segment) => {
                 self.segments.push(segment);
@@ -104,17 +110,14 @@ impl Log {
         created
     }
 
-    fn cut(&mut self, offset: Offset) -> Result<(), Error> {
+    fn cut(&mut self, offset: Offset, reason: Reason, now_ms: i64) -> Result<(), Error> {
         // Until files and memory agree again.
         self.offline = true;
         self.forget_positions(offset);
         let keep = self.segment_of(offset);
         while self.segments.len() > keep + 1 {
-            let segment = self.active();
-            let (base, deleted_ms) = (segment.base_offset, segment.modified_ms);
-            segment.rename_deleted(self.place())?;
-            self.deleted.push((base, deleted_ms));
-            self.segments.pop();
+            let base = self.active().base_offset;
+            self.remove_segment(self.segments.len() - 1, reason, now_ms)?;
             self.ends_at(base)?;
         }
         // Sync the removals before truncating: a segment that came back after a crash would follow a hole.
@@ -127,7 +130,7 @@ impl Log {
             self.offline = !error.is_out_of_descriptors();
             self.flush.lock().expect("no panic while the lock is held").pending.names_changed();
         })?;
-        let end = self.cut_active(batches, offset)?;
+        let end = self.cut_active(batches, offset, reason, now_ms)?;
         self.ends_at(end)?;
         self.offline = false;
         Ok(())
@@ -148,7 +151,13 @@ impl Log {
 
     /// Truncates the newest segment, whose file is `batches`, before the first batch that ends at or after `offset`.
     /// Returns the new end.
-    fn cut_active(&mut self, batches: Batches, offset: Offset) -> Result<Offset, Error> {
+    fn cut_active(
+        &mut self,
+        batches: Batches,
+        offset: Offset,
+        reason: Reason,
+        now_ms: i64,
+    ) -> Result<Offset, Error> {
         let at = self.segments.len() - 1;
         let place = self.place();
         let segment = &self.segments[at];
@@ -168,12 +177,10 @@ impl Log {
             sum.subtract(header.last_offset());
             Ok(None::<()>)
         });
-        let Batches { file, path, .. } = match segment.is_linked(place)? {
-            true => segment.unlink_batches(place, position).and_then(|()| segment.batches(place))?,
-            false => batches,
-        };
-        file.set_len(position).map_err(Error::io("truncate", &path))?;
-        file.sync().map_err(Error::io("sync", &path))?;
+        let tail = Records::Tail { segment, file: &*batches.file, position, first: end };
+        let aside = removal::remove(place, tail, reason, now_ms)?;
+        self.aside.extend(aside);
+        batches.file.sync().map_err(Error::io("sync", &batches.path))?;
         let (storage, dir) = (self.storage.clone(), self.dir.clone());
         let place = Place { storage: &storage, dir: &dir };
         let segment = &mut self.segments[at];

@@ -89,7 +89,8 @@ async fn work(options: Options) -> Result<(), Refusal> {
     for file in options.values("files").flat_map(|list| list.split(',')).map(|file| Path::new(file.trim())) {
         writeln!(out, "Dumping {}", file.display())?;
         let done = match file.extension().and_then(|it| it.to_str()) {
-            Some("log") => dump.log(file, &mut out, &mut complaints),
+            // The last two hold records that a broker has set aside.
+            Some("log" | "lost" | "diverged") => dump.log(file, &mut out, &mut complaints),
             Some("index") => dump.offset_index(file, &mut out, &mut complaints),
             Some("timeindex") => dump.time_index(file, &mut out, &mut complaints),
             Some("txnindex") => aborted_transactions(file, &mut out),
@@ -385,7 +386,7 @@ fn producers(file: &Path, out: &mut impl Write) -> io::Result<()> {
 
 /// The offset that a file is named after.
 fn base_offset(file: &Path) -> io::Result<Offset> {
-    let offset = file.file_stem().and_then(|it| it.to_str()).and_then(|it| it.parse().ok()).map(Offset);
+    let offset = file.file_stem().and_then(|it| it.to_str()?.split('.').next()?.parse().ok()).map(Offset);
     offset.ok_or_else(|| {
         io::Error::other("the file's name is not that of a segment, such as 00000000000000000000.log")
     })

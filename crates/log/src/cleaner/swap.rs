@@ -15,8 +15,10 @@ use crate::cleaner::CleanedGroup;
 use crate::error::{Damage, Error};
 use crate::fs::Open;
 use crate::log::Log;
-use crate::names::{self, CLEANED, INDEX, LOG, SWAP, TIME_INDEX, TXN_INDEX};
+use crate::names::{self, CLEANED, LOG, SWAP};
+use crate::removal::{self, Reason, Records};
 use crate::scan::{Found, Scanner};
+use crate::segment::{Place, Segment};
 use crate::storage::Storage;
 
 impl Log {
@@ -94,14 +96,14 @@ impl Log {
         // Oldest first, so that a crash leaves only the newer segments. Removing a tombstone before the value that it
         // deletes would bring the value back.
         for segment in &self.segments[at..at + count] {
-            segment.rename_deleted(self.place())?;
+            removal::remove(self.place(), Records::Segment(segment), Reason::Compaction, now_ms)?;
             self.deleted.push((segment.base_offset, now_ms));
         }
         for suffix in &suffixes {
             rename(&format!("{suffix}.{SWAP}"), suffix)?;
         }
         let place = self.place();
-        let empty = crate::segment::Segment::new(place, first, now_ms);
+        let empty = Segment::new(place, first, now_ms);
         let cleaned = std::mem::replace(&mut group.cleaned.segment, empty);
         self.segments.splice(at..at + count, [cleaned]);
         self.removals += 1;
@@ -139,9 +141,13 @@ pub(crate) fn finish_swaps(storage: &Storage, dir: &Path) -> Result<(), Error> {
         } else if suffix == LOG {
             let end = end_of(storage, &path, *base)?;
             for old in bases.iter().filter(|old| *old == base || (*base..end).contains(*old)) {
-                for suffix in [INDEX, TIME_INDEX, TXN_INDEX, LOG] {
-                    remove(storage, &names::file(dir, *old, suffix))?;
-                }
+                let place = Place { storage, dir };
+                removal::remove(
+                    place,
+                    Records::Segment(&Segment::new(place, *old, 0)),
+                    Reason::Compaction,
+                    0,
+                )?;
             }
         }
     }

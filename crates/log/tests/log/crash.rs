@@ -353,7 +353,7 @@ fn a_hole_in_what_was_not_flushed_ends_the_log_there_and_what_follows_is_kept() 
     };
     let kept = |rig: &Rig| {
         let names = rig.fs.list(Path::new(DIR)).unwrap().into_iter().map(|it| it.name);
-        names.filter(|it| it.ends_with("log.lost") || it.ends_with("tail.lost")).collect::<Vec<_>>()
+        names.filter(|it| it.ends_with(".lost")).collect::<Vec<_>>()
     };
     let second = Path::new(DIR).join("00000000000000000006.log");
     for in_one_segment in [false, true] {
@@ -361,10 +361,10 @@ fn a_hole_in_what_was_not_flushed_ends_the_log_there_and_what_follows_is_kept() 
         let rig = second_segment_outlives_the_first(if in_one_segment { 3 } else { 1 }, 3);
         let size = batch(0, 2, 30, 0).total_size();
         let (end, name) = match in_one_segment {
-            false => (2, "00000000000000000006.log.lost"),
+            false => (2, "00000000000000000006.0.lost"),
             true => {
                 rig.fs.edit(&second, |bytes| bytes[size..2 * size].fill(0));
-                (8, "00000000000000000008.tail.lost")
+                (8, "00000000000000000008.0.lost")
             }
         };
         let content_before = rig.fs.content(&second).unwrap();
