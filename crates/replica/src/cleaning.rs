@@ -45,6 +45,9 @@ impl Replica {
 
     /// Starts a cleaning.
     pub fn begin_cleaning(&mut self, range: Cleanable, options: CleaningOptions) -> Result<Cleaning, Error> {
+        if self.is_short_of_space && self.decided_at_point().is_some_and(|it| it < range.end) {
+            self.copy_state().cleaned_by = self.high_watermark();
+        }
         // As of 1970 no tombstone has expired.
         let delete_retention_ms = options.delete_retention_ms.saturating_add(options.now_ms);
         let keeping = CleaningOptions { delete_retention_ms, now_ms: 0, ..options };

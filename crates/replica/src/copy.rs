@@ -100,6 +100,12 @@ pub(crate) struct CopyState {
     cut_in: Option<LeaderEpoch>,
     /// The end at the mirror's consistent point.
     point: Option<Offset>,
+    /// The transactions of all records before this offset end before the point, so a failover aborts none of them.
+    decided: Offset,
+    /// The next such offset, and the offset that the point must reach for it.
+    next_decided: (Offset, Offset),
+    /// A cleaning that could not wait for the point has relied on the markers before this offset.
+    pub(crate) cleaned_by: Offset,
     /// The source has no leader epochs; the one of the log was made up here.
     has_no_epochs: bool,
     /// Whether a gap in a log that is not compacted was reported.
@@ -107,6 +113,14 @@ pub(crate) struct CopyState {
     /// Whether the markers for the source's open transactions are still to be written.
     pub(crate) must_abort: bool,
     pub(crate) aborted: Vec<crate::AbortedCopy>,
+}
+
+impl CopyState {
+    /// A truncation may remove markers.
+    pub(crate) fn forget_decided_from(&mut self, end: Offset) {
+        (self.decided, self.next_decided) = Default::default();
+        self.cleaned_by = self.cleaned_by.min(end);
+    }
 }
 
 impl Replica {
@@ -136,20 +150,32 @@ impl Replica {
     /// and uploads cannot be taken back.
     pub fn earliest_cut(&self) -> Offset {
         let cleaned = self.config.compacts().then(|| self.log.cleaned_to());
+        let cleaned = cleaned.max(self.copy.as_ref().map(|it| it.cleaned_by));
         cleaned.max(self.tier().map(|it| it.end)).unwrap_or_default().max(self.log_start())
     }
 
     /// Says to which end offset a failover may go back.
     pub fn set_consistent_point(&mut self, end: Option<Offset>) {
-        self.copy_state().point = end;
+        let now = (self.last_stable_offset(), self.high_watermark());
+        let copy = self.copy_state();
+        copy.point = end;
+        for (stable, needed) in [copy.next_decided, now] {
+            if Some(needed) <= end {
+                (copy.decided, copy.next_decided) = (stable, now);
+            }
+        }
     }
 
-    /// Lowers the end of an upload or a cleaning to the consistent point, unless the disk needs the space.
+    /// Lowers the end of an upload or a cleaning to the records that a failover to the consistent point neither cuts nor
+    /// aborts, unless the disk needs the space.
     pub fn up_to_consistent_point(&self, end: Offset) -> Offset {
-        let holds = |_: &Offset| {
-            self.state.origin() == Origin::Mirrored && !self.is_short_of_space && self.has_transactions()
-        };
-        self.copy.as_ref().and_then(|it| it.point).filter(holds).map_or(end, |point| point.min(end))
+        self.decided_at_point().filter(|_| !self.is_short_of_space).map_or(end, |it| it.min(end))
+    }
+
+    /// The end of those records; `None` if no failover would go back in this log.
+    pub(crate) fn decided_at_point(&self) -> Option<Offset> {
+        let copy = self.copy.as_ref().filter(|_| self.state.origin() == Origin::Mirrored)?;
+        copy.point.filter(|_| self.has_transactions()).map(|point| point.min(copy.decided))
     }
 
     /// Whether the log was cut in this leader epoch, so that followers may still have more.

@@ -79,3 +79,28 @@ fn batch_that_cannot_be_stored_is_named_and_those_before_it_are_copied() {
         assert_eq!((step, replica.log_end()), (want, Offset(2)));
     }
 }
+
+#[test]
+fn transaction_that_is_open_at_the_consistent_point_is_neither_cleaned_nor_uploaded() {
+    let (_, mut source) = replica(0, &[]);
+    source.lead(leadership(0, 3, &[0]), NOW);
+    let (_, mut standby) = replica(0, &[]);
+    standby.set_origin(Origin::Mirrored);
+    standby.lead(leadership(0, 1_000, &[0]), NOW);
+    let marker = milena_partition::Marker {
+        producer_id: PRODUCER,
+        producer_epoch: ProducerEpoch(0),
+        coordinator_epoch: 0,
+        result: milena_records::TransactionResult::Commit,
+        transaction_version: 0,
+    };
+    // Each round copies a record and its marker. The points lie between the two, except for the last.
+    for (sequence, point, want) in [(0, 1, 0), (1, 3, 2), (2, 3, 2), (3, 8, 8)] {
+        produce(&mut source, batch(sequence).transactional(), Guard::WAIVED, NOW).unwrap();
+        source.append_marker(&marker, None, NOW).unwrap();
+        let read = source.log().read(standby.log_end(), usize::MAX, source.log_end(), true).unwrap();
+        assert_eq!(copy(&mut standby, &batches(read.bytes), COMPACTED), CopyStep::Agreed);
+        standby.set_consistent_point(Some(Offset(point)));
+        assert_eq!(standby.up_to_consistent_point(standby.log_end()), Offset(want), "round {sequence}");
+    }
+}
