@@ -18,6 +18,9 @@ use crate::election::{Election, PartitionChange};
 use crate::records::PartitionSet;
 use crate::{BrokerEpoch, BrokerId, Image, Partition, PartitionEpoch, Record, Resource, Topic};
 
+/// By how many leader epochs a log that was not compared may be ahead of the metadata.
+const UNSEEN_EPOCHS: i32 = 1_000;
+
 /// What a candidate has said about its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogEnd {
@@ -108,6 +111,41 @@ pub fn elect(
     };
     let is_elected = |id| id == me;
     let change = PartitionChange { election: Election::Unclean, ..PartitionChange::new(before, &is_elected) };
-    let partition = change.build().filter(|_| are_enough && longest == me)?;
+    let mut partition = change.build().filter(|_| are_enough && longest == me)?;
+    let unseen = LeaderEpoch(before.leader_epoch.0.saturating_add(UNSEEN_EPOCHS));
+    let used = before.replicas.iter().map(|id| answer(id).map_or(unseen, |(_, (epoch, _))| epoch)).max();
+    skip_epochs(&mut partition, used);
     Some(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }))
+}
+
+/// The record that takes the partition from a leader which lacks committed records of the follower `me`.
+///
+/// The follower leads, unless it has fallen behind an eligible replica. The in-sync replicas have followed the shorter
+/// log, so they are not eligible.
+pub fn replace_leader(
+    image: &Image,
+    config: &BrokerConfig,
+    (topic, index): (&Topic, i32),
+    me: BrokerId,
+    own: &LogEnd,
+) -> Option<Record> {
+    image.broker(me).filter(|it| it.is_active() && it.epoch == own.broker_epoch)?;
+    let before =
+        topic.partition(index).filter(|it| it.leader_epoch == own.leader_epoch && !it.is_lost(me))?;
+    let mut before = Partition::clone(before);
+    before.isr.retain(|id| *id == me);
+    let is_eligible = |id| before.isr.contains(&id) || before.elr.contains(&id);
+    let may_lead = |id| id == me || (!is_eligible(me) && is_eligible(id) && image.is_active(id));
+    let election =
+        if before.elr.is_empty() { Election::Unclean } else { allowed(image, config, &topic.name) };
+    let mut partition = PartitionChange { election, ..PartitionChange::new(&before, &may_lead) }.build()?;
+    skip_epochs(&mut partition, Some(own.end.0));
+    Some(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }))
+}
+
+/// Metadata that was restored from a snapshot may be older than a log. Its epochs must not be used again.
+fn skip_epochs(partition: &mut Partition, used: Option<LeaderEpoch>) {
+    if let Some(used) = used.filter(|it| *it >= partition.leader_epoch) {
+        partition.leader_epoch = LeaderEpoch(used.0.saturating_add(1));
+    }
 }
