@@ -92,6 +92,7 @@ impl ReplicaState {
             return Ok(FetchVerdict::Diverging(end));
         }
         self.check_range(fetch.fetch_offset)?;
+        self.longer_log.take_if(|id| *id == fetch.replica);
         let log_end = self.log_end;
         if let Some(follower) = self.followers.get_mut(fetch.replica) {
             follower.fetched(fetch.fetch_offset, log_end, now_ms);
@@ -101,6 +102,24 @@ impl ReplicaState {
         self.advance_high_watermark();
         self.assert_invariants();
         Ok(FetchVerdict::Read)
+    }
+
+    /// Stops committing if a follower has `committed` records after the `common` end of the logs, and this leader has
+    /// none there. The follower can then take over without a loss. Commits go on if it truncates or is fenced.
+    ///
+    /// Returns the end of the records that may be committed here, if it stops.
+    pub fn await_longer_log(
+        &mut self,
+        fetch: &FollowerFetch,
+        committed: Offset,
+        common: Offset,
+    ) -> Option<Offset> {
+        let own = self.high_watermark.max(self.epoch_start);
+        let follower =
+            self.followers.get_mut(fetch.replica).filter(|_| own <= common && common < committed)?;
+        follower.broker_epoch = fetch.broker_epoch;
+        self.longer_log = Some(fetch.replica);
+        Some(own)
     }
 
     /// Where `last_fetched_epoch` ends in this log, if that is before `fetch_offset`; also used for consumers

@@ -41,6 +41,8 @@ pub struct ReplicaState {
     pub(crate) pending: Option<Box<Pending>>,
     /// Whether the leader reported that this broker's metadata is outdated.
     pub(crate) awaits_metadata: bool,
+    /// See [`ReplicaState::await_longer_log`].
+    pub(crate) longer_log: Option<i32>,
     /// See [`ReplicaState::hold`].
     is_held: bool,
     /// The latest time that was passed in.
@@ -68,6 +70,7 @@ impl ReplicaState {
             followers: Followers::default(),
             pending: None,
             awaits_metadata: false,
+            longer_log: None,
             is_held: false,
             now_ms: 0,
             lag_max_ms: IsrLimits::default().lag_max_ms,
@@ -144,6 +147,7 @@ impl ReplicaState {
             (false, Role::Follower) => Transition::Updated,
             (true, Role::Leader) => {
                 self.epoch_start = self.log_end;
+                self.longer_log = None;
                 self.watermark_moved_at = now_ms;
                 self.followers.reset(self.broker, &self.leadership, now_ms);
                 Transition::BecameLeader { epoch: self.leadership.leader_epoch, start: self.log_end }
@@ -274,7 +278,7 @@ impl ReplicaState {
 
     /// Advances the high watermark as far as possible; returns whether it advanced.
     pub(crate) fn advance_high_watermark(&mut self) -> bool {
-        if self.role() != Role::Leader {
+        if self.role() != Role::Leader || self.longer_log.is_some_and(|id| self.is_eligible(id)) {
             return false;
         }
         if self.leadership.isr.len() < self.leadership.required_copies() && !is_on(Bug::CommitBelowMinIsr) {

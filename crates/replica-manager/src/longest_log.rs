@@ -1,5 +1,6 @@
 //! Compares this broker's logs with those of other replicas where no replica is known to be complete, and takes the
-//! leadership where its own is the longest. [`longest_log`] decides.
+//! leadership where its own is the longest. It also replaces leaders that lack committed records.
+//! [`longest_log`] decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use milena_server_common::settings::Settings;
 use tracing::{debug, warn};
 
 use crate::copies::{CopyService, ENDS_TIMEOUT};
+use crate::replica::{REFUSED, Replica};
 use crate::replication::PartitionKey;
 
 /// Pause between two rounds.
@@ -52,6 +54,39 @@ pub struct LongestLog {
 impl LongestLog {
     /// Runs until it is dropped.
     pub async fn run(self) {
+        tokio::join!(self.compare_logs(), self.replace_leaders());
+    }
+
+    /// A follower repeats its refusal until the leader epoch ends, so a failed change is tried again.
+    async fn replace_leaders(&self) {
+        let mut refused = REFUSED.subscribe();
+        while refused.changed().await.is_ok() {
+            let (all, broker_epoch) = (self.own.partitions.all(), self.own.epoch);
+            let end = move |replica: &Arc<Replica>| {
+                let (leader_epoch, last) = replica.end_if_refusing()?;
+                let end = LogEnd { broker_epoch, leader_epoch, end: (last.epoch, last.end_offset) };
+                Some((PartitionKey::of(replica), end))
+            };
+            let ends = self.own.runtime.spawn_blocking(move || Vec::from_iter(all.iter().filter_map(end)));
+            let (ends, config) = (ends.await.unwrap_or_default(), self.settings.broker().clone());
+            let decide = |image: &Image| {
+                let replace = |(key, end): &(PartitionKey, LogEnd)| {
+                    let partition = (image.stored_topic(key.topic)?, key.index);
+                    longest_log::replace_leader(image, &config, partition, self.broker, end)
+                };
+                Ok::<_, Refusal>(Decision {
+                    records: ends.iter().filter_map(replace).take(BATCH).collect(),
+                    answer: (),
+                })
+            };
+            if let Err(error) = self.controller.change(decide).await {
+                debug!(%error, "leaders that lack committed records not replaced; trying again");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn compare_logs(&self) {
         let mut changes = self.own.partitions.view().indexes();
         // For each partition: the brokers that have answered, and since when.
         let mut waiting = BTreeMap::<PartitionKey, (Vec<BrokerId>, Instant)>::new();

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use milena_bugs::{Bug, is_on};
-use milena_log::Error;
+use milena_log::{Error, Reason};
 use milena_partition::{EpochEnd, Origin};
 use milena_records::{BatchHeader, HeaderError, LeaderEpoch, Offset, StoredBatch};
 use tracing::{error, warn};
@@ -253,7 +253,7 @@ impl Replica {
                         CopyStep::Overtaken(end..log_start)
                     });
                 }
-                self.start_over(log_start, now).map(|()| CopyStep::Again)
+                self.start_over(log_start, Reason::Retention, now).map(|()| CopyStep::Again)
             }
             SourceResponse::OutOfRange { .. } if epoch > LeaderEpoch(0) => Ok(CopyStep::UnknownEpoch(epoch)),
             SourceResponse::OutOfRange { high_watermark, .. } if high_watermark < end => {
@@ -300,7 +300,7 @@ impl Replica {
         let Some(first) = batches.first().map(|batch| batch.header().base_offset) else { return Ok(step) };
         if first < start {
             // The source's log start offset lies within this batch.
-            self.start_over(first, now)?;
+            self.start_over(first, Reason::Retention, now)?;
         }
         let appended = self.append_copies(&batches, now);
         self.raise_log_start(start);
@@ -362,7 +362,7 @@ impl Replica {
             return Ok(CopyStep::Truncated(to));
         }
         self.copy_state().cut_in = Some(self.leader_epoch());
-        Ok(match self.truncate(to, now)? {
+        Ok(match self.truncate(to, Reason::Request, now)? {
             FollowStep::LowerRecoveryPoint => CopyStep::LowerRecoveryPoint,
             _ => CopyStep::Again,
         })

@@ -3,7 +3,7 @@
 //! [`milena_partition::ReplicaState`] decides. Batches are stored unchanged, with the offsets and epochs of the leader.
 
 use bytes::Bytes;
-use milena_log::{Error, ReplayEvent};
+use milena_log::{Error, Reason, ReplayEvent};
 use milena_partition::{BatchVerdict, Judgement, Origin, Position as AskedPosition, Reply};
 use milena_records::{BatchHeader, Offset, StoredBatch};
 use tracing::{error, info, warn};
@@ -89,14 +89,20 @@ impl Replica {
                     && !self.state.is_in_sync()
                     && response.outcome == Outcome::Refused(Refusal::OffsetOutOfRange) =>
             {
-                self.truncate(last.start_offset, now)
+                self.truncate(last.start_offset, Reason::Diverged, now)
             }
             Judgement::Retry => Ok(FollowStep::SendPositionLater),
             Judgement::Append => self.take_batches(&asked, response, now),
-            Judgement::Truncate { to } => self.truncate(to, now),
+            Judgement::Truncate { to } => match self.reason_to_cut(to, response) {
+                Some(reason) => self.truncate(to, reason, now),
+                None => {
+                    self.refuse_cut(response);
+                    Ok(FollowStep::SendPositionLater)
+                }
+            },
             Judgement::StartOver { at } => {
                 info!(dir = %self.log.dir().display(), %at, "leader's log start offset is beyond this log's end; starting over");
-                self.start_over(at, now)?;
+                self.start_over(at, Reason::Retention, now)?;
                 Ok(FollowStep::SendPosition)
             }
         }
@@ -176,7 +182,7 @@ impl Replica {
             if header.base_offset < end {
                 // After deletion of records into the middle of a batch, the log begins at the base offset of that batch
                 // (KAFKA-6975).
-                self.start_over(header.base_offset, now)?;
+                self.start_over(header.base_offset, Reason::Retention, now)?;
             }
             end = header.next_offset();
             accepted.push(StoredBatch::received(&bytes));
@@ -184,22 +190,23 @@ impl Replica {
         Ok(true)
     }
 
-    pub(crate) fn truncate(&mut self, to: Offset, now: Now) -> Result<FollowStep, Error> {
+    pub(crate) fn truncate(&mut self, to: Offset, reason: Reason, now: Now) -> Result<FollowStep, Error> {
         if self.log.recovery_point() > to {
             self.log.lower_recovery_point(to);
             return Ok(FollowStep::LowerRecoveryPoint);
         }
         let (end, high_watermark) = (self.log_end(), self.high_watermark());
         if to < high_watermark {
-            // A follower's high watermark exceeds the end of the leader's log only after an unclean election.
             warn!(
-                dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, event = "truncation",
+                dir = %self.log.dir().display(), %to, log_end = %end, %high_watermark, ?reason, event = "truncation",
                 "truncating below the high watermark"
             );
         } else {
             info!(dir = %self.log.dir().display(), %to, log_end = %end, "truncating to the end of the common log");
         }
-        let truncated = self.log.truncate_to(to);
+        self.refused_in = None;
+        self.copy.iter_mut().for_each(|it| it.forget_decided_from(to));
+        let truncated = self.log.truncate(to, reason, now.unix_ms);
         // After an error, too: the batches may have been removed although the leader epoch file is unchanged. A
         // position at the former end would make the leader send batches that leave a gap.
         self.state.truncated(self.log.log_end());
@@ -209,8 +216,8 @@ impl Replica {
         Ok(FollowStep::SendPosition)
     }
 
-    pub(crate) fn start_over(&mut self, at: Offset, now: Now) -> Result<(), Error> {
-        let begun = self.log.truncate_fully_and_start_at(at, now.unix_ms);
+    pub(crate) fn start_over(&mut self, at: Offset, reason: Reason, now: Now) -> Result<(), Error> {
+        let begun = self.log.start_at(at, reason, now.unix_ms);
         // After an error, too, if the log is still usable: perhaps there was only no space for the next file.
         if !self.log.has_failed() {
             self.state.started_over(at);

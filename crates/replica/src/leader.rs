@@ -48,7 +48,15 @@ impl Replica {
                 let isr_may_change = !self.state.leadership().isr.contains(&follower.broker);
                 return PositionResult::Accepted { isr_may_change };
             }
-            Ok(FetchVerdict::Diverging(end)) => Outcome::Diverging(end),
+            Ok(FetchVerdict::Diverging(end)) => {
+                let response = self.response(position, Outcome::Diverging(end));
+                // The follower need not count records that this leader will not commit without it.
+                let held = self.state.await_longer_log(&fetch, position.high_watermark, end.end_offset);
+                return PositionResult::Refused(Response {
+                    log_end: held.unwrap_or(response.log_end),
+                    ..response
+                });
+            }
             Err(refusal) => Outcome::Refused(match refusal {
                 FetchRefusal::Epoch(EpochRefusal::Fenced { .. }) => Refusal::FencedLeaderEpoch,
                 FetchRefusal::Epoch(EpochRefusal::Unknown { .. }) | FetchRefusal::NotReplica(_) => {

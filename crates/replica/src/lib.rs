@@ -29,6 +29,7 @@ mod roles;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod truncation;
 mod validate;
 
 pub use acks::{Acks, WaitingAcks};

@@ -33,7 +33,7 @@ pub struct Response {
     pub high_watermark: Offset,
     /// The leader's log start offset.
     pub log_start: Offset,
-    /// The leader's log end offset.
+    /// The leader's log end offset. For a follower with a longer committed log: the end of what may be committed.
     pub log_end: Offset,
     /// What the follower gets.
     pub outcome: Outcome,

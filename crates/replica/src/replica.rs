@@ -52,6 +52,8 @@ pub struct Replica {
     pub(crate) wanted_upload: Offset,
     /// The log start offset in the latest response of a leader.
     pub(crate) leader_start: Offset,
+    /// See [`Replica::refuses_leader`].
+    pub(crate) refused_in: Option<LeaderEpoch>,
 }
 
 impl Replica {
@@ -80,6 +82,7 @@ impl Replica {
             kept_from: None,
             wanted_upload: Offset::ZERO,
             leader_start: Offset::ZERO,
+            refused_in: None,
         }
     }
 

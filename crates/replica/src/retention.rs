@@ -67,6 +67,11 @@ impl Replica {
         removed
     }
 
+    /// See [`milena_log::Log::expire_aside`].
+    pub fn expire_aside(&mut self, unix_ms: i64, needs_space: bool) -> Result<(), Error> {
+        self.log.expire_aside(unix_ms, needs_space)
+    }
+
     /// Keeps the records from `offset` on from retention and compaction, but not from DeleteRecords.
     pub fn keep_from(&mut self, offset: Option<Offset>) {
         self.kept_from = offset;

@@ -1,6 +1,7 @@
 //! Applies metadata to a replica: it becomes leader or follower, and learns the ISR and the state of the brokers.
 
 use milena_bugs::{Bug, is_on};
+use milena_log::Reason;
 use milena_metadata::Partition;
 use milena_partition::{Leadership, Lives, Transition};
 use tracing::error;
@@ -27,7 +28,7 @@ impl Replica {
             Transition::BecameLeader { .. } => self.begin_epoch(now),
             Transition::BecameFollower { .. } if is_on(Bug::TruncateToHighWatermark) => {
                 self.log.lower_recovery_point(self.high_watermark());
-                let _ = self.truncate(self.high_watermark(), now);
+                let _ = self.truncate(self.high_watermark(), Reason::NeverCommitted, now);
             }
             Transition::BecameFollower { .. } | Transition::Updated | Transition::Ignored => {}
         }

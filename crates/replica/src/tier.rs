@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
 use milena_config::TopicConfig;
-use milena_log::Error;
+use milena_log::{Error, Reason};
 use milena_metadata::tier::TierPointer;
 use milena_partition::{LogBounds, Marker, Origin, ProducerEntry, ReplicaState};
 use milena_records::{LeaderEpoch, Offset, TransactionResult};
@@ -224,7 +224,9 @@ impl Replica {
         }
         let (at, start) = (end.pointer.end, self.log_start());
         info!(dir = %self.log.dir().display(), %at, log_end = %self.log_end(), "log begins at the end of tiered storage");
-        let begun = self.start_over(at, now);
+        // A log that reaches the tier's end is dropped only if it has other records.
+        let reason = if self.log_end() < at { Reason::Moved } else { Reason::Diverged };
+        let begun = self.start_over(at, reason, now);
         self.state.log_start_moved(start.min(at));
         self.settle_log_start();
         self.tier.iter_mut().for_each(|it| (it.is_moved, it.offered) = (false, None));

@@ -45,7 +45,7 @@ impl DataDir {
             .unwrap()
             .moved
             .get(&(topic.to_owned(), index))
-            .is_some_and(|it| it.high_watermark.0 > 0)
+            .is_some_and(|it| it.high_watermark.max(it.recovery_point).0 > 0)
     }
 
     /// Topic id and extent of the partition of that name in this directory.

@@ -37,6 +37,7 @@ pub use tier::{ReadPattern, RemoteReader};
 pub(crate) use damage::SUSPECTED;
 use flush::Flushes;
 use moving::Moving;
+pub(crate) use replication::REFUSED;
 
 use crate::flusher::Flusher;
 use crate::opened_log::OpenedLog;

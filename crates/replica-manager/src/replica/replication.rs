@@ -1,13 +1,24 @@
 //! What the replication streams and the ISR task call on a replica, as leader and as follower.
 
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 
-use milena_partition::{IsrAnswer, IsrChange, IsrLimits};
+use milena_partition::{EpochEnd, IsrAnswer, IsrChange, IsrLimits};
+use milena_records::LeaderEpoch;
 use milena_replica::{FollowStep, Follower, Position, PositionResult, Response};
+use tokio::sync::watch;
 
 use super::{Replica, now};
 
+/// Changes whenever a follower of this process refuses to truncate its log.
+pub(crate) static REFUSED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+
 impl Replica {
+    /// The same as [`Replica::end`], if this follower [refuses its leader](milena_replica::Replica::refuses_leader).
+    pub(crate) fn end_if_refusing(&self) -> Option<(LeaderEpoch, EpochEnd)> {
+        self.with(|state| state.refuses_leader().then(|| (state.leader_epoch(), state.end())))?
+    }
+
     /// Processes a follower's position; `None` if the replica is closed.
     pub(crate) fn take_position(&self, follower: &Follower, position: &Position) -> Option<PositionResult> {
         self.change(|state| state.take_position(follower, position, now()))
@@ -38,6 +49,9 @@ impl Replica {
     pub(crate) fn follow(&self, response: &Response) -> FollowStep {
         let step = self.change(|state| {
             let step = state.follow(response, now());
+            if state.refuses_leader() {
+                REFUSED.send_replace(());
+            }
             let lag = response.high_watermark.0.saturating_sub(state.log_end().0);
             self.follower_lag.store(lag, Ordering::Relaxed);
             step

@@ -44,6 +44,9 @@ impl Replica {
     /// Removes expired segments and producers.
     pub(crate) fn retain(&self, now_ms: i64, producer_expiration_ms: i64) {
         let retained = self.change(|state| {
+            if let Err(error) = state.expire_aside(now_ms, self.disk_space() >= SpaceLevel::Scarce) {
+                warn!(%error, "records that were set aside are not deleted");
+            }
             (state.retain(now_ms, producer_expiration_ms), state.log_start(), state.log().has_deleted())
         });
         let Some((removed, log_start, has_removed)) = retained else { return };
