@@ -41,7 +41,7 @@ pub(super) struct Recovered {
 }
 
 pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenError> {
-    let numbers = find_segments(disk, dir)?;
+    let (stale, numbers) = find_segments(disk, dir)?;
     let mark = end_mark::read(dir);
     if let Some((segment, _)) = mark.filter(|(segment, _)| Some(segment) > numbers.last()) {
         return Err(damage(&segment_path(dir, segment), 0, "the file is missing"));
@@ -89,19 +89,36 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, OpenErro
                 "cut an unfinished write from the end of the raft log"
             );
             file.set_len(end as u64).map_err(OpenError::io("cut", &path))?;
+        }
+        // A killed process may have left its last write in the page cache, and openraft counts the whole log as durable.
+        if is_last && mark != Some((*number, len as u64)) {
             file.sync().map_err(OpenError::io("flush", &path))?;
+            disk.sync_dir(dir).map_err(OpenError::io("flush", dir))?;
         }
         if !is_last && end < len {
             return Err(damage(&path, end, "no record, but the log goes on in the next segment"));
         }
         segments.insert(*number, Some(file));
     }
-    replay.finish(dir, *numbers.last().expect("not empty"), segments)
+    let recovered = replay.finish(dir, *numbers.last().expect("not empty"), segments)?;
+    delete_stale(disk, dir, &stale, &recovered)?;
+    Ok(recovered)
 }
 
-/// The newest contiguous sequence of segments. Other files are deleted: unfinished new segments, and segments before a
-/// gap, which a crash left while they were being deleted.
-fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<u32>, OpenError> {
+/// Deletes the segments before a gap, which a crash left while they were being deleted. If the rest of the log lacks
+/// committed entries, the gap is a lost file instead.
+fn delete_stale(disk: &dyn Disk, dir: &Path, stale: &[u32], rest: &Recovered) -> Result<(), OpenError> {
+    if let Some(before) = stale.last()
+        && rest.groups.values().any(|log| log.committed > log.last())
+    {
+        return Err(damage(&segment_path(dir, before + 1), 0, "the file is missing"));
+    }
+    let mut paths = stale.iter().map(|number| segment_path(dir, *number));
+    paths.try_for_each(|path| disk.remove(&path).map_err(OpenError::io("delete", &path)))
+}
+
+/// The segments before the last gap in their numbers, and those after it. Unfinished new segments are deleted.
+fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<(Vec<u32>, Vec<u32>), OpenError> {
     let mut numbers = Vec::new();
     for path in disk.list(dir).map_err(OpenError::io("list", dir))? {
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
@@ -113,11 +130,7 @@ fn find_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<u32>, OpenError> {
     }
     numbers.sort_unstable();
     let gap = (1..numbers.len()).rev().find(|at| numbers[at - 1] + 1 != numbers[*at]).unwrap_or(0);
-    for stale in numbers.drain(..gap) {
-        let path = segment_path(dir, stale);
-        disk.remove(&path).map_err(OpenError::io("delete", &path))?;
-    }
-    Ok(numbers)
+    Ok((numbers.drain(..gap).collect(), numbers))
 }
 
 /// Reads a file from front to back through a buffer that is smaller than the file: touching new memory costs more than
