@@ -1,6 +1,7 @@
 //! Applies committed entries to the state machine; implements openraft's interface of the applied state.
 
 use super::snapshot::SnapshotFile;
+use super::sum;
 use super::writer::{AppliedBatch, StateWriter};
 use crate::disk::{Disk, run_blocking};
 use crate::machine::{AnyAnswer, AnyMachine, Unreadable};
@@ -137,6 +138,7 @@ impl RaftStateMachine<Types> for Applier {
             batch.entries += 1;
             batch.answers.extend(responder.map(|responder| (responder, answer)));
             if batch.entries as usize >= BATCH_ENTRIES
+                || sum::is_common(entry.log_id.index())
                 || batch.bytes + batch.changes.bytes() as u64 >= BATCH_BYTES
             {
                 self.finish(&mut batch).await?;

@@ -19,3 +19,8 @@ pub(super) fn decode(stored: Option<&[u8]>, applied: Option<&[u8]>) -> Option<u6
     let Some(applied) = applied else { return Some(0) };
     Some(u64::from_be_bytes(stored?.strip_suffix(applied)?.try_into().ok()?))
 }
+
+/// Whether every member stores its state at this index. Busy members would otherwise have no sums to compare.
+pub(super) fn is_common(index: u64) -> bool {
+    index % 4096 == 4095
+}

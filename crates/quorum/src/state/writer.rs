@@ -2,6 +2,7 @@
 
 use super::recoverable::RecoverableTree;
 use super::snapshot::SnapshotFile;
+use super::sum;
 use crate::convert::{log_id_to, meta_to, stored_membership_from};
 use crate::disk::{Disk, run_blocking};
 use crate::message::Applied;
@@ -322,7 +323,7 @@ impl Worker {
         let mut permits = vec![permit];
         let mut other = None;
         let until = Instant::now() + self.gathers_for;
-        while bytes < BATCH_BYTES {
+        while bytes < BATCH_BYTES && !batches.last().is_some_and(|it| sum::is_common(it.last.index())) {
             match self.received.try_recv() {
                 Err(TryRecvError::Empty) if Instant::now() < until => {
                     thread::park_timeout(until.saturating_duration_since(Instant::now()))
