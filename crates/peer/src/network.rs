@@ -10,8 +10,8 @@ use futures_util::Stream;
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
 use milena_quorum::message::{
-    AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, SnapshotChunk,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use milena_quorum::{Network, NodeId, Unreachable};
 use std::collections::BTreeMap;
@@ -24,6 +24,9 @@ use tonic::{Request, Response, Status};
 
 /// Longest wait until a node takes a stream of appends. It does so before it stores anything.
 const APPEND_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longest wait for a comparison. It outlasts the keep-alive: a time-out pauses the calls of all groups on the connection.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time limits of connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -259,6 +262,34 @@ impl Network for Peers {
         async move {
             let mut client = call.client()?;
             call.within_call_timeout(client.transfer_leader(call.request(request))).await
+        }
+        .boxed()
+    }
+
+    fn compare(
+        &self,
+        to: NodeId,
+        request: CompareRequest,
+    ) -> BoxFuture<'static, Result<CompareResponse, Unreachable>> {
+        let call = self.call(to, Purpose::Liveness);
+        async move {
+            let mut client = call.client()?;
+            let answer = client.compare(call.request(request)).map(|answer| match answer {
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    Ok(Response::new(CompareResponse::default()))
+                }
+                answer => answer,
+            });
+            call.within(COMPARE_TIMEOUT, answer).await
+        }
+        .boxed()
+    }
+
+    fn roll_back(&self, to: NodeId, request: RollBackRequest) -> BoxFuture<'static, Result<(), Unreachable>> {
+        let call = self.call(to, Purpose::Control);
+        async move {
+            let mut client = call.client()?;
+            call.within_call_timeout(client.roll_back(call.request(request))).await.map(drop)
         }
         .boxed()
     }

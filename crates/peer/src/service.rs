@@ -12,8 +12,9 @@ use futures_util::future;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use milena_quorum::message::{
-    AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, RollBackResponse,
+    SnapshotChunk, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use milena_quorum::{Inbound, Refused};
 use milena_transport::{Detached, Listener};
@@ -194,6 +195,20 @@ impl Raft for Service {
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         self.identity.check(&request)?;
         self.inbound.transfer_leader(request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn compare(&self, request: Request<CompareRequest>) -> Result<Response<CompareResponse>, Status> {
+        self.identity.check(&request)?;
+        self.inbound.compare(request.into_inner()).map(Response::new).map_err(status)
+    }
+
+    async fn roll_back(
+        &self,
+        request: Request<RollBackRequest>,
+    ) -> Result<Response<RollBackResponse>, Status> {
+        self.identity.check(&request)?;
+        self.inbound.roll_back(request.into_inner()).await.map_err(status)?;
+        Ok(Response::new(RollBackResponse {}))
     }
 
     async fn snapshot(

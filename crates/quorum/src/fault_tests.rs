@@ -4,7 +4,7 @@ use crate::machine::{StateMachine, Unreadable};
 use crate::message::LogId;
 use crate::sim_disk::{Fault, SimDisk};
 use crate::state::StateStore;
-use crate::wal::{Position, Wal};
+use crate::wal::{Cut, Position, Wal};
 use crate::{GroupId, Node, NodeConfig, NodeId, ProposeError};
 use bytes::Bytes;
 use milena_state::Changes;
@@ -201,7 +201,9 @@ async fn state_that_is_ahead_of_its_log_is_in_a_snapshot() {
 
     let (wal, _) = Wal::open(disk.clone(), &dir.path().join("raft"), 4096).unwrap();
     let last = wal.positions(GroupId::CLUSTER.0).last.unwrap();
-    wal.truncate_after(GroupId::CLUSTER.0, Some(Position { index: index - 2, ..last })).unwrap();
+    wal.save_committed(GroupId::CLUSTER.0, None).unwrap();
+    wal.cut(GroupId::CLUSTER.0, Cut::NeverCommitted { after: Some(Position { index: index - 2, ..last }) })
+        .unwrap();
     wal.close();
 
     for start in 0..2 {

@@ -9,6 +9,7 @@ pub use proposer::{Applied, Proposer, Submitted};
 use crate::answered::{ended, unless_ended};
 use crate::disk::Disk;
 use crate::error::{ChangeError, ProposeError, ReadError};
+use crate::history::History;
 use crate::inbound::Inbound;
 use crate::machine::Unreadable;
 use crate::reads::Reads;
@@ -51,6 +52,7 @@ pub(crate) struct Inner {
     pub voters: watch::Receiver<BTreeSet<NodeId>>,
     pub applied: watch::Receiver<Option<LogId>>,
     pub reads: Reads,
+    pub history: Arc<History>,
     pub inbound: Inbound,
     pub tasks: Mutex<Vec<AbortHandle>>,
     pub queue_permits: Arc<Semaphore>,

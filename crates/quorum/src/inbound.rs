@@ -4,6 +4,7 @@ use crate::answered::unless_ended;
 use crate::convert::{entry_from, log_id_from, log_id_to, malformed, meta_from, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
 use crate::group::shutdown;
+use crate::history::{History, rollback};
 use crate::message::{self, snapshot_chunk, transfer_leader_response};
 use crate::outbound::append_answer_to;
 use crate::state::IncomingSnapshot;
@@ -21,6 +22,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use thiserror::Error;
+use tokio::sync::watch;
 
 /// Why a request of another node was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -48,29 +50,37 @@ pub struct Inbound {
 struct Shared {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    groups: RwLock<BTreeMap<GroupId, Raft>>,
+    groups: RwLock<BTreeMap<GroupId, (Raft, Arc<History>)>>,
+    /// What the next start rolls back.
+    rollback: watch::Sender<Option<String>>,
     /// Numbers the files of snapshots that are being received.
     received: AtomicU64,
 }
 
 impl Inbound {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Inbound {
-        let shared = Shared { disk, dir, groups: RwLock::default(), received: AtomicU64::new(0) };
+        let shared = Shared {
+            disk,
+            dir,
+            groups: RwLock::default(),
+            rollback: watch::Sender::default(),
+            received: AtomicU64::new(0),
+        };
         Inbound { shared: Arc::new(shared) }
     }
 
-    pub(crate) fn add(&self, group: GroupId, raft: Raft) {
-        self.shared.groups.write().unwrap().insert(group, raft);
+    pub(crate) fn add(&self, history: Arc<History>, raft: Raft) {
+        self.shared.groups.write().unwrap().insert(history.group, (raft, history));
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
         self.shared.groups.write().unwrap().remove(&group);
     }
 
-    fn group(&self, group: u32) -> Result<(GroupId, Raft), Refused> {
+    fn group(&self, group: u32) -> Result<(Arc<History>, Raft), Refused> {
         let id = u8::try_from(group).map(GroupId).map_err(|_| Refused::UnknownGroup(group))?;
         let raft = self.shared.groups.read().unwrap().get(&id).cloned();
-        raft.map(|raft| (id, raft)).ok_or(Refused::UnknownGroup(group))
+        raft.map(|(raft, history)| (history, raft)).ok_or(Refused::UnknownGroup(group))
     }
 
     /// Serves a stream of appends, all for the group of the first one. The responses end early after a conflict or a
@@ -83,7 +93,8 @@ impl Inbound {
             return Ok(stream::empty().boxed());
         };
         let group = first.group;
-        let (_, raft) = self.group(group)?;
+        let (history, raft) = self.group(group)?;
+        history.follow(first.vote.map_or(0, |vote| vote.term));
         let requests =
             stream::iter([first]).chain(requests).map(move |request| match request.group == group {
                 true => append_from(request),
@@ -134,6 +145,40 @@ impl Inbound {
         Ok(message::TransferLeaderResponse { outcome: Some(outcome) })
     }
 
+    /// Describes this node's log and state of a group.
+    pub fn compare(&self, request: message::CompareRequest) -> Result<message::CompareResponse, Refused> {
+        self.group(request.group)?.0.answer(request).map_err(|error| Refused::Stopped(error.to_string()))
+    }
+
+    /// Gives up this node's history of a group, which then answers no other node. See [`crate::Node::must_reopen`].
+    pub async fn roll_back(&self, request: message::RollBackRequest) -> Result<(), Refused> {
+        let (history, _) = self.group(request.group)?;
+        let Some(last) = history.summary().last.filter(|last| Some(*last) == request.last) else {
+            return Ok(());
+        };
+        let (group, this) = (history.group, self.clone());
+        let what = format!(
+            "at least the entries {} to {} of the Raft group {group} on node {} are not those of the majority, which node {} leads",
+            request.first_index, last.index, history.node, request.leader
+        );
+        // All in one step, which goes on if the leader stops waiting.
+        self.write(move || {
+            let Some((raft, history)) = this.shared.groups.write().unwrap().remove(&group) else {
+                return Ok(());
+            };
+            rollback::request(&*this.shared.disk, &this.shared.dir, group, &what)
+                .inspect_err(|_| this.add(history, raft))?;
+            this.shared.rollback.send_replace(Some(what));
+            Ok(())
+        })
+        .await
+    }
+
+    pub(crate) async fn rollback(&self) -> String {
+        let mut rollback = self.shared.rollback.subscribe();
+        rollback.wait_for(Option::is_some).await.ok().and_then(|it| it.clone()).expect("the sender is here")
+    }
+
     /// Receives a snapshot into a file, checks it, and installs it.
     pub async fn snapshot(
         &self,
@@ -143,7 +188,8 @@ impl Inbound {
             Some(snapshot_chunk::Part::Header(header)) => header,
             _ => return Err(Refused::Malformed("snapshot without header".to_owned())),
         };
-        let (group, raft) = self.group(header.group)?;
+        let (history, raft) = self.group(header.group)?;
+        let group = history.group;
         let vote = vote_from(header.vote)?;
         let meta = meta_from(header.meta.unwrap_or_default())?;
         let number = self.shared.received.fetch_add(1, Ordering::Relaxed);
@@ -167,7 +213,7 @@ impl Inbound {
 }
 
 impl Inbound {
-    /// Runs an operation on a snapshot's file on a blocking thread. It may take long on a disk that hangs or is full.
+    /// Runs an operation on a file on a blocking thread. It may take long on a disk that hangs or is full.
     async fn write<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -18,6 +18,7 @@ mod error;
 #[cfg(test)]
 mod fault_tests;
 mod group;
+mod history;
 mod inbound;
 mod joint_consensus;
 mod leadership;

@@ -3,7 +3,7 @@
 use crate::candidacy::Candidacy;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position, stored_vote, vote_of};
 use crate::types::{Entry, LogId, Types, Vote};
-use crate::wal::{RawEntry, RecordKind, Wal};
+use crate::wal::{Cut, RawEntry, RecordKind, Wal};
 use futures_util::Stream;
 use futures_util::stream;
 use milena_bugs::{Bug, is_on};
@@ -177,11 +177,11 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         self.candidacy.truncated(last.map_or(0, |last| last.index()));
-        self.wal.truncate_after(self.group, last.map(position))
+        self.wal.cut(self.group, Cut::NeverCommitted { after: last.map(position) })
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.wal.purge(self.group, position(upto))
+        self.wal.cut(self.group, Cut::InSnapshot { upto: position(upto) })
     }
 }
 
@@ -233,7 +233,7 @@ mod tests {
         let entries =
             (0..5).map(|index| RawEntry { kind: RecordKind::Blank, index, term: 1, payload: Bytes::new() });
         log.wal.append(log.group, entries.collect(), Box::new(|_| ())).unwrap();
-        log.wal.purge(log.group, crate::wal::Position { term: 1, index: 1 }).unwrap();
+        log.wal.cut(log.group, Cut::InSnapshot { upto: crate::wal::Position { term: 1, index: 1 } }).unwrap();
         let gone = "raft group 0: entry 1 is gone, the log begins at 2";
         assert_eq!(log.limited_get_log_entries(1, 4).await.unwrap_err().to_string(), gone);
         let applied: Vec<_> = log.entries_stream(1..4).await.collect().await;

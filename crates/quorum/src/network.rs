@@ -1,8 +1,8 @@
 //! The network interface that consensus needs. Crate `peer` implements it over gRPC, and tests implement it in memory.
 
 use crate::message::{
-    AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, SnapshotChunk,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -50,4 +50,24 @@ pub trait Network: Send + Sync + 'static {
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
     ) -> BoxFuture<'static, Result<SnapshotResponse, Unreachable>>;
+
+    /// Asks a member about its log and state. The answer is empty if it cannot tell, as in an earlier release.
+    fn compare(
+        &self,
+        _to: NodeId,
+        _request: CompareRequest,
+    ) -> BoxFuture<'static, Result<CompareResponse, Unreachable>> {
+        Box::pin(async { Ok(CompareResponse::default()) })
+    }
+
+    /// Tells a member that the log which it has described is of another history.
+    fn roll_back(
+        &self,
+        to: NodeId,
+        _request: RollBackRequest,
+    ) -> BoxFuture<'static, Result<(), Unreachable>> {
+        Box::pin(
+            async move { Err(Unreachable { node: to, reason: "this network has no such call".to_owned() }) },
+        )
+    }
 }

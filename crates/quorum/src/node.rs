@@ -7,6 +7,7 @@ use crate::convert::{log_id_from, log_id_of, stored_membership_from};
 use crate::disk::{Disk, RealDisk, run_blocking};
 use crate::error::OpenError;
 use crate::group::{GroupHandle, Inner, PROPOSED_KIB, Proposer};
+use crate::history::{History, rollback};
 use crate::inbound::Inbound;
 use crate::joint_consensus;
 use crate::leadership::{follow, is_alone};
@@ -22,7 +23,7 @@ use crate::state::{
 };
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
-use crate::wal::{Position, Recovery, StoredVote, Wal};
+use crate::wal::{Cut, Position, Recovery, StoredVote, Wal};
 use futures_util::future::BoxFuture;
 use milena_state::{GroupId, NodeId};
 use openraft::{Config, SnapshotPolicy};
@@ -112,6 +113,12 @@ impl Node {
         self.inner.inbound.clone()
     }
 
+    /// Waits until a leader finds that this node has another history of its group, and returns what differs. The next
+    /// [`Node::open`] sets that history aside, and the group takes the leader's.
+    pub async fn must_reopen(&self) -> String {
+        self.inner.inbound.rollback().await
+    }
+
     /// What was found in the log at the start.
     pub fn recovery(&self) -> &Recovery {
         &self.inner.recovery
@@ -161,6 +168,7 @@ impl NodeInner {
         if disk.create_dir(&raft_dir).map_err(OpenError::io("create", &raft_dir))? {
             disk.sync_dir(&config.data_dir).map_err(OpenError::io("flush", &config.data_dir))?;
         }
+        rollback::perform(&disk, &config.data_dir, &raft_dir)?;
         let (wal, recovery) = Wal::open(disk.clone(), &raft_dir, config.segment_bytes)?;
         let lacks_snapshot = |(group, _): &(u8, Position)| {
             SnapshotFile::open(&*disk, &SnapshotFile::path(&raft_dir, GroupId(*group)), GroupId(*group))
@@ -249,7 +257,9 @@ impl NodeInner {
             let queue = self.log_queue.clone();
             let log = LogStore::new(self.wal.clone(), group, queue, self.config.node_id, candidacy.clone());
             let voters = watch::Sender::default();
+            let history = self.history(group, applied);
             let network = Outbound {
+                history: history.clone(),
                 voters: voters.subscribe(),
                 group,
                 disk: self.disk.clone(),
@@ -265,9 +275,8 @@ impl NodeInner {
                 Some(why) => OpenError::Unreadable(why.clone()),
                 None => failed(error.to_string()),
             })?;
-            self.inbound.add(group, raft.clone());
-            let handle =
-                self.handle(group, raft.clone(), state_writer, applied, (candidacy, voters), unreadable);
+            self.inbound.add(history.clone(), raft.clone());
+            let handle = self.handle(history, raft.clone(), state_writer, (candidacy, voters), unreadable);
             if let Err(error) = self.wait_until_ready(founders, &raft, &handle).await {
                 // The caller has no handle to stop the group that has already started.
                 handle.shutdown().await;
@@ -289,15 +298,29 @@ impl NodeInner {
         self.wait_until_leading(raft, handle).await
     }
 
+    fn history(&self, group: GroupId, applied: watch::Receiver<Option<LogId>>) -> Arc<History> {
+        Arc::new(History {
+            group,
+            node: self.config.node_id,
+            wal: self.wal.clone(),
+            state: Arc::downgrade(&self.state),
+            network: self.config.network.clone(),
+            applied,
+            reads: OnceLock::new(),
+            has_joined: watch::Sender::default(),
+            findings: Mutex::default(),
+        })
+    }
+
     fn handle(
         &self,
-        group: GroupId,
+        history: Arc<History>,
         raft: Raft,
         state_writer: Arc<StateWriter>,
-        applied: watch::Receiver<Option<LogId>>,
         (candidacy, voters): (Candidacy, watch::Sender<BTreeSet<NodeId>>),
         unreadable: Arc<OnceLock<Unreadable>>,
     ) -> GroupHandle {
+        let (group, applied) = (history.group, history.applied.clone());
         let (sender, leader) = watch::channel(LeaderInfo::default());
         let max_segments = (self.config.snapshot_bytes / self.config.segment_bytes) as u32 + 2;
         let rules = Rules { keep_entries: self.config.keep_entries, max_segments };
@@ -312,6 +335,8 @@ impl NodeInner {
             "Raft change of voters",
             joint_consensus::finish(group, raft.clone()),
         ));
+        let comparing = history.clone().compare_states(raft.clone(), leader.clone());
+        let comparing = tokio::spawn(milena_critical::task("Raft comparison of states", comparing));
         let (core, inbound) = (raft.clone(), self.inbound.clone());
         // openraft logs an error for every message that it can no longer handle.
         let closer = tokio::spawn(async move {
@@ -321,7 +346,8 @@ impl NodeInner {
         GroupHandle::new(Inner {
             group,
             node: self.config.node_id,
-            reads: Reads::spawn(raft.clone(), applied.clone()),
+            reads: history.reads.get_or_init(|| Reads::spawn(raft.clone(), applied.clone())).clone(),
+            history,
             raft,
             wal: self.wal.clone(),
             disk: self.disk.clone(),
@@ -335,6 +361,7 @@ impl NodeInner {
                 follower.abort_handle(),
                 maintainer.abort_handle(),
                 finishing.abort_handle(),
+                comparing.abort_handle(),
                 closer.abort_handle(),
             ]),
             queue_permits: Arc::new(Semaphore::new(PROPOSED_KIB)),
@@ -395,7 +422,7 @@ impl NodeInner {
         let below = have.index().saturating_sub(1);
         let kept = self.wal.read(group.0, below, have.index(), usize::MAX)?;
         let kept = kept.first().map(|entry| Position { term: entry.term, index: entry.index });
-        self.wal.truncate_after(group.0, kept.or(log.purged))
+        self.wal.cut(group.0, Cut::NeverCommitted { after: kept.or(log.purged) })
     }
 
     /// Raises the vote to the term of the applied state: a leader's vote reaches the disk only with its entries. The node
@@ -475,8 +502,8 @@ impl NodeInner {
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.config.keep_entries.max(1),
             enable_pre_vote: Some(true),
-            // A learner may return with an empty disk. A voter must not: the broker refuses to start it. Without this
-            // setting the leader would panic, and the next leader as well.
+            // A member may return with a shorter log: emptied, restored or rolled back. Without this setting the
+            // leader would never send it the entries again. `history` handles what a voter's loss may lead to.
             allow_log_reversion: Some(true),
             // A former leader that returns would start an election, and disturb its successor.
             enable_leader_restore: Some(false),

@@ -6,6 +6,7 @@ use crate::candidacy::Candidacy;
 use crate::commit_delay::delay_commits;
 use crate::convert::{entry_to, log_id_from, log_id_to, meta_to, vote_from, vote_to};
 use crate::disk::{Disk, run_blocking};
+use crate::history::History;
 use crate::message::{self, append_response, snapshot_chunk, transfer_leader_response};
 use crate::network::{Network, Unreachable};
 use crate::overdue::{FLUSH_TIMEOUT, Overdue};
@@ -46,6 +47,7 @@ pub(crate) struct Outbound {
     /// `None` on a node without peers, which calls no other node.
     pub network: Option<Arc<dyn Network>>,
     pub candidacy: Candidacy,
+    pub history: Arc<History>,
     pub voters: watch::Receiver<BTreeSet<NodeId>>,
     /// Longest wait for the answer to a heartbeat. The member gets no other heartbeat meanwhile.
     pub heartbeat_timeout: Duration,
@@ -88,6 +90,10 @@ impl Client {
         self.outbound.network.clone().ok_or_else(nobody)
     }
 
+    async fn check_follower(&self, leader: &Vote) -> Result<(), Unreachable> {
+        self.outbound.history.check_follower(self.to, leader.leader_id().term).await
+    }
+
     fn lane(&mut self) -> Option<&mut Option<Lane>> {
         // Never locked: the mutex only makes the client `Sync`, as openraft requires.
         self.heartbeats.as_mut().map(|lane| lane.get_mut().unwrap())
@@ -102,10 +108,9 @@ impl Client {
     async fn heartbeat(
         &mut self,
         request: message::AppendRequest,
+        kept: Option<Lane>,
     ) -> Result<message::AppendResponse, Unreachable> {
         let closed = |node| Unreachable { node, reason: "the heartbeat stream ended".to_owned() };
-        // The network may have closed the stream to use another connection.
-        let kept = self.lane().and_then(|lane| lane.take()).filter(|lane| !lane.requests.is_closed());
         let sent = request.clone();
         let mut lane = match kept {
             Some(lane) if self.is_learner() && lane.has_just_answered(&request) => {
@@ -163,8 +168,13 @@ impl RaftNetworkV2<Types> for Client {
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        // The network may have closed the stream to use another connection.
+        let kept = self.lane().and_then(|lane| lane.take()).filter(|lane| !lane.requests.is_closed());
+        if kept.is_none() {
+            self.check_follower(&rpc.vote).await.map_err(unreachable)?;
+        }
         let request = append_to(self.outbound.group, rpc);
-        let answer = timeout(self.outbound.heartbeat_timeout, self.heartbeat(request)).await;
+        let answer = timeout(self.outbound.heartbeat_timeout, self.heartbeat(request, kept)).await;
         let answer = answer.map_err(|late| self.failed(late.into()))?.map_err(unreachable)?;
         append_answer_from(answer).map_err(|error| self.failed(error))
     }
@@ -183,6 +193,7 @@ impl RaftNetworkV2<Types> for Client {
         Box::pin(async move {
             // The other side answers the opening of a stream only when it has the first request.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
+            self.check_follower(&first.vote).await.map_err(unreachable)?;
             let (overdue, group, to) = (Overdue::default(), self.outbound.group, self.to);
             let later = input.map(move |request| append_to(group, request)).boxed();
             // Only the leader of this group answers clients.
@@ -247,6 +258,7 @@ impl RaftNetworkV2<Types> for Client {
         });
         let chunks = stream::iter([header]).chain(data).boxed();
         let sent = async {
+            self.check_follower(&vote).await?;
             let answer = self.network()?.snapshot(self.to, chunks).await?;
             vote_from(answer.vote).map_err(|error| Unreachable { node: self.to, reason: error.to_string() })
         };
@@ -293,6 +305,12 @@ impl Client {
         rpc: VoteRequest<Types>,
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let history = &self.outbound.history;
+        // The successor of a dead leader has no time to lose, and that leader has compared all logs.
+        if pre_vote || !*history.has_joined.borrow() {
+            let voters = self.outbound.voters.borrow().clone();
+            history.check_voter(self.to, &voters).await.map_err(unreachable)?;
+        }
         let request = message::VoteRequest {
             group: self.outbound.group.0.into(),
             vote: Some(vote_to(&rpc.vote)),

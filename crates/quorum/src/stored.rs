@@ -12,10 +12,11 @@ use crate::config::NodeConfig;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position};
 use crate::disk::RealDisk;
 use crate::error::OpenError;
+use crate::history::rollback;
 use crate::machine::StateMachine;
 use crate::state::{RestoreError, SnapshotFile, restore};
 use crate::types::{Command, Entry, Membership, Payload};
-use crate::wal::{Done, Position, StoredVote, Wal};
+use crate::wal::{Cut, Done, Position, StoredVote, Wal};
 
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 4 << 20;
@@ -126,9 +127,11 @@ impl StoredLog {
         let entries: Vec<_> = (end.map_or(0, |it| it.index + 1)..).zip(payloads).map(entry).collect();
         let committed = entries.last().map(|it| Position { term, index: it.index });
         self.durably(|done| {
+            // The operator has chosen this history.
+            rollback::withdraw(&self.dir, group)?;
             if let Some(snapshot) = end.filter(|_| end > log.last) {
-                self.wal.truncate_after(group.0, log.purged)?;
-                self.wal.purge(group.0, snapshot)?;
+                self.wal.cut(group.0, Cut::NeverCommitted { after: self.wal.committed(group.0, None) })?;
+                self.wal.cut(group.0, Cut::InSnapshot { upto: snapshot })?;
             }
             self.wal.note_vote(group.0, StoredVote { term, node: node.0, committed: false })?;
             self.wal.append(group.0, entries, done)?;

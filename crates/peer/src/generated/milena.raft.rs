@@ -188,6 +188,51 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("milena.raft.Raft", "Snapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Releases up to 0.10.0 lack these two, and are not compared.
+        pub async fn compare(
+            &mut self,
+            request: impl tonic::IntoRequest<::milena_quorum::message::CompareRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::milena_quorum::message::CompareResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/milena.raft.Raft/Compare");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("milena.raft.Raft", "Compare"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn roll_back(
+            &mut self,
+            request: impl tonic::IntoRequest<::milena_quorum::message::RollBackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::milena_quorum::message::RollBackResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/milena.raft.Raft/RollBack",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("milena.raft.Raft", "RollBack"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -240,6 +285,21 @@ pub mod raft_server {
             >,
         ) -> std::result::Result<
             tonic::Response<::milena_quorum::message::SnapshotResponse>,
+            tonic::Status,
+        >;
+        /// Releases up to 0.10.0 lack these two, and are not compared.
+        async fn compare(
+            &self,
+            request: tonic::Request<::milena_quorum::message::CompareRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::milena_quorum::message::CompareResponse>,
+            tonic::Status,
+        >;
+        async fn roll_back(
+            &self,
+            request: tonic::Request<::milena_quorum::message::RollBackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::milena_quorum::message::RollBackResponse>,
             tonic::Status,
         >;
     }
@@ -507,6 +567,102 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/milena.raft.Raft/Compare" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::UnaryService<
+                        ::milena_quorum::message::CompareRequest,
+                    > for CompareSvc<T> {
+                        type Response = ::milena_quorum::message::CompareResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                ::milena_quorum::message::CompareRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::compare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/milena.raft.Raft/RollBack" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollBackSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::UnaryService<
+                        ::milena_quorum::message::RollBackRequest,
+                    > for RollBackSvc<T> {
+                        type Response = ::milena_quorum::message::RollBackResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                ::milena_quorum::message::RollBackRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::roll_back(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollBackSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

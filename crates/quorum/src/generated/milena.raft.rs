@@ -200,3 +200,72 @@ pub struct Applied {
     #[prost(message, optional, tag = "3")]
     pub membership: ::core::option::Option<Membership>,
 }
+/// An entry of a log, without its content.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryDigest {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// CRC-32C of its command. Absent if the entry is no command, or is purged.
+    #[prost(fixed32, optional, tag = "3")]
+    pub crc: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareRequest {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    /// The answer has the digests of the last entries up to each of these indexes.
+    #[prost(uint64, repeated, tag = "2")]
+    pub indexes: ::prost::alloc::vec::Vec<u64>,
+    /// In a leader's periodic comparison of states: its latest result.
+    #[prost(message, optional, tag = "3")]
+    pub differing: ::core::option::Option<DifferingStates>,
+}
+/// The members whose applied state differs from the leader's.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DifferingStates {
+    #[prost(uint64, tag = "1")]
+    pub leader: u64,
+    #[prost(uint64, repeated, tag = "2")]
+    pub nodes: ::prost::alloc::vec::Vec<u64>,
+}
+/// The checksum of the applied state at an index.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateSum {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(fixed64, tag = "2")]
+    pub sum: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CompareResponse {
+    /// The term of the member's vote.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "3")]
+    pub committed: ::core::option::Option<LogId>,
+    #[prost(message, repeated, tag = "4")]
+    pub entries: ::prost::alloc::vec::Vec<EntryDigest>,
+    /// In a comparison of states; the newest first.
+    #[prost(message, repeated, tag = "5")]
+    pub sums: ::prost::alloc::vec::Vec<StateSum>,
+}
+/// A leader that a quorum has confirmed tells a member that its log is of another history.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollBackRequest {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    /// The end of the log that was compared. A member with another log ignores the request.
+    #[prost(message, optional, tag = "3")]
+    pub last: ::core::option::Option<LogId>,
+    /// The first entry that is known to differ.
+    #[prost(uint64, tag = "4")]
+    pub first_index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollBackResponse {}

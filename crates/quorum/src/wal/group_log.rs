@@ -74,6 +74,13 @@ impl GroupLog {
         self.slots.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
+    /// The newest position that is in this log and committed. While a snapshot is being installed, the commit index and
+    /// `applied` may name entries that are not.
+    pub(crate) fn committed_within(&self, applied: Option<Position>) -> Option<Position> {
+        let is_here = |at: &Position| self.slot(at.index).is_some_and(|slot| slot.term == at.term);
+        self.committed.filter(is_here).max(applied.filter(is_here)).max(self.purged)
+    }
+
     /// Oldest segment that still holds a live entry.
     pub(crate) fn oldest_segment(&self) -> Option<u32> {
         self.slots.front().map(|slot| slot.segment)

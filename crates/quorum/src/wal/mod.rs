@@ -8,6 +8,7 @@
 //! A new segment begins with the votes and positions of all groups, so a segment can be deleted as soon as no group has
 //! a live entry in it. Submitted entries are readable at once from memory, and later from their file.
 
+mod cut;
 mod end_mark;
 mod group_log;
 mod record;
@@ -21,8 +22,7 @@ mod tests;
 use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
 use bytes::Bytes;
-use group_log::Slot;
-use record::{HEADER, Head, Kind};
+use record::{HEADER, Head};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -30,6 +30,7 @@ use stream::State;
 use thiserror::Error;
 use tokio::sync::watch;
 
+pub(crate) use cut::Cut;
 pub(crate) use group_log::{Position, StoredVote};
 pub(crate) use record::Kind as RecordKind;
 pub(crate) use record::{RawEntry, crc32c};
@@ -145,20 +146,7 @@ impl Wal {
             return Err(error);
         }
         state.record_committed(&self.shared, group);
-        for entry in entries {
-            state.pending.note_entry(group, entry.kind);
-            let head = Head { kind: entry.kind, group, index: entry.index, term: entry.term };
-            let (segment, position) = state.record(&self.shared, head, &entry.payload);
-            let slot = Slot {
-                term: entry.term,
-                segment,
-                position: position as u32,
-                payload_len: entry.payload.len() as u32,
-                kind: entry.kind,
-                payload: Some(entry.payload),
-            };
-            state.group(group).push(entry.index, slot).expect("checked above");
-        }
+        state.record_entries(&self.shared, group, entries);
         state.pending.done.push(done);
         self.shared.wake.notify_one();
         Ok(())
@@ -189,29 +177,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes the entries above `last`, or all of them if it is `None`. Durable with the next durable record.
-    pub(crate) fn truncate_after(&self, group: u8, last: Option<Position>) -> io::Result<()> {
-        let mut state = self.shared.writable()?;
-        let head = Head {
-            kind: Kind::Truncate,
-            group,
-            index: last.map_or(0, |last| last.index),
-            term: last.map_or(0, |last| last.term),
-        };
-        state.record(&self.shared, head, &[u8::from(last.is_none())]);
-        state.group(group).truncate_after(last.map(|last| last.index));
-        self.shared.wake.notify_one();
-        Ok(())
-    }
-
-    /// Releases the entries up to `upto`. Segments without live entries are deleted after that is durable.
-    pub(crate) fn purge(&self, group: u8, upto: Position) -> io::Result<()> {
-        let mut state = self.shared.writable()?;
-        let head = Head { kind: Kind::Purge, group, index: upto.index, term: upto.term };
-        state.record(&self.shared, head, &[]);
-        state.group(group).purge(upto);
-        self.shared.wake.notify_one();
-        Ok(())
+    /// The newest position of a group's log that is known to be committed, given that `applied` is.
+    pub(crate) fn committed(&self, group: u8, applied: Option<Position>) -> Option<Position> {
+        self.shared.lock().group(group).committed_within(applied)
     }
 
     /// The positions of a group's log.

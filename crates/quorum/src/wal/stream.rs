@@ -1,7 +1,7 @@
 //! The stream of records in memory: submitted records, encoded in order, and the position of the next one.
 
-use super::group_log::{GroupLog, StoredVote};
-use super::record::{self, HEADER, Head, Kind, SegmentHead};
+use super::group_log::{GroupLog, Slot, StoredVote};
+use super::record::{self, HEADER, Head, Kind, RawEntry, SegmentHead};
 use super::recovery::Recovered;
 use super::{Done, Shared};
 use crate::disk::DiskFile;
@@ -95,7 +95,25 @@ impl State {
         self.encode(head, payload)
     }
 
-    fn begin_segment(&mut self, shared: &Shared, previous_len: u64) {
+    /// Adds entries that continue the log of `group`.
+    pub(super) fn record_entries(&mut self, shared: &Shared, group: u8, entries: Vec<RawEntry>) {
+        for entry in entries {
+            self.pending.note_entry(group, entry.kind);
+            let head = Head { kind: entry.kind, group, index: entry.index, term: entry.term };
+            let (segment, position) = self.record(shared, head, &entry.payload);
+            let slot = Slot {
+                term: entry.term,
+                segment,
+                position: position as u32,
+                payload_len: entry.payload.len() as u32,
+                kind: entry.kind,
+                payload: Some(entry.payload),
+            };
+            self.group(group).push(entry.index, slot).expect("they continue the log");
+        }
+    }
+
+    pub(super) fn begin_segment(&mut self, shared: &Shared, previous_len: u64) {
         self.position = 0;
         self.pending.chunks.push(Chunk { segment: self.segment, start: 0, bytes: Vec::new(), fresh: true });
         let head = Head { kind: Kind::Segment, group: 0, index: u64::from(self.segment), term: 0 };

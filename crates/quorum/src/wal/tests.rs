@@ -1,5 +1,6 @@
 //! The log on a disk that fails, fills up and loses power.
 
+use super::record::Kind;
 use super::*;
 use crate::sim_disk::{Fault, SimDisk};
 use proptest::prelude::*;
@@ -96,13 +97,15 @@ impl Model {
             }
             Step::Truncate { group, keep } => {
                 let model = self.groups.entry(group).or_default();
-                let keep = model.entries.len() as u64 * keep / 10;
+                let committed =
+                    wal.committed(group, None).map_or(0, |at| (at.index + 1).saturating_sub(model.first));
+                let keep = (model.entries.len() as u64 * keep / 10).max(committed);
                 let last = match keep {
                     0 => model.purged,
                     keep => model.at(model.first + keep - 1),
                 };
                 model.entries.truncate(keep as usize);
-                wal.truncate_after(group, last).map(|()| done(Ok(()))).is_ok()
+                wal.cut(group, Cut::NeverCommitted { after: last }).map(|()| done(Ok(()))).is_ok()
             }
             Step::Purge { group, share } => {
                 let model = self.groups.entry(group).or_default();
@@ -113,7 +116,7 @@ impl Model {
                 };
                 model.entries.drain(..gone as usize);
                 (model.first, model.purged) = (upto.index + 1, Some(upto));
-                wal.purge(group, upto).map(|()| done(Ok(()))).is_ok()
+                wal.cut(group, Cut::InSnapshot { upto }).map(|()| done(Ok(()))).is_ok()
             }
             Step::Commit { group } => {
                 let model = self.groups.entry(group).or_default();
@@ -400,6 +403,51 @@ fn torn_tail_is_cut_and_counted() {
 }
 
 #[test]
+fn segments_before_a_deleted_one_stay() {
+    // The later segments continue the first group, or hold only another one.
+    for group in [0, 1] {
+        let disk = SimDisk::default();
+        let mut steps = vec![Step::Append { group: 0, count: 1, size: 20 }, Step::Commit { group: 0 }];
+        steps.extend(vec![Step::Append { group, count: 1, size: 200 }; 9]);
+        run(&disk, Model::default(), &steps, 1);
+        let wal = wal_of(&disk);
+        wal.cut(1, Cut::InSnapshot { upto: Position { term: 9, index: 9 } }).unwrap();
+        wal.close();
+        let first = disk.contents(&path(1));
+        disk.remove(&path(2)).unwrap();
+        assert!(matches!(open(&disk).map(drop), Err(OpenError::Damaged(_))), "{group}");
+        assert_eq!(disk.contents(&path(1)), first);
+    }
+}
+
+#[test]
+fn what_a_killed_process_left_unflushed_is_durable_after_the_start() {
+    let (whole, disk) = (ten_entries(), SimDisk::default());
+    for file in whole.list(Path::new(DIR)).unwrap() {
+        let copy = disk.create(&file).unwrap();
+        copy.write_at(0, &whole.contents(&file)).unwrap();
+        if file == path(1) {
+            copy.sync().unwrap();
+        }
+    }
+    assert_eq!(wal_of(&disk).positions(0).len, 10);
+    assert_eq!(wal_of(&disk.after_power_loss(|| false)).positions(0).len, 10);
+}
+
+#[test]
+fn committed_entry_is_not_truncated() {
+    let wal = wal_of(&ten_entries());
+    let at = |index| Some(Position { term: wal.read(0, index, index + 1, 0).unwrap()[0].term, index });
+    wal.save_committed(0, at(5)).unwrap();
+    for after in [None, at(4)] {
+        let refused = wal.cut(0, Cut::NeverCommitted { after }).unwrap_err();
+        assert_eq!(refused.to_string(), "raft group 0: entry 5 is committed, and is not truncated");
+    }
+    wal.cut(0, Cut::NeverCommitted { after: at(5) }).unwrap();
+    assert_eq!(wal.positions(0).len, 6);
+}
+
+#[test]
 fn missing_middle_segment_is_damage() {
     let disk = ten_entries();
     // The file of another segment of the same log is in its place.
@@ -452,7 +500,7 @@ fn entries_that_do_not_follow_are_refused_and_the_log_goes_on() {
     assert_eq!(append(vec![entry(2, 2), entry(4, 2)]), refused("entry 4 where entry 3 is next"));
     assert_eq!(append(vec![entry(1, 2)]), refused("entry 1 where entry 2 is next"));
     assert_eq!(append(vec![entry(2, 1)]), refused("entry 2 of term 1 follows term 2"));
-    wal.purge(0, Position { term: 3, index: 9 }).unwrap();
+    wal.cut(0, Cut::InSnapshot { upto: Position { term: 3, index: 9 } }).unwrap();
     assert_eq!(append(vec![entry(5, 3)]), refused("entry 5 where entry 10 is next"));
     assert_eq!(append(vec![entry(10, 3)]), Ok(()));
     wal.close();

@@ -1,5 +1,7 @@
 //! Three nodes in one process, over a network in memory.
 
+mod histories;
+
 use crate::net::Switch;
 use crate::support::{Map, UNREADABLE, put};
 use bytes::Bytes;

@@ -3,8 +3,8 @@
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
 use milena_quorum::message::{
-    AppendRequest, AppendResponse, SnapshotChunk, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, SnapshotChunk,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use milena_quorum::{Inbound, Network, NodeId, Refused, Unreachable};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,6 +135,20 @@ impl Network for Port {
     ) -> BoxFuture<'static, Result<TransferLeaderResponse, Unreachable>> {
         let inbound = self.switch.reach(self.from, to);
         async move { inbound?.transfer_leader(request).await.map_err(refused(to)) }.boxed()
+    }
+
+    fn compare(
+        &self,
+        to: NodeId,
+        request: CompareRequest,
+    ) -> BoxFuture<'static, Result<CompareResponse, Unreachable>> {
+        let inbound = self.switch.reach(self.from, to);
+        async move { inbound?.compare(request).map_err(refused(to)) }.boxed()
+    }
+
+    fn roll_back(&self, to: NodeId, request: RollBackRequest) -> BoxFuture<'static, Result<(), Unreachable>> {
+        let inbound = self.switch.reach(self.from, to);
+        async move { inbound?.roll_back(request).await.map_err(refused(to)) }.boxed()
     }
 
     fn snapshot(

@@ -1,0 +1,249 @@
+//! Keeps members with different histories of a group from taking each other's entries and votes.
+//!
+//! Raft assumes that no member forgets. After volumes were put back to snapshots, a majority may commit other entries
+//! at indexes that one member has applied, even in the same term. openraft would not notice: it takes every index up
+//! to the commit index as matching. So a leader compares logs with a member before it opens a stream to it, and a
+//! candidate before it asks for a vote. The history of a leader that a quorum confirms wins.
+
+pub(crate) mod rollback;
+mod states;
+mod verdict;
+
+use crate::convert::{log_id_from, position};
+use crate::message::{self, CompareRequest, CompareResponse, DifferingStates, EntryDigest, RollBackRequest};
+use crate::network::{Network, Unreachable};
+use crate::reads::Reads;
+use crate::state::StateStore;
+use crate::types::LogId;
+use crate::wal::{Position, RecordKind, Wal, crc32c};
+use futures_util::future::{join, join_all};
+use milena_state::{GroupId, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use verdict::{Verdict, differ, judge};
+
+/// Entries that are compared up to an index. Commands hold times and random numbers, so two histories share few.
+const WINDOW: u64 = 8;
+/// A window ends early after this many bytes.
+const WINDOW_BYTES: usize = 64 << 10;
+/// How long a member is not compared again in the same term. On a slow link, a second round trip in every attempt
+/// could outlast the election time-out.
+const VALID: Duration = Duration::from_secs(1);
+/// How long a candidate waits for voters whose votes it may not need.
+const OTHER_VOTERS_WAIT: Duration = Duration::from_millis(50);
+/// Longest wait for a quorum to confirm this leader.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// This node's history of one group.
+pub(crate) struct History {
+    pub group: GroupId,
+    pub node: NodeId,
+    pub wal: Arc<Wal>,
+    pub state: Weak<StateStore>,
+    pub network: Option<Arc<dyn Network>>,
+    pub applied: watch::Receiver<Option<LogId>>,
+    /// Set when the group runs.
+    pub reads: OnceLock<Reads>,
+    /// Whether this process has led the group, or a leader has accepted its log.
+    pub has_joined: watch::Sender<bool>,
+    pub findings: Mutex<Findings>,
+}
+
+/// The results of earlier comparisons.
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// When each member's log last fitted, and the term that this node led then.
+    fitting: BTreeMap<NodeId, (Instant, Option<u64>)>,
+    /// The members whose contradiction is logged.
+    contradicting: BTreeSet<NodeId>,
+    differing: DifferingStates,
+}
+
+impl History {
+    /// Succeeds if this leader of `term` may send entries to `to`. A member of another history is told to roll back.
+    pub(crate) async fn check_follower(&self, to: NodeId, term: u64) -> Result<(), Unreachable> {
+        self.join();
+        let Some((verdict, theirs)) = self.misfit(to, Some(term)).await? else { return Ok(()) };
+        if !self.is_confirmed().await {
+            // The member refuses the entries, which tells a replaced leader of the newer term.
+            let is_replaced = verdict == Verdict::HasMore && theirs.term > term;
+            return if is_replaced { Ok(()) } else { Err(other_history(to)) };
+        }
+        // Only now is this log sure to have all that was committed when the member answered.
+        if self.judge(to, &theirs)? != Verdict::Fits
+            && let Some(network) = &self.network
+        {
+            let first_index = self.first_difference(to, &theirs).await?;
+            let request = RollBackRequest {
+                group: self.group.0.into(),
+                leader: self.node.0,
+                last: theirs.last,
+                first_index,
+            };
+            network.roll_back(to, request).await?;
+        }
+        Err(other_history(to))
+    }
+
+    /// Succeeds if this candidate may ask `to` for its vote. It asks no voter while one that answers is ahead with its
+    /// committed entries: only voters that have forgotten those could elect it.
+    pub(crate) async fn check_voter(&self, to: NodeId, voters: &BTreeSet<NodeId>) -> Result<(), Unreachable> {
+        let others = voters.iter().filter(|it| ![self.node, to].contains(it));
+        let others = join_all(others.map(|it| timeout(OTHER_VOTERS_WAIT, self.misfit(*it, None))));
+        let (asked, others) = join(self.misfit(to, None), others).await;
+        let last = self.wal.positions(self.group.0).last;
+        let is_ahead = |(verdict, theirs): (Verdict, CompareResponse)| {
+            verdict == Verdict::HasMore && theirs.committed.map(log_id_from).map(position) > last
+        };
+        match asked? {
+            Some((Verdict::Contradicts, _)) => Err(other_history(to)),
+            _ if others.into_iter().filter_map(|it| it.ok()?.ok()?).any(is_ahead) => Err(Unreachable {
+                node: to,
+                reason: "not called: another voter has committed more".to_owned(),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes a stream from the leader of `term`, which has compared the logs.
+    pub(crate) fn follow(&self, term: u64) {
+        if term >= self.summary().term {
+            self.join();
+        }
+    }
+
+    /// Describes this log to another member.
+    pub(crate) fn answer(&self, request: CompareRequest) -> io::Result<CompareResponse> {
+        let mut own = self.summary();
+        // At most the sender's last and committed index, each limited by its counterpart here.
+        for (index, end) in request.indexes.into_iter().zip([own.last, own.committed]) {
+            let last = index.min(end.map_or(0, |it| it.index));
+            let mut bytes = 0;
+            for index in (last.saturating_sub(WINDOW - 1)..=last).rev() {
+                if bytes < WINDOW_BYTES {
+                    bytes += self.add_digest(index, &mut own)?;
+                }
+            }
+        }
+        if let Some(differing) = request.differing {
+            self.findings.lock().unwrap().differing = differing;
+            own.sums = self.sums();
+        }
+        Ok(own)
+    }
+
+    /// The positions of this log. Its only digest is that of the purged position.
+    pub(crate) fn summary(&self) -> CompareResponse {
+        let id = |Position { term, index }| message::LogId { term, index };
+        let applied = self.applied.borrow().map(position);
+        let (committed, log) = (self.wal.committed(self.group.0, applied), self.wal.positions(self.group.0));
+        CompareResponse {
+            term: log.vote.map_or(0, |vote| vote.term),
+            last: log.last.map(id),
+            committed: committed.map(id),
+            entries: Vec::from_iter(log.purged.map(|Position { term, index }| EntryDigest {
+                term,
+                index,
+                crc: None,
+            })),
+            sums: Vec::new(),
+        }
+    }
+
+    fn join(&self) {
+        self.has_joined.send_if_modified(|it| !std::mem::replace(it, true));
+    }
+
+    /// The log of `to`, unless it fits or its release cannot compare.
+    async fn misfit(
+        &self,
+        to: NodeId,
+        led: Option<u64>,
+    ) -> Result<Option<(Verdict, CompareResponse)>, Unreachable> {
+        let known = self.findings.lock().unwrap().fitting.get(&to).copied();
+        if known.is_some_and(|(at, term)| term == led && at.elapsed() < VALID) {
+            return Ok(None);
+        }
+        let own = self.summary();
+        let indexes = [own.last, own.committed].map(|it| it.map_or(0, |it| it.index));
+        let theirs = self.ask(to, indexes.into(), None).await?;
+        let verdict = self.judge(to, &theirs)?;
+        let mut findings = self.findings.lock().unwrap();
+        if verdict == Verdict::Fits {
+            findings.fitting.insert(to, (Instant::now(), led));
+            findings.contradicting.remove(&to);
+            return Ok(None);
+        }
+        if verdict == Verdict::Contradicts && findings.contradicting.insert(to) {
+            tracing::warn!(group = %self.group, node = %to, event = "quorum", "another node has other Raft entries than this one; the majority's entries will stay");
+        }
+        Ok(Some((verdict, theirs)))
+    }
+
+    async fn ask(
+        &self,
+        to: NodeId,
+        indexes: Vec<u64>,
+        differing: Option<DifferingStates>,
+    ) -> Result<CompareResponse, Unreachable> {
+        let Some(network) = &self.network else { return Ok(CompareResponse::default()) };
+        network.compare(to, CompareRequest { group: self.group.0.into(), indexes, differing }).await
+    }
+
+    fn judge(&self, to: NodeId, theirs: &CompareResponse) -> Result<Verdict, Unreachable> {
+        Ok(judge(&self.counterpart(to, theirs)?, theirs))
+    }
+
+    /// This log at the indexes that `theirs` names.
+    fn counterpart(&self, to: NodeId, theirs: &CompareResponse) -> Result<CompareResponse, Unreachable> {
+        let mut own = self.summary();
+        for index in theirs.entries.iter().map(|it| it.index).chain(theirs.committed.map(|it| it.index)) {
+            self.add_digest(index, &mut own)
+                .map_err(|error| Unreachable { node: to, reason: error.to_string() })?;
+        }
+        Ok(own)
+    }
+
+    /// Adds the entry at `index`, if the log has it. Returns the bytes read.
+    fn add_digest(&self, index: u64, to: &mut CompareResponse) -> io::Result<usize> {
+        if to.entries.iter().any(|it| it.index == index) {
+            return Ok(0);
+        }
+        let Some(entry) = self.wal.read(self.group.0, index, index.saturating_add(1), 0)?.pop() else {
+            return Ok(0);
+        };
+        let crc = (entry.kind == RecordKind::Command).then(|| crc32c(&entry.payload));
+        to.entries.push(EntryDigest { term: entry.term, index, crc });
+        Ok(entry.payload.len())
+    }
+
+    async fn is_confirmed(&self) -> bool {
+        let Some(reads) = self.reads.get() else { return false };
+        matches!(timeout(CONFIRMATION_TIMEOUT, reads.index()).await, Ok(Some(Ok(_))))
+    }
+
+    /// Searches the first entry of `to` that this log is known to lack, for the operator.
+    async fn first_difference(&self, to: NodeId, theirs: &CompareResponse) -> Result<u64, Unreachable> {
+        let own_end = self.summary().last.map_or(0, |it| it.index + 1);
+        let (mut low, mut high) = (0, theirs.last.map_or(0, |it| it.index).min(own_end));
+        while low < high {
+            let middle = low.midpoint(high);
+            let theirs = self.ask(to, vec![middle], None).await?;
+            let own = self.counterpart(to, &theirs)?;
+            let differs = |a: &EntryDigest| own.entries.iter().any(|b| a.index == b.index && differ(a, b));
+            match theirs.entries.iter().filter(|it| it.index <= middle).any(differs) {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        Ok(low)
+    }
+}
+
+fn other_history(node: NodeId) -> Unreachable {
+    Unreachable { node, reason: "its Raft entries are not those of this node".to_owned() }
+}

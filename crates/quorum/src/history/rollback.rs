@@ -1,0 +1,106 @@
+//! Gives up this node's history of a group, and keeps a copy of it.
+//!
+//! A running node only writes a marker, because much in its memory follows from the old state. The next start copies
+//! the files, empties the group, and removes the marker last, so that a crash repeats the steps.
+
+use crate::disk::{Disk, read_all};
+use crate::error::OpenError;
+use crate::state::SnapshotFile;
+use crate::wal::{Cut, Wal};
+use milena_state::GroupId;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
+
+/// Extension of a marker. Its name is the number of the group, and its text says what is rolled back.
+const MARKER: &str = "rollback";
+/// Name of a folder with a copy; the time of the marker follows.
+const KEPT: &str = "before-rollback.";
+/// Copies that stay: one restore may roll back each of a broker's four groups.
+const MOST_KEPT: usize = 4;
+
+/// Proof that a durable copy of the log exists.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeptAside(());
+
+/// Has the next start roll `group` back.
+pub(crate) fn request(disk: &dyn Disk, raft_dir: &Path, group: GroupId, what: &str) -> io::Result<()> {
+    let file = disk.create(&marker(raft_dir, group))?;
+    file.write_at(0, what.as_bytes())?;
+    file.sync()?;
+    disk.sync_dir(raft_dir)
+}
+
+/// Removes the marker of `group`, if there is one.
+pub(crate) fn withdraw(raft_dir: &Path, group: GroupId) -> io::Result<()> {
+    unless_absent(fs::remove_file(marker(raft_dir, group)))
+}
+
+/// Rolls back the groups that have a marker. Neither log nor state is open.
+pub(crate) fn perform(disk: &Arc<dyn Disk>, data_dir: &Path, raft_dir: &Path) -> Result<(), OpenError> {
+    let files = disk.list(raft_dir).map_err(OpenError::io("list", raft_dir))?;
+    let markers = files.iter().filter(|it| it.extension().is_some_and(|it| it == MARKER));
+    for group in markers.filter_map(|it| it.file_stem()?.to_str()?.parse().ok()).map(GroupId) {
+        let (wal, _) = Wal::open(disk.clone(), raft_dir, u32::MAX.into())?;
+        roll_back(&**disk, &wal, (data_dir, raft_dir), group)
+            .map_err(OpenError::io("roll back", raft_dir))?;
+    }
+    Ok(())
+}
+
+fn roll_back(
+    disk: &dyn Disk,
+    wal: &Wal,
+    (data_dir, raft_dir): (&Path, &Path),
+    group: GroupId,
+) -> io::Result<()> {
+    let marker = marker(raft_dir, group);
+    let what = String::from_utf8_lossy(&read_all(&*disk.open(&marker)?)?).into_owned();
+    let time = fs::metadata(&marker)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let kept = data_dir.join(format!("{KEPT}{}.{group}", time.as_millis()));
+    wal.cut(group.0, Cut::RolledBack(keep_aside(disk, data_dir, raft_dir, &kept)?))?;
+    wal.close();
+    if let Some(failure) = wal.failure() {
+        return Err(io::Error::other(failure));
+    }
+    unless_absent(disk.remove(&SnapshotFile::path(raft_dir, group)))?;
+    disk.sync_dir(raft_dir)?;
+    withdraw(raft_dir, group)?;
+    disk.sync_dir(raft_dir)?;
+    tracing::warn!(%group, cause = what, kept = %kept.display(), event = "rollback", "Raft entries rolled back");
+    delete_oldest(data_dir, &kept)
+}
+
+/// Copies log and snapshots to `kept`, and moves the applied state there. The other groups build theirs again.
+fn keep_aside(disk: &dyn Disk, data_dir: &Path, raft_dir: &Path, kept: &Path) -> io::Result<KeptAside> {
+    let (copy, unfinished) = (kept.join("raft"), kept.join("raft.new"));
+    if !copy.exists() {
+        disk.create_dir(&unfinished)?;
+        for from in disk.list(raft_dir)?.iter().filter(|it| it.extension().is_none_or(|it| it != MARKER)) {
+            let to = unfinished.join(from.file_name().expect("it is a file"));
+            disk.again_with_room(&mut || fs::copy(from, &to).and_then(|_| disk.open(&to)?.sync()))?;
+        }
+        disk.sync_dir(&unfinished)?;
+        disk.rename(&unfinished, &copy)?;
+    }
+    unless_absent(fs::rename(data_dir.join("state"), kept.join("state")))?;
+    disk.sync_dir(kept)?;
+    disk.sync_dir(data_dir).map(|()| KeptAside(()))
+}
+
+fn delete_oldest(data_dir: &Path, newest: &Path) -> io::Result<()> {
+    let copies =
+        fs::read_dir(data_dir)?.flatten().filter(|it| it.file_name().to_string_lossy().starts_with(KEPT));
+    let mut earlier: Vec<_> = copies.map(|it| it.path()).filter(|it| it != newest).collect();
+    earlier.sort();
+    earlier.iter().rev().skip(MOST_KEPT - 1).try_for_each(fs::remove_dir_all)
+}
+
+fn marker(raft_dir: &Path, group: GroupId) -> PathBuf {
+    raft_dir.join(format!("{}.{MARKER}", group.0))
+}
+
+fn unless_absent(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
