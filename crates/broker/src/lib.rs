@@ -22,6 +22,7 @@ pub use milena_reports as reports;
 pub use milena_server_common::events::log_lines::{is_event, note_log_line};
 pub use milena_server_common::task::cores;
 pub use node::formation::{FormingError, Refusal as FormingRefusal};
+pub use node::restart::restart_with;
 pub use node::server::Server;
 pub use node::settings_check::check_security;
 pub use node::start::StartError;

@@ -1,8 +1,9 @@
 //! `milena serve`: reads the settings, starts the broker, waits for a signal.
 
 use std::fmt::Display;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use milena_broker::Server;
 use milena_config::load::Loaded;
@@ -177,6 +178,7 @@ fn serve(loaded: Loaded) -> ExitCode {
             return failure(error);
         }
     };
+    milena_broker::restart_with(restart);
     let handle = control.handle().clone();
     let code = data.block_on(async move {
         // One listener for both waits: a signal between two listeners would be lost.
@@ -217,6 +219,17 @@ fn serve(loaded: Loaded) -> ExitCode {
     data.shutdown_background();
     control.shutdown_background();
     code
+}
+
+/// Replaces this process by a new one with the same id and arguments, so that a supervisor sees no exit.
+fn restart() -> std::io::Error {
+    let mut arguments = std::env::args_os();
+    match platform::own_program() {
+        Ok(program) => {
+            Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec()
+        }
+        Err(error) => error,
+    }
 }
 
 fn announce(server: &Server) {

@@ -167,6 +167,8 @@ impl Controller {
             return index.map_err(|_| "no answer in time".to_owned())?.map_err(|error| error.to_string());
         }
         let peers = self.peers.as_ref().ok_or("this node has no peers")?;
+        let joined = timeout(ATTEMPT, self.raft.joined()).await;
+        joined.map_err(|_| "no leader sends the metadata to this node")?;
         let request = ReadIndexRequest { group: self.raft.id().0.into() };
         let answer = peers.read_index(leader, request, ATTEMPT).await.map_err(|error| error.to_string())?;
         match answer.outcome {

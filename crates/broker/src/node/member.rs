@@ -31,7 +31,7 @@ use crate::node::formation::Peering;
 use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, open_data_dirs};
-use crate::node::{import, other_history};
+use crate::node::{import, other_history, restart};
 
 /// A node that belongs to a cluster.
 pub(crate) struct Member {
@@ -190,6 +190,7 @@ impl Member {
             reason = self.quorum.coordination.stopped() => reason,
             reason = self.quorum.shares.raft.stopped() => reason,
             reason = self.quorum.schemas.raft.stopped() => reason,
+            reason = self.quorum.node.must_reopen() => restart::because(&reason, &self.timeline).await,
             reason = other_history::of_majority(&self.quorum, self.liveness.as_ref()) => reason,
         }
     }

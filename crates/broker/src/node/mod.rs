@@ -17,6 +17,7 @@ mod other_history;
 pub(crate) mod quorum;
 pub(crate) mod registration;
 pub(crate) mod replicas;
+pub(crate) mod restart;
 pub(crate) mod server;
 mod services;
 pub(crate) mod settings_check;
