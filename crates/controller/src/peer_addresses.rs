@@ -1,6 +1,6 @@
 //! Keeps the addresses of other nodes in step with their registrations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_cluster::Committed;
 use milena_metadata::Image;
@@ -9,6 +9,16 @@ use milena_quorum::NodeId;
 
 /// Follows the committed metadata while it is polled.
 pub async fn follow(committed: Committed, addresses: Addresses, peers: Peers) {
+    follow_except(committed, addresses, peers, BTreeSet::new()).await;
+}
+
+/// Like [`follow`], but takes none of the `former` addresses from the metadata.
+pub async fn follow_except(
+    committed: Committed,
+    addresses: Addresses,
+    peers: Peers,
+    former: BTreeSet<String>,
+) {
     let mut changes = committed.changes();
     let mut registered: BTreeMap<NodeId, String> = BTreeMap::new();
     loop {
@@ -16,7 +26,9 @@ pub async fn follow(committed: Committed, addresses: Addresses, peers: Peers) {
         let now = peer_addresses(&committed.image());
         // Only new registrations are applied: a node with a new address reports it before it can register.
         for (node, address) in now.iter().filter(|(node, address)| registered.get(node) != Some(address)) {
-            addresses.set(*node, address.as_str());
+            if !former.contains(address) {
+                addresses.set(*node, address.as_str());
+            }
         }
         for node in registered.keys().filter(|node| !now.contains_key(node)) {
             addresses.remove(*node);
@@ -29,7 +41,8 @@ pub async fn follow(committed: Committed, addresses: Addresses, peers: Peers) {
     }
 }
 
-fn peer_addresses(image: &Image) -> BTreeMap<NodeId, String> {
+/// The address with which each node has registered.
+pub fn peer_addresses(image: &Image) -> BTreeMap<NodeId, String> {
     let brokers = image.brokers().map(|broker| (broker.id, &broker.peer_address));
     let controllers = image.controllers().map(|controller| (controller.id, &controller.peer_address));
     let all = brokers.chain(controllers).filter(|(_, address)| !address.is_empty());

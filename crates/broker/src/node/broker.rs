@@ -167,7 +167,7 @@ async fn register(member: &Member, endpoints: &[Endpoint]) -> Result<BrokerEpoch
         BrokerRegistration::new(&member.config, &member.meta, endpoints, &member.data_dirs, &member.members);
     if let Some(peering) = &member.peering {
         broker_registration.incarnation = peering.join_service.incarnation;
-        broker_registration.peer_address = peering.join_service.address.clone();
+        broker_registration.join_service = Some(&peering.join_service);
     }
     broker_registration.liveness = member.liveness.clone();
     member.startup.enter("registering with the controller");

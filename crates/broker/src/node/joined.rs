@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_cluster::{Controller, Members};
+use milena_cluster::{Controller, Members, MembersError};
 use milena_config::BrokerConfig;
 use milena_controller::{levels, peer_addresses, peer_mode};
 use milena_log::MetaProperties;
@@ -17,7 +17,7 @@ use milena_wire::Uuid;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use crate::node::formation::{self, Peering};
 use crate::node::quorum::Quorum;
@@ -87,7 +87,8 @@ impl Joined {
             Controller::new(quorum.cluster.clone(), quorum.peers.clone(), quorum.committed.clone());
         if let (Some(peering), Some(peers)) = (&peering, &quorum.peers) {
             let (committed, addresses) = (quorum.committed.clone(), peering.join_service.addresses.clone());
-            let following = peer_addresses::follow(committed, addresses, peers.clone());
+            let former = peering.join_service.former_addresses.get().cloned().unwrap_or_default();
+            let following = peer_addresses::follow_except(committed, addresses, peers.clone(), former);
             control.spawn(task::critical_until("peer addresses", &peering.closing, following));
             let (committed, node) = (quorum.committed.clone(), peering.join_service.node);
             peering.authorize_by(&committed);
@@ -177,6 +178,10 @@ impl MembershipRequest {
             loop {
                 match self.members.change(&self.change).await {
                     Ok(()) => tokio::time::sleep(CONFIRMATION_INTERVAL).await,
+                    Err(MembersError::Refused(reason)) => {
+                        warn!(reason, "the cluster refuses this node; asking again");
+                        tokio::time::sleep(CONFIRMATION_INTERVAL / 2).await;
+                    }
                     Err(error) => {
                         debug!(%error, "membership not confirmed yet");
                         tokio::time::sleep(RETRY_PAUSE).await;

@@ -8,6 +8,7 @@ use futures_util::future::maybe_done;
 use milena_cluster::liveness::broker;
 use milena_cluster::{ClusterMachine, Committed, peer_security};
 use milena_config::BrokerConfig;
+use milena_controller::peer_addresses::peer_addresses;
 use milena_coordinators::groups::{Applied, CoordinationMachine, CoordinationState};
 use milena_metadata::{Image, Outcome};
 use milena_peer::Peers;
@@ -21,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::node::formation::join_service::Groups;
-use crate::node::formation::{Membership, Peering};
+use crate::node::formation::{Membership, Peering, former_addresses};
 
 /// Shortest configurable election time-out: a shorter one has no time for heartbeats.
 const SHORTEST_ELECTION_MS: u64 = 20;
@@ -133,6 +134,13 @@ impl Quorum {
         let quorum = started.await.expect("starting the quorum does not panic")?;
         if let Some(peering) = peering {
             // Before the first request of another node is served.
+            let (own, stored) = (&peering.join_service, peer_addresses(&quorum.committed.image()));
+            let former =
+                former_addresses::find(data_dir.root(), config.quorum(), (node_id, &own.address), &stored);
+            let path = data_dir.root().join(former_addresses::FILE);
+            let former =
+                former.map_err(|source| milena_quorum::OpenError::Io { doing: "update", path, source })?;
+            own.former_addresses.get_or_init(|| former);
             if let (Some(peers), Some(mode)) =
                 (&quorum.peers, peer_security::of_cluster(&quorum.committed.image(), node_id))
             {

@@ -16,6 +16,9 @@ use milena_wire::Uuid;
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::node::formation::{JoinService, duplicate_node};
+use crate::node::member::Member;
+
 /// Pause before the registration is repeated if a live predecessor prevents it.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -29,8 +32,8 @@ pub(crate) struct BrokerRegistration<'a> {
     pub(crate) meta: &'a MetaProperties,
     pub(crate) incarnation: Uuid,
     pub(crate) endpoints: &'a [Endpoint],
-    /// Address for other brokers; empty if there are no peers.
-    pub(crate) peer_address: String,
+    /// This node as other nodes see it; `None` if there are no peers.
+    pub(crate) join_service: Option<&'a JoinService>,
     pub(crate) data_dirs: &'a DataDirs,
     /// State of the other brokers; `None` if there are no peers.
     pub(crate) liveness: Option<Liveness>,
@@ -46,13 +49,13 @@ impl<'a> BrokerRegistration<'a> {
         data_dirs: &'a DataDirs,
         members: &'a Members,
     ) -> Self {
-        let (peer_address, liveness) = (String::new(), None);
+        let (join_service, liveness) = (None, None);
         Self {
             config,
             meta,
             incarnation: milena_random::uuid(),
             endpoints,
-            peer_address,
+            join_service,
             data_dirs,
             liveness,
             members,
@@ -70,8 +73,12 @@ impl<'a> BrokerRegistration<'a> {
     /// Brokers whose processes ended together with this one's predecessor, before a controller could fence them.
     async fn gone(&self, image: &Image) -> Vec<(BrokerId, Uuid)> {
         let was_fenced = image.broker(self.id()).is_none_or(|before| before.fenced);
+        // The brokers of a copy's original must lead nothing here: followers would fetch from them.
+        let is_copy = self
+            .join_service
+            .is_some_and(|own| image.live_brokers().any(|it| own.is_former(&it.peer_address)));
         match &self.liveness {
-            Some(liveness) if !was_fenced => liveness.gone(image, LIVENESS_TIMEOUT).await,
+            Some(liveness) if !was_fenced || is_copy => liveness.gone(image, LIVENESS_TIMEOUT).await,
             _ => Vec::new(),
         }
     }
@@ -92,14 +99,14 @@ impl<'a> BrokerRegistration<'a> {
                 Some(before) => self.data_dirs.kept(before),
                 None => Kept::default(),
             },
-            // This process holds the lock of the registered directory.
+            // This process has the registered directory, and no other one runs at the registered address.
             predecessor_is_gone: registered.is_some() && registered == self.directory(),
             gone: gone.to_vec(),
             endpoints: self.endpoints.to_vec(),
             rack: self.config.rack().map(str::to_owned),
             log_dirs: self.data_dirs.ids(),
             absent: self.data_dirs.absent(image, self.id()),
-            peer_address: self.peer_address.clone(),
+            peer_address: self.join_service.map(|it| it.address.clone()).unwrap_or_default(),
             broker_only: !self.config.roles().controller,
         }
     }
@@ -144,8 +151,18 @@ impl<'a> BrokerRegistration<'a> {
                 "the other nodes are importing an Apache Kafka, and this node's directories are not imported";
             return Err(ChangeError::Unknown(why.to_owned()));
         }
-        let gone = self.gone(&controller.image()).await;
+        let checked = controller.image();
+        if let Some(own) = self.join_service
+            && is_held_by_another(own, &checked, self.id()).await
+        {
+            return Err(ChangeError::Refused(Refusal::DuplicateRegistration));
+        }
+        let gone = self.gone(&checked).await;
         let register = |image: &Image| {
+            let [then, now] = [&*checked, image].map(|it| it.broker(self.id()).map(|it| &it.peer_address));
+            if then != now {
+                return Err(Refusal::DuplicateRegistration);
+            }
             let mut registration = brokers::register(image, self.config, &self.request(image, &gone))?;
             if self.data_dirs.all().iter().any(|it| it.last_shutdown() == LastShutdown::ProcessCrash) {
                 longest_log::compare_after_crash(image, self.id(), &mut registration);
@@ -157,6 +174,35 @@ impl<'a> BrokerRegistration<'a> {
         let registered = image.broker(self.id()).filter(|broker| broker.incarnation == self.incarnation);
         let superseded = || ChangeError::Refused(Refusal::DuplicateRegistration);
         registered.map(|broker| broker.epoch).ok_or_else(superseded)
+    }
+}
+
+/// Whether another process runs at the address with which broker `id` is registered.
+async fn is_held_by_another(own: &JoinService, image: &Image, id: BrokerId) -> bool {
+    let Some(registered) = image.broker(id) else { return false };
+    duplicate_node::check_move(own, own.node, &registered.peer_address, &own.address).await.is_err()
+}
+
+/// Waits until another process has taken the registration of this running broker, and has ended. Returns what happened.
+pub(crate) async fn taken_and_free(member: &Member) -> String {
+    let Some(peering) = &member.peering else { return std::future::pending().await };
+    let (own, committed, id) = (&peering.join_service, &member.quorum.committed, member.broker());
+    let mut changes = committed.changes();
+    loop {
+        let image = committed.image();
+        match image.broker(id).filter(|it| it.incarnation != own.incarnation) {
+            None => {
+                drop(image);
+                changes.changed().await.expect("`committed` has the sender");
+            }
+            Some(_) if is_held_by_another(own, &image, id).await => tokio::time::sleep(RETRY_PAUSE).await,
+            Some(other) => {
+                return format!(
+                    "a process at {} has registered as broker {id}, and no longer answers",
+                    other.peer_address
+                );
+            }
+        }
     }
 }
 

@@ -23,6 +23,7 @@ use crate::node::first_users::{self, FirstUsers};
 use crate::node::import;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::start::StartError;
+use crate::node::{registration, restart};
 
 /// A running node. A panic in a task that it needs ends the process.
 pub struct Server {
@@ -172,6 +173,7 @@ impl Server {
         tokio::select! {
             // The quorum may notice first that the disk has failed, but tells less about it.
             reason = self.member.failed() => space.failure().unwrap_or(reason),
+            reason = registration::taken_and_free(&self.member), if self.is_broker() => restart::because(&reason, &self.member.timeline).await,
             reason = disks => reason,
         }
     }

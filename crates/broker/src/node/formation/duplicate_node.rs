@@ -10,11 +10,38 @@ use futures_util::stream::FuturesUnordered;
 use milena_config::BrokerConfig;
 use milena_peer::PeerSecurity;
 use milena_peer::message::{HelloRequest, HelloResponse, Stage};
+use milena_quorum::NodeId;
+use tokio::time::timeout;
 
 use super::{Answer, JoinService, NewNode, Refusal};
 
 /// Longest wait for nodes that do not answer. The others answer within one round trip.
 const TIMEOUT: Duration = Duration::from_millis(300);
+
+/// A process that has taken a connection and does not answer for this long is paused.
+const PAUSED_AFTER: Duration = Duration::from_secs(1);
+
+/// Refuses that the process at `to` takes the place of `node`, while another one has it at `from`. That one may be
+/// paused: its machine then still accepts connections. A node that restarts at its address is not delayed.
+pub(crate) async fn check_move(own: &JoinService, node: NodeId, from: &str, to: &str) -> Result<(), Refusal> {
+    let connect =
+        async { milena_transport::connect(&milena_transport::resolve(from).await?, TIMEOUT).await.map(drop) };
+    if from == to || own.is_former(from) || !matches!(timeout(TIMEOUT, connect).await, Ok(Ok(()))) {
+        return Ok(());
+    }
+    let ask = |address| {
+        timeout(PAUSED_AFTER, own.security.hello(address, HelloRequest::default(), 2 * PAUSED_AFTER))
+    };
+    let is_in_use = match ask(from).await {
+        Err(_) => true,
+        // The two addresses may be names of one process.
+        Ok(Ok(old)) if old.node == node.0 && old.cluster_id == own.cluster_id() => {
+            !matches!(ask(to).await, Ok(Ok(new)) if new.incarnation == old.incarnation)
+        }
+        Ok(_) => false,
+    };
+    if is_in_use { Err(Refusal::IdInUse { node: node.0, address: from.to_owned() }) } else { Ok(()) }
+}
 
 /// Refuses to start a second process with this node's id. A killed predecessor does not answer any more, even if the
 /// cluster still considers it alive. If no node answers, nothing is known, but without them this node cannot win an
@@ -27,31 +54,24 @@ pub(super) async fn check(config: &BrokerConfig, join_service: &JoinService) -> 
     let asked = voters.chain(&quorum.bootstrap_servers);
     let mut answers: FuturesUnordered<_> =
         asked.map(|address| join_service.security.hello(address, request.clone(), TIMEOUT)).collect();
+    let (node, own, mut known) = (join_service.node, &join_service.incarnation.0[..], None);
     while let Some(response) = answers.next().await {
+        // The address may now belong to another cluster, which has a node with the same id.
+        let is_of_member =
+            |it: &HelloResponse| it.cluster_id == join_service.cluster_id() && it.incarnation != own;
+        let Some(response) = response.ok().filter(is_of_member) else { continue };
+        let address = response.peers.into_iter().find(|peer| peer.node == node.0).map(|peer| peer.address);
         // The first answer that names a process is enough.
-        if let Some(found) = response.ok().and_then(|response| found(join_service, &response)) {
-            return found;
+        match &response.incumbent[..] {
+            [] => known = known.or(address),
+            incumbent if incumbent == own => return Ok(()),
+            _ => return Err(Refusal::IdInUse { node: node.0, address: address.unwrap_or_default() }),
         }
     }
-    Ok(())
-}
-
-/// The result of one response; `None` if it says nothing about this node.
-fn found(join_service: &JoinService, response: &HelloResponse) -> Option<Result<(), Refusal>> {
-    let own = &join_service.incarnation.0[..];
-    // The address may now belong to another cluster, which has a node with the same id.
-    if response.cluster_id != join_service.cluster_id() {
-        return None;
+    match known {
+        Some(known) => check_move(join_service, node, &known, &join_service.address).await,
+        None => Ok(()),
     }
-    if response.incarnation == own || response.incumbent.is_empty() {
-        return None;
-    }
-    if response.incumbent == own {
-        return Some(Ok(()));
-    }
-    let peer = response.peers.iter().find(|peer| peer.node == join_service.node.0);
-    let address = peer.map(|peer| peer.address.clone()).unwrap_or_default();
-    Some(Err(Refusal::IdInUse { node: join_service.node.0, address }))
 }
 
 /// Asks the node that a running cluster has at a newcomer's id: an empty directory does not mean that the old one was

@@ -1,5 +1,6 @@
 //! Answers other nodes: with this node's identity and state, and, once the Raft groups run, requests to them.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use milena_cluster::{Committed, answer_of, members, raft_status, releases};
 use milena_coordinators::groups::is_import;
 use milena_metadata::{BrokerId, Command};
+use milena_peer::message::change_members_request::Change;
 use milena_peer::message::{
     Applied, ChangeMembersRequest, ChangeMembersResponse, HelloRequest, HelloResponse, NotLeader, Peer,
     ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, Stage, StatusRequest,
@@ -16,7 +18,7 @@ use milena_peer::{Addresses, Controlled, PeerSecurity, Peers, async_trait};
 use milena_quorum::{GroupHandle, NodeId, ProposeError, Proposer, ReadError};
 use milena_wire::Uuid;
 
-use super::NewNode;
+use super::{NewNode, Refusal, duplicate_node};
 
 /// Longest wait for a Raft group on behalf of another node, which then asks again.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,6 +61,8 @@ pub(crate) struct JoinService {
     pub(crate) addresses: Addresses,
     /// How connections to other nodes are protected.
     pub(crate) security: PeerSecurity,
+    /// See [`super::former_addresses`]; set when the metadata is read.
+    pub(crate) former_addresses: OnceLock<BTreeSet<String>>,
     state: Mutex<StartState>,
     groups: OnceLock<Groups>,
 }
@@ -74,7 +78,17 @@ impl JoinService {
         security: PeerSecurity,
     ) -> Self {
         let (state, groups) = (Mutex::new(StartState::Opening), OnceLock::new());
-        Self { node, directory, incarnation, address, addresses, security, state, groups }
+        Self {
+            node,
+            directory,
+            incarnation,
+            address,
+            addresses,
+            security,
+            former_addresses: OnceLock::new(),
+            state,
+            groups,
+        }
     }
 
     /// How this node introduces itself in a request.
@@ -94,6 +108,25 @@ impl JoinService {
                 self.addresses.set(NodeId(peer.node), peer.address.as_str());
             }
         }
+    }
+
+    /// Whether the cluster was copied or moved to other addresses.
+    pub(crate) fn has_former_addresses(&self) -> bool {
+        self.former_addresses.get().is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether a node had `address` before that.
+    pub(crate) fn is_former(&self, address: &str) -> bool {
+        self.former_addresses.get().is_some_and(|it| it.contains(address))
+    }
+
+    /// Sends the messages for `node` to `address` from now on, unless that takes them from a running process.
+    async fn relocate(&self, node: NodeId, address: &str) -> Result<(), Refusal> {
+        if let Some(known) = self.addresses.get(node) {
+            duplicate_node::check_move(self, node, &known, address).await?;
+        }
+        self.addresses.set(node, address);
+        Ok(())
     }
 
     /// Changes the state.
@@ -164,7 +197,8 @@ impl JoinService {
         answer.registered_directory = registered.map(|id| id.0.to_vec().into()).unwrap_or_default();
         // The node may have returned with another address, and must be reachable before it can change the metadata.
         if answer.registered_directory == request.directory {
-            self.addresses.set(NodeId(request.node), request.address.as_str());
+            // It gets a refusal with its request to be a member.
+            let _ = self.relocate(NodeId(request.node), &request.address).await;
         }
     }
 }
@@ -281,6 +315,14 @@ impl Controlled for JoinService {
     }
 
     async fn change_members(&self, request: ChangeMembersRequest) -> ChangeMembersResponse {
+        if let Some(Change::AddLearner(peer)) = &request.change
+            && !peer.address.is_empty()
+            && let Err(refusal) = self.relocate(NodeId(peer.node), &peer.address).await
+        {
+            return ChangeMembersResponse {
+                outcome: Some(change_members_response::Outcome::Refused(refusal.to_string())),
+            };
+        }
         let outcome = match self.group(request.group) {
             Some(group) => members::change(group, &self.addresses, request.change).await,
             None => change_members_response::Outcome::NotLeader(NotLeader::default()),

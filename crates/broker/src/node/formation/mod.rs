@@ -3,7 +3,8 @@
 //!
 //! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
 
-mod duplicate_node;
+pub(crate) mod duplicate_node;
+pub(crate) mod former_addresses;
 pub(crate) mod join_service;
 mod own_port;
 mod peering;
@@ -219,6 +220,15 @@ fn log(verdict: &Verdict) {
 /// Reports this node's address to all known nodes. It may have changed, and the leader must reach this node before the
 /// metadata can be updated.
 pub(crate) async fn announce(config: BrokerConfig, join_service: Arc<JoinService>) {
+    let known = join_service.addresses.all().len();
+    announce_once(&config, &join_service).await;
+    // After a move, the nodes that the answers have named know this one only by a former address.
+    if join_service.addresses.all().len() > known && join_service.has_former_addresses() {
+        announce_once(&config, &join_service).await;
+    }
+}
+
+async fn announce_once(config: &BrokerConfig, join_service: &JoinService) {
     let quorum = config.quorum();
     let mut addresses: BTreeSet<String> = join_service.addresses.all().into_values().collect();
     addresses.extend(quorum.bootstrap_servers.iter().cloned());
