@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_client::Client;
+use milena_reports::verification::STATES_DIFFER;
 use milena_reports::{BrokerCondition, HostReport, ReportQuery};
 use serde::Serialize;
 
@@ -107,7 +108,13 @@ impl Health {
         let scrubs: Vec<_> = hosts.filter_map(|(id, host)| Some((id, host.scrub.as_ref()?))).collect();
         for (id, scrub) in scrubs.iter().filter(|(_, it)| !it.damage.is_empty()) {
             self.healthy = false;
-            self.reasons.push(format!("{} on broker {id}", counted(scrub.damage.len(), "damaged segment")));
+            let (states, segments): (Vec<_>, Vec<_>) =
+                scrub.damage.iter().partition(|it| it.starts_with(STATES_DIFFER));
+            self.reasons.retain(|it| !states.contains(&it));
+            self.reasons.extend(states.into_iter().cloned());
+            if !segments.is_empty() {
+                self.reasons.push(format!("{} on broker {id}", counted(segments.len(), "damaged segment")));
+            }
         }
         let are_all = scrubs.len() >= self.brokers + self.fenced_brokers.len();
         self.verified_ms = scrubs.iter().map(|(_, it)| it.verified_ms).min().flatten().filter(|_| are_all);

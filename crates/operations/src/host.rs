@@ -5,6 +5,7 @@ use milena_cluster::peer_security;
 use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
+use milena_reports::verification::{STATES_DIFFER, ScrubReport};
 use milena_reports::{DirReport, HostReport};
 use milena_requests::api::services::Services;
 use milena_server_common::{clock, platform};
@@ -31,12 +32,25 @@ pub(crate) fn report(services: &Services) -> HostReport {
         node_port_open: is_node_port_open(services),
         stop: Some(Readiness::of(services).into_report()),
         dirs: dirs(services),
-        scrub: Some(services.partitions.scrub_report()),
+        scrub: Some(scrub(services)),
         broken_links: links.map(|(from, to)| [broker(from).0, broker(to).0]).collect(),
         dead_letter_failures: services.shares.dead_letter_failures(),
         stuck_keys: services.shares.stuck_keys(),
         kept_logs: services.shares.kept_logs(),
     }
+}
+
+fn scrub(services: &Services) -> ScrubReport {
+    let mut report = services.partitions.scrub_report();
+    for group in services.cluster.members.formed() {
+        for (node, leader) in group.differing_states() {
+            report.damage.push(format!(
+                "{STATES_DIFFER} {}: node {node} has another state than node {leader}",
+                group.id()
+            ));
+        }
+    }
+    report
 }
 
 /// An operator who has set `milena.peer.security` has chosen what the port does.

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Begins a [`ScrubReport::damage`] that is about the members of a Raft group. All brokers report the same text.
+pub const STATES_DIFFER: &str = "the nodes differ in the Raft group";
+
 /// A step of `milena cluster verify`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -43,7 +46,7 @@ pub struct Verification {
 pub struct ScrubReport {
     /// When the last complete pass over its logs began; `None` if there was none.
     pub verified_ms: Option<i64>,
-    /// The damage that remains.
+    /// The damage that remains: of segments, and of Raft groups as [`STATES_DIFFER`].
     pub damage: Vec<String>,
     /// Segments repaired since the broker's start.
     pub repaired: u64,

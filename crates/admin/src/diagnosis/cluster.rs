@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_reports::verification::STATES_DIFFER;
 use milena_reports::{KeptLog, StuckKey};
 
 use super::examination::{Examination, UNCLEAN_ELECTION, value_of};
@@ -35,6 +36,7 @@ const SLOW_REQUESTS: usize = 30;
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     members(found, out);
+    histories(found, out);
     partitions(found, out);
     dead_letters(found, out);
     queues(found, out);
@@ -246,6 +248,21 @@ fn differences(found: &Examination, out: &mut Diagnosis) {
             format!("{name} differs between brokers: {}", each.join("; ")),
             &fix,
         );
+    }
+}
+
+fn histories(found: &Examination, out: &mut Diagnosis) {
+    let damage = found.hosts.values().flat_map(|it| &it.report.scrub).flat_map(|it| &it.damage);
+    for problem in BTreeSet::from_iter(damage.filter(|it| it.starts_with(STATES_DIFFER))) {
+        let fix = "stop the node that differs from most others; then milena cluster remove-voter N, milena cluster \
+                   recover --rejoin DIR, start it, milena cluster add-voter N";
+        out.add(Cluster, "states-differ", problem.clone(), fix);
+    }
+    for event in found.events.iter().filter(|it| it.kind == "rollback") {
+        let problem = format!("{}: {}", event.message, event.cause.as_deref().unwrap_or_default());
+        let fix = "check the latest changes of topics, users and offsets; milena cluster events --kind rollback names \
+                   the folder with the former state";
+        out.add(Cluster, "rolled-back", problem, fix);
     }
 }
 
