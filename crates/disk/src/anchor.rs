@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// A directory that must stay at its path.
 #[derive(Debug)]
 pub(crate) struct Anchor {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// While it is open, no other directory gets its inode number.
     directory: File,
 }

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use crate::anchor::Anchor;
 use crate::ballast::Ballast;
-use crate::space::SpaceLevel;
+use crate::space::{SpaceLevel, Volume};
+use crate::write_faults::WriteFaults;
 
 /// Maximum number of operations tracked at once. Ignoring further ones is harmless: on a hung disk the tracked ones
 /// stay unfinished too.
@@ -19,6 +20,9 @@ const SLOTS: usize = 64;
 
 /// Pause between attempts of an operation that waits for disk space.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// A full volume may show this many free bytes: a file system keeps some, and others delete files.
+const SLACK_BYTES: u64 = 4 << 20;
 
 /// Whether there was no room, on the disk or in a quota: nothing is broken.
 fn is_full(error: &io::Error) -> bool {
@@ -41,8 +45,10 @@ pub enum Kind {
     Sync = 1,
 }
 
+/// Reads are tracked as a further kind.
+pub(crate) const READ: usize = 2;
 /// How many kinds there are.
-pub(crate) const KINDS: usize = 2;
+pub(crate) const KINDS: usize = 3;
 
 /// What is under way on one disk, and how much was finished.
 #[derive(Debug)]
@@ -62,15 +68,17 @@ pub struct Health {
     is_displaced: AtomicBool,
     failure: OnceLock<String>,
     closing: AtomicBool,
+    write_faults: WriteFaults,
+    standstills: Mutex<Vec<Duration>>,
 }
 
 impl Default for Health {
     fn default() -> Self {
         let slots = || std::array::from_fn(|_| AtomicU64::new(0));
         Self {
-            slots: [slots(), slots()],
+            slots: [slots(), slots(), slots()],
             begun: AtomicU64::new(0),
-            finished: [AtomicU64::new(0), AtomicU64::new(0)],
+            finished: Default::default(),
             out_of_room: AtomicBool::new(false),
             level: AtomicU8::new(SpaceLevel::Ample as u8),
             reserve: AtomicU64::new(0),
@@ -80,6 +88,8 @@ impl Default for Health {
             is_displaced: AtomicBool::new(false),
             failure: OnceLock::new(),
             closing: AtomicBool::new(false),
+            write_faults: WriteFaults::default(),
+            standstills: Mutex::default(),
         }
     }
 }
@@ -97,7 +107,7 @@ pub struct Seen {
 #[derive(Debug)]
 pub struct Operation<'a> {
     health: &'a Health,
-    kind: Kind,
+    kind: usize,
     slot: Option<usize>,
 }
 
@@ -110,8 +120,17 @@ static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
 impl Health {
     /// Begins an operation of the calling thread.
     pub fn begin(&self, kind: Kind) -> Operation<'_> {
+        self.track(kind as usize)
+    }
+
+    /// Begins a read that may wait for the disk.
+    pub fn begin_read(&self) -> Operation<'_> {
+        self.track(READ)
+    }
+
+    fn track(&self, kind: usize) -> Operation<'_> {
         let number = self.begun.fetch_add(1, Ordering::Relaxed) + 1;
-        let slots = &self.slots[kind as usize];
+        let slots = &self.slots[kind];
         let first = FIRST_SLOT.with(|first| *first);
         let free = (0..SLOTS)
             .map(|at| (first + at) % SLOTS)
@@ -177,6 +196,39 @@ impl Health {
         } else if is_fault(error) {
             self.condemn(error);
         }
+    }
+
+    /// Handles a failure to change `path`, or to make it `len` bytes long. Unless the volume is full or the device has
+    /// failed, it counts against the folder of `path`. That includes a lack of inodes or of quota.
+    pub fn write_failed(&self, path: &Path, len: u64, error: &io::Error) {
+        use io::ErrorKind::{AlreadyExists, Interrupted, NotFound};
+        if is_fault(error) || (is_full(error) && !self.has_free_bytes()) {
+            self.failed(error);
+        } else if !matches!(error.kind(), AlreadyExists | Interrupted | NotFound) {
+            self.write_faults.note(path, len, error);
+        }
+    }
+
+    fn has_free_bytes(&self) -> bool {
+        let root = self.anchors.lock().unwrap().first().map(|it| it.path.clone());
+        self.level() != SpaceLevel::Full
+            && root
+                .and_then(|it| Volume::of(&it))
+                .is_some_and(|it| it.free > self.reserve_bytes().max(SLACK_BYTES))
+    }
+
+    /// The folders in which writes fail. A [`crate::SpaceKeeper`] keeps them up to date.
+    pub fn write_faults(&self) -> &WriteFaults {
+        &self.write_faults
+    }
+
+    /// The lengths of the recent long standstills, which count towards the limit of a [`crate::watch`].
+    pub fn standstills(&self) -> Vec<Duration> {
+        self.standstills.lock().unwrap().clone()
+    }
+
+    pub(crate) fn set_standstills(&self, lengths: Vec<Duration>) {
+        *self.standstills.lock().unwrap() = lengths;
     }
 
     /// Marks the directory as failed. Also used for any sync error: the kernel has then dropped writes that it had
@@ -284,23 +336,23 @@ impl Health {
     }
 
     /// Number of the oldest unfinished operation of a kind.
-    pub(crate) fn oldest(&self, kind: Kind) -> Option<u64> {
-        let numbers = self.slots[kind as usize].iter().map(|slot| slot.load(Ordering::Acquire));
+    pub(crate) fn oldest(&self, kind: usize) -> Option<u64> {
+        let numbers = self.slots[kind].iter().map(|slot| slot.load(Ordering::Acquire));
         numbers.filter(|number| *number != 0).min()
     }
 
     /// Operations of a kind that have ended since the start.
-    pub(crate) fn finished(&self, kind: Kind) -> u64 {
-        self.finished[kind as usize].load(Ordering::Acquire)
+    pub(crate) fn finished(&self, kind: usize) -> u64 {
+        self.finished[kind].load(Ordering::Acquire)
     }
 }
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
         if let Some(slot) = self.slot {
-            self.health.slots[self.kind as usize][slot].store(0, Ordering::Release);
+            self.health.slots[self.kind][slot].store(0, Ordering::Release);
         }
-        self.health.finished[self.kind as usize].fetch_add(1, Ordering::AcqRel);
+        self.health.finished[self.kind].fetch_add(1, Ordering::AcqRel);
     }
 }
 
@@ -311,17 +363,17 @@ mod tests {
     #[test]
     fn oldest_unfinished_operation_is_the_first_begun() {
         let health = Health::default();
-        assert_eq!(health.oldest(Kind::Change), None);
+        assert_eq!(health.oldest(Kind::Change as usize), None);
         let first = health.begin(Kind::Change);
         let second = health.begin(Kind::Change);
         let sync = health.begin(Kind::Sync);
-        assert_eq!(health.oldest(Kind::Change), Some(1));
-        assert_eq!(health.oldest(Kind::Sync), Some(3));
+        assert_eq!(health.oldest(Kind::Change as usize), Some(1));
+        assert_eq!(health.oldest(Kind::Sync as usize), Some(3));
         drop(first);
-        assert_eq!(health.oldest(Kind::Change), Some(2));
+        assert_eq!(health.oldest(Kind::Change as usize), Some(2));
         drop((second, sync));
-        assert_eq!((health.oldest(Kind::Change), health.oldest(Kind::Sync)), (None, None));
-        assert_eq!((health.finished(Kind::Change), health.finished(Kind::Sync)), (2, 1));
+        assert_eq!((health.oldest(Kind::Change as usize), health.oldest(Kind::Sync as usize)), (None, None));
+        assert_eq!((health.finished(Kind::Change as usize), health.finished(Kind::Sync as usize)), (2, 1));
     }
 
     #[test]
@@ -354,9 +406,9 @@ mod tests {
     fn more_operations_than_slots_do_not_hide_the_oldest() {
         let health = Health::default();
         let many: Vec<_> = (0..SLOTS + 3).map(|_| health.begin(Kind::Change)).collect();
-        assert_eq!(health.oldest(Kind::Change), Some(1));
+        assert_eq!(health.oldest(Kind::Change as usize), Some(1));
         drop(many);
-        assert_eq!(health.oldest(Kind::Change), None);
-        assert_eq!(health.finished(Kind::Change), SLOTS as u64 + 3);
+        assert_eq!(health.oldest(Kind::Change as usize), None);
+        assert_eq!(health.finished(Kind::Change as usize), SLOTS as u64 + 3);
     }
 }

@@ -14,9 +14,11 @@ mod platform;
 mod space;
 mod stall;
 mod watch;
+mod write_faults;
 
 pub use device::Device;
 pub use health::{Health, Kind, Operation, Seen};
 pub use page_cache::{boot_id, mount_id};
 pub use space::{Margins, SpaceKeeper, SpaceLevel, SpaceWatch, Volume};
 pub use watch::{Watch, watch};
+pub use write_faults::WriteFaults;

@@ -78,7 +78,7 @@ impl Margins {
     }
 }
 
-/// Checks that a directory is in place and its free space, sets its level and maintains the ballast.
+/// Checks that a directory is in place and writable, and its free space; sets its level and maintains the ballast.
 #[derive(Debug)]
 pub struct SpaceKeeper {
     health: Arc<Health>,
@@ -97,6 +97,9 @@ impl SpaceKeeper {
     pub fn look(&self) -> Option<(SpaceLevel, u64)> {
         self.health.check_anchors();
         let volume = Volume::of(&self.directory).filter(|_| !self.health.is_displaced())?;
+        if self.health.failure().is_none() {
+            self.health.write_faults().look(LOOK);
+        }
         let margins = self.margins.on(volume);
         self.health.set_reserve(margins.reserve);
         let failed = self.health.take_out_of_room();

@@ -6,10 +6,15 @@
 
 use std::time::Duration;
 
-use crate::health::{KINDS, Kind, Seen};
+use crate::health::{KINDS, Kind, READ, Seen};
 
 /// Extra time allowed for flushes on a file system without device statistics, where a busy disk looks like a hung one.
 const UNOBSERVED_SYNC_LIMIT: Duration = Duration::from_secs(40);
+
+/// A standstill is long from this part of the limit on.
+const LONG_PART: u32 = 4;
+/// It counts for this many times the limit after its end.
+const REMEMBERED_LIMITS: u32 = 15;
 
 /// One sample of the disk's state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,8 +42,7 @@ impl StallMeter {
     pub(crate) fn look(&mut self, seen: Observation, elapsed: Duration) -> Seen {
         let before = std::mem::replace(&mut self.last, seen);
         let mut standstill = Duration::ZERO;
-        for kind in [Kind::Change, Kind::Sync] {
-            let at = kind as usize;
+        for at in 0..KINDS {
             if seen.oldest[at].is_none() || before.oldest[at] != seen.oldest[at] {
                 (self.still[at], self.unfinished[at]) = (Duration::ZERO, Duration::ZERO);
                 continue;
@@ -46,14 +50,43 @@ impl StallMeter {
             self.unfinished[at] += elapsed;
             let has_moved =
                 before.finished[at] != seen.finished[at] || before.device_writes != seen.device_writes;
-            self.still[at] = if has_moved { Duration::ZERO } else { self.still[at] + elapsed };
-            let limit = match (kind, seen.device_writes) {
-                (Kind::Sync, None) => UNOBSERVED_SYNC_LIMIT,
-                (Kind::Sync, Some(_)) | (Kind::Change, _) => Duration::ZERO,
-            };
+            // A read is small, and others that end may have come from the page cache.
+            self.still[at] = if has_moved && at != READ { Duration::ZERO } else { self.still[at] + elapsed };
+            let is_unobserved = at == Kind::Sync as usize && seen.device_writes.is_none();
+            let limit = if is_unobserved { UNOBSERVED_SYNC_LIMIT } else { Duration::ZERO };
             standstill = standstill.max(self.still[at].saturating_sub(limit));
         }
-        Seen { standstill, oldest_unfinished: self.unfinished.into_iter().max().unwrap_or_default() }
+        Seen {
+            standstill,
+            oldest_unfinished: self.unfinished.into_iter().take(READ).max().unwrap_or_default(),
+        }
+    }
+}
+
+/// Adds up the long standstills of a disk that freezes again and again, each time for less than the limit.
+#[derive(Debug, Default)]
+pub(crate) struct Standstills {
+    now: Duration,
+    present: Duration,
+    /// End and length of the earlier ones.
+    earlier: Vec<(Duration, Duration)>,
+}
+
+impl Standstills {
+    /// The time to report: zero unless the disk stands still now, and has reached the limit.
+    pub(crate) fn look(&mut self, standstill: Duration, limit: Duration, elapsed: Duration) -> Duration {
+        self.now += elapsed;
+        let (before, long) = (std::mem::replace(&mut self.present, standstill), limit / LONG_PART);
+        if before >= long && standstill < long {
+            self.earlier.push((self.now, before));
+        }
+        self.earlier.retain(|(end, _)| standstill >= long || (self.now - *end) / REMEMBERED_LIMITS < limit);
+        let sum = standstill + self.lengths().sum();
+        if standstill >= long && sum >= limit { sum } else { Duration::ZERO }
+    }
+
+    pub(crate) fn lengths(&self) -> impl Iterator<Item = Duration> {
+        self.earlier.iter().map(|(_, length)| *length)
     }
 }
 
@@ -64,11 +97,11 @@ mod tests {
     const LOOK: Duration = Duration::from_millis(100);
 
     fn writing(number: u64) -> Observation {
-        Observation { oldest: [Some(number), None], device_writes: Some(0), ..Observation::default() }
+        Observation { oldest: [Some(number), None, None], device_writes: Some(0), ..Observation::default() }
     }
 
     fn syncing(number: u64, device_writes: Option<u64>) -> Observation {
-        Observation { oldest: [None, Some(number)], device_writes, ..Observation::default() }
+        Observation { oldest: [None, Some(number), None], device_writes, ..Observation::default() }
     }
 
     /// The result after `looks` samples, which `see` supplies.
@@ -95,7 +128,7 @@ mod tests {
         type See = fn(u64) -> Observation;
         let busy: [(&str, See); 4] = [
             ("each look finds another operation", writing),
-            ("others of its kind end", |at| Observation { finished: [at, 0], ..writing(1) }),
+            ("others of its kind end", |at| Observation { finished: [at, 0, 0], ..writing(1) }),
             ("the device completes writes", |at| syncing(1, Some(at))),
             ("nothing is under way", |_| Observation::default()),
         ];
@@ -113,5 +146,33 @@ mod tests {
         let seen = after(&mut meter, 401, |_| syncing(1, None));
         assert_eq!(seen, Seen { standstill: Duration::ZERO, oldest_unfinished: UNOBSERVED_SYNC_LIMIT });
         assert_eq!(after(&mut meter, 10, |_| syncing(1, None)).standstill, Duration::from_secs(1));
+    }
+
+    #[test]
+    fn read_that_does_not_end_is_a_standstill_although_writes_do() {
+        let reading = |number, at| Observation {
+            oldest: [None, None, Some(number)],
+            finished: [at; KINDS],
+            device_writes: Some(at),
+        };
+        assert_eq!(after(&mut StallMeter::default(), 11, |at| reading(1, at)).standstill, 10 * LOOK);
+        assert_eq!(after(&mut StallMeter::default(), 11, |at| reading(at, at)).standstill, Duration::ZERO);
+    }
+
+    #[test]
+    fn only_long_standstills_that_follow_closely_add_up() {
+        // In seconds: their length, the pause between them, and when each of six is reported.
+        for (length, pause, want) in [
+            (14, 3, [None, Some(6), Some(5), Some(5), Some(5), Some(5)]),
+            (4, 1, [None; 6]),
+            (19, 400, [None; 6]),
+            (25, 400, [Some(20); 6]),
+        ] {
+            let (mut standstills, second) = (Standstills::default(), Duration::from_secs(1));
+            let mut is_reported =
+                |still: &u32| !standstills.look(*still * second, 20 * second, second).is_zero();
+            let seen = want.map(|_| (1..=length).chain(vec![0; pause]).filter(&mut is_reported).min());
+            assert_eq!(seen, want, "{length} {pause}");
+        }
     }
 }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::device::Device;
-use crate::health::{Health, KINDS, Kind};
-use crate::stall::{Observation, StallMeter};
+use crate::health::{Health, KINDS};
+use crate::stall::{Observation, StallMeter, Standstills};
 
 /// Interval between samples.
 const LOOK: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ pub struct Watch {
 
 /// Begins to watch the disk under `directory`, on a thread that calls `begin` first. Once the disk has finished nothing
 /// for `limit`, `report` gets that time in whole seconds, once per second, and zero when the disk makes progress again.
-/// It must not block.
+/// It must not block. Long standstills that follow each other closely are added up.
 ///
 /// # Errors
 /// If the thread cannot be spawned.
@@ -41,6 +41,7 @@ pub fn watch(
         move || {
             begin();
             let mut meter = StallMeter::default();
+            let mut standstills = Standstills::default();
             let mut last = Duration::ZERO;
             let mut before = Instant::now();
             while !stopped.load(Ordering::Relaxed) {
@@ -49,7 +50,8 @@ pub fn watch(
                 let elapsed = std::mem::replace(&mut before, Instant::now()).elapsed().min(2 * LOOK);
                 let seen = meter.look(observe(&health, device.as_ref()), elapsed);
                 health.set_seen(Some(seen));
-                let stalled = if seen.standstill >= limit { seen.standstill } else { Duration::ZERO };
+                let stalled = standstills.look(seen.standstill, limit, elapsed);
+                health.set_standstills(standstills.lengths().collect());
                 let stalled = Duration::from_secs(stalled.as_secs());
                 if stalled != last {
                     last = stalled;
@@ -75,11 +77,10 @@ impl Drop for Watch {
 
 fn observe(health: &Health, device: Option<&Device>) -> Observation {
     let mut seen = Observation::default();
-    for kind in [Kind::Change, Kind::Sync] {
-        let at = kind as usize;
+    for at in 0..KINDS {
         // Read this before the oldest operation, so that one that ends in between counts in the next sample.
-        seen.finished[at] = health.finished(kind);
-        seen.oldest[at] = health.oldest(kind);
+        seen.finished[at] = health.finished(at);
+        seen.oldest[at] = health.oldest(at);
     }
     if seen.oldest != [None; KINDS] {
         seen.device_writes = device.and_then(Device::completed_writes);
@@ -90,6 +91,7 @@ fn observe(health: &Health, device: Option<&Device>) -> Observation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Kind;
     use std::sync::mpsc::channel;
 
     const LIMIT: Duration = Duration::from_secs(1);
