@@ -164,9 +164,22 @@ impl Log {
     /// Writes the end of the last append, before its batches are reported or committed. That also writes the ends of the
     /// other logs, so the appends of one request share a system call.
     pub fn save_end(&self) {
-        if self.has_unsaved_end.swap(false, Ordering::Relaxed) {
-            self.warn_of(self.storage.with_ends(&self.dir, |ends| ends.save(&*self.storage.fs, &self.dir)));
+        if !self.is_end_saved() {
+            let mut is_known = false;
+            let saved = self.storage.with_ends(&self.dir, |ends| {
+                is_known = ends.has_failed;
+                ends.save(&*self.storage.fs, &self.dir)
+            });
+            self.has_unsaved_end.store(saved.is_err(), Ordering::Relaxed);
+            if !is_known {
+                self.warn_of(saved);
+            }
         }
+    }
+
+    /// Whether [`Log::save_end`] has succeeded since the last append. Until then its batches must not count as stored.
+    pub fn is_end_saved(&self) -> bool {
+        !self.has_unsaved_end.load(Ordering::Relaxed)
     }
 
     pub(crate) fn note_and_save_end(&self) {
@@ -180,7 +193,6 @@ impl Log {
         }
     }
 
-    /// Fails while the file cannot be written.
     pub(crate) fn note_end(&self) -> Result<(), Error> {
         if !self.is_replicated {
             return Ok(());
@@ -194,9 +206,6 @@ impl Log {
         self.has_unsaved_end.store(true, Ordering::Relaxed);
         let entry = with_checksum(entry);
         self.storage.with_ends(&self.dir, |ends| {
-            if ends.has_failed {
-                ends.save(&*self.storage.fs, &self.dir)?;
-            }
             ends.set(name, entry);
             Ok(())
         })

@@ -159,7 +159,10 @@ impl Replica {
             self.segment_rolled(info.base_offset);
         }
         self.record(&batch, now);
-        if self.state.appended(info.log_end, now.monotonic_ms) {
+        // Otherwise the position of a follower commits it.
+        let commits_alone =
+            self.state.leadership().isr.len() == 1 && self.state.leadership().replicas.len() > 1;
+        if self.state.appended(info.log_end, now.monotonic_ms) || commits_alone {
             self.commit_producers();
         }
         self.keep_recent(&batch, info.base_offset..info.log_end);

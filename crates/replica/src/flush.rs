@@ -72,9 +72,16 @@ impl Replica {
     /// Call this after a flush. With `flush.messages=1` the high watermark waits for it: a record that was read must
     /// survive a loss of power.
     pub fn note_flush(&mut self) {
-        if self.state.flushed(self.counts_only_flushed().then(|| self.log.recovery_point())) {
-            self.commit_producers();
-        }
+        self.limit_commits();
+        self.commit_producers();
+    }
+
+    /// Keeps the high watermark within what is flushed, if that counts, and within the end in `log-ends`.
+    pub(crate) fn limit_commits(&mut self) {
+        let saved = if self.log.is_end_saved() { self.log_end() } else { self.high_watermark() };
+        let flushed = self.counts_only_flushed().then(|| self.log.recovery_point());
+        let is_alone = self.state.leadership().replicas.len() == 1;
+        self.state.flushed(if is_alone { flushed } else { Some(flushed.map_or(saved, |it| it.min(saved))) });
     }
 
     fn counts_only_flushed(&self) -> bool {

@@ -190,10 +190,11 @@ impl Replica {
     }
 
     /// Call this after the high watermark may have moved: transactions that ended below it are stable. A leader saves
-    /// its log end before any client learns of that.
+    /// its log end first, and commits nothing beyond the saved one.
     pub(crate) fn commit_producers(&mut self) {
         if self.is_leader() {
             self.log.save_end();
+            self.limit_commits();
         }
         self.producers.committed_to(self.state.high_watermark());
     }

@@ -41,6 +41,23 @@ fn read_committed(offset: i64) -> FetchRead {
 }
 
 #[test]
+fn batch_is_committed_only_when_its_end_is_saved() {
+    let (fs, config) = (MemoryFs::new(), leader(&[]).1.config);
+    let storage = Storage::new(Arc::new(fs.clone()), 16);
+    storage.keep_summaries();
+    let log = RecoveredLog::create(&storage, Path::new("/words-0"), TopicId([7; 16]), &config, 0).unwrap();
+    let mut replica = Replica::new(0, config, log);
+    replica.lead(leadership(0, 1, &[0]), NOW);
+    assert!(produce(&mut replica, batch(0), Guard::WAIVED, NOW).unwrap().replicated);
+    // The first change writes the batch.
+    fs.fail_at(1, Fault::Error(std::io::ErrorKind::PermissionDenied));
+    assert!(!produce(&mut replica, batch(1), Guard::WAIVED, NOW).unwrap().replicated);
+    assert_eq!((replica.high_watermark(), replica.needs_isr_checks()), (Offset(1), true));
+    replica.next_isr_change(&milena_partition::IsrLimits { lag_max_ms: 1, stall_max_ms: 1 }, NOW);
+    assert_eq!(replica.high_watermark(), Offset(2));
+}
+
+#[test]
 fn records_read_before_retention_are_not_returned_without_their_aborted_transactions() {
     let (_, mut replica) = leader(&[]);
     produce(&mut replica, batch(0).transactional(), Guard::WAIVED, NOW).unwrap();
