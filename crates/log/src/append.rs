@@ -87,6 +87,26 @@ impl Log {
         Ok(AppendInfo { base_offset, log_end: self.log_end, bytes, rolled })
     }
 
+    /// How many of `batches` go into one segment; at least one. If an append of no more than these fails, there is
+    /// nothing to truncate, which could fail for the same reason and take the log offline.
+    pub fn batches_for_one_segment(&self, batches: &[StoredBatch], now_ms: i64) -> usize {
+        if batches.len() == 1 { 1 } else { self.fitting(batches.iter().map(Piece::new), now_ms).max(1) }
+    }
+
+    /// How many of `batches` the active segment takes.
+    fn fitting<'a>(&self, batches: impl Iterator<Item = Piece<'a>>, now_ms: i64) -> usize {
+        let (mut size, mut first_timestamp) = (self.active().size, self.active().first_timestamp);
+        let fits = |batch: &Piece<'_>| {
+            let fits = !self.must_roll(size, first_timestamp, batch, now_ms);
+            if size == 0 {
+                first_timestamp = Some(batch.extent.max_timestamp).filter(|time| *time >= 0);
+            }
+            size += batch.extent.size;
+            fits
+        };
+        batches.take_while(fits).count()
+    }
+
     fn check_order(&self, batches: &[Piece<'_>]) -> Result<(), Error> {
         let mut end = self.log_end;
         for batch in batches {
@@ -110,17 +130,7 @@ impl Log {
                 self.roll_at(base, now_ms)?;
                 rolled = true;
             }
-            let mut size = self.active().size + first.extent.size;
-            let first_timestamp = match self.active().size {
-                0 => Some(first.extent.max_timestamp).filter(|time| *time >= 0),
-                _ => self.active().first_timestamp,
-            };
-            let mut run = 1;
-            while run < rest.len() && !self.must_roll(size, first_timestamp, &rest[run], now_ms) {
-                size += rest[run].extent.size;
-                run += 1;
-            }
-            let (now, later) = rest.split_at(run);
+            let (now, later) = rest.split_at(self.fitting(rest.iter().copied(), now_ms).max(1));
             self.write_run(now, now_ms)?;
             bytes += now.iter().map(|batch| batch.extent.size).sum::<u64>();
             rest = later;
@@ -169,7 +179,9 @@ impl Log {
         if let Err(source) = write_batches(&*file, batches, active.size) {
             let torn =
                 Records::Tail { segment: active, file: &*file, position: active.size, first: self.log_end };
-            if let Err(error) = removal::remove(place, torn, Reason::NeverCommitted, now_ms) {
+            if let Err(error) = removal::remove(place, torn, Reason::NeverCommitted, now_ms)
+                && file.len().ok() != Some(active.size)
+            {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot cut off a failed write");
                 self.offline = true;
             }

@@ -98,6 +98,8 @@ impl Log {
         };
         let segment = fill().inspect_err(|_| {
             // Remove the directory so that a retry can create it. A leftover is recognized by its missing topic id.
+            // Listing it needs a descriptor, which may be what is lacking.
+            let _ = storage.fs.remove_file(&dir.join(PARTITION_METADATA));
             let _ = storage.fs.remove_dir_all(dir);
         })?;
         Ok(Self {

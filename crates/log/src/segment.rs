@@ -115,7 +115,13 @@ impl Segment {
                 continue;
             }
             // Not through the cache: most of many new partitions stay idle for a while.
-            place.storage.fs.open(&path, Open::Truncate).map_err(Error::io("create", &path))?;
+            if let Err(error) = place.storage.fs.open(&path, Open::Truncate) {
+                // The former segment may still grow beyond this base offset.
+                for (_, suffix) in segment.keys() {
+                    let _ = place.storage.fs.remove_file(&place.path(base_offset, suffix));
+                }
+                return Err(Error::io("create", &path)(error));
+            }
         }
         Ok(segment)
     }

@@ -129,8 +129,11 @@ impl Replica {
         {
             let mut batches = Vec::new();
             let are_all = self.accept(asked, bytes, &mut batches, now)?;
-            if !batches.is_empty() {
-                self.append_copies(&batches, now)?;
+            let mut rest = &batches[..];
+            while !rest.is_empty() {
+                let (run, later) = rest.split_at(self.log.batches_for_one_segment(rest, now.unix_ms));
+                self.append_copies(run, now)?;
+                rest = later;
             }
             next = if are_all { FollowStep::SendPosition } else { FollowStep::SendPositionLater };
         }
