@@ -6,6 +6,7 @@ mod brokers;
 pub mod mirrors;
 mod queues;
 pub mod registry;
+mod storage;
 pub mod tiers;
 pub mod transfer;
 pub mod undo;
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 
 pub use queues::{KeptLog, StuckKey};
 use serde::{Deserialize, Serialize};
+pub use storage::{HostAnswer, StorageReport, WriteFault};
 
 pub use brokers::{BrokerCondition, BrokerReport, StopReport};
 

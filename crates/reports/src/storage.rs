@@ -1,0 +1,48 @@
+//! What keeps a broker from writing or deleting records.
+
+use serde::{Deserialize, Serialize};
+
+use crate::HostReport;
+
+/// The whole answer to [`crate::ReportQuery::Host`]. It can also be read as a [`HostReport`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct HostAnswer {
+    /// The process and its machine.
+    #[serde(flatten)]
+    pub host: HostReport,
+    /// Releases up to 0.10.0 do not tell.
+    pub storage: StorageReport,
+}
+
+/// What keeps a broker from writing or deleting records.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StorageReport {
+    /// What cannot be written.
+    pub write_faults: Vec<WriteFault>,
+    /// Each data directory with the lengths of its long standstills in the last minutes.
+    pub standstills_ms: Vec<(String, Vec<u64>)>,
+    /// A jump of the clock that deletion by age leaves out, and for how much longer.
+    pub clock_delay_ms: Option<(i64, i64)>,
+}
+
+/// A log or a data directory that cannot be written.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct WriteFault {
+    /// As `topic-index`; `None` for a data directory.
+    pub partition: Option<String>,
+    /// The path, and the error of the operating system.
+    pub error: String,
+}
+
+impl WriteFault {
+    /// A fault with these fields.
+    pub fn new(partition: Option<String>, error: String) -> Self {
+        Self { partition, error }
+    }
+}
