@@ -11,6 +11,7 @@ mod console;
 mod container;
 mod exposure;
 mod kafka;
+mod log_output;
 mod rest;
 mod serve;
 

@@ -9,7 +9,7 @@ use milena_broker::Server;
 use milena_config::load::Loaded;
 use milena_tool_common::output::complain;
 use milena_tool_common::platform;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info, warn};
@@ -19,7 +19,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::broker_settings::{self, SettingsArgs};
-use crate::{console, exposure, rest};
+use crate::{console, exposure, log_output, rest};
 
 /// Runs a broker in the foreground.
 ///
@@ -71,13 +71,15 @@ pub fn run_with_file(file: &Path, overrides: Vec<String>) -> ExitCode {
 
 fn start(loaded: Result<Loaded, String>) -> ExitCode {
     raise_open_files_limit();
-    match loaded {
+    let code = match loaded {
         Ok(loaded) => serve(loaded),
         Err(message) => {
             error!("{message}");
             failure(message)
         }
-    }
+    };
+    log_output::flush();
+    code
 }
 
 /// Raises the limit of open files to what an administrator allows, as a JVM does: the 1,024 of a shell are few for
@@ -95,7 +97,8 @@ pub fn start_logging(format: LogFormat) {
     let filter = std::env::var("MILENA_LOG").ok().or_else(rust_log);
     let filter = milena_broker::with_moved_targets(&filter.unwrap_or_else(default_log));
     let filter = EnvFilter::new(format!("{QUIET_HEARTBEATS},{filter}"));
-    let lines = tracing_subscriber::fmt::layer();
+    // A report of a failed write would go to standard error, and panic if that fails too.
+    let lines = tracing_subscriber::fmt::layer().log_internal_errors(false).with_writer(log_output::start());
     let lines = match format {
         LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stdout())).boxed(),
         LogFormat::Json => lines.json().boxed(),
@@ -181,6 +184,8 @@ fn serve(loaded: Loaded) -> ExitCode {
     milena_broker::restart_with(restart);
     let handle = control.handle().clone();
     let code = data.block_on(async move {
+        // With a handler, a write beyond the limit of file sizes fails and does not end the process.
+        let _too_large = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()));
         // One listener for both waits: a signal between two listeners would be lost.
         let mut stop = std::pin::pin!(stop_signal());
         let config = loaded.broker.clone();
@@ -223,6 +228,7 @@ fn serve(loaded: Loaded) -> ExitCode {
 
 /// Replaces this process by a new one with the same id and arguments, so that a supervisor sees no exit.
 fn restart() -> std::io::Error {
+    log_output::flush();
     let mut arguments = std::env::args_os();
     match platform::own_program() {
         Ok(program) => {
