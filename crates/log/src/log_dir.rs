@@ -9,7 +9,8 @@ use milena_records::Offset;
 
 use crate::checkpoint::{self, Durability, damaged, decode_lines, encode_lines, parse_offset};
 use crate::error::Error;
-use crate::fs::{FileSystem, Volume};
+use crate::fs::symlinks;
+use crate::fs::{Entry, FileSystem, Volume};
 use crate::log::{EPOCHS, PARTITION_METADATA, write_topic_id};
 use crate::log_ends::LOG_ENDS;
 use crate::meta_properties::{META_PROPERTIES, MetaProperties};
@@ -410,16 +411,24 @@ impl LogDir {
         Ok(expected)
     }
 
+    /// Gives a log that has lost the file with its topic id the `expected` one, as Apache Kafka does. Only the name of the
+    /// folder speaks for that, so a copy from another replica is better.
+    pub fn restore_topic_id(&self, dir: &Path, expected: TopicId) -> Option<TopicId> {
+        self.fs
+            .stat(&dir.join(PARTITION_METADATA))
+            .err()
+            .filter(|it| it.kind() == io::ErrorKind::NotFound)?;
+        self.fs.list(dir).ok()?.iter().find(|it| is_file_of_log(it))?;
+        let written = write_topic_id(&*self.fs, dir, expected, Durability::Synced);
+        written.inspect_err(|error| tracing::warn!(%error, "topic id not written")).ok()?;
+        tracing::warn!(dir = %dir.display(), id = %expected, event = "disk", "a missing topic id is written again");
+        Some(expected)
+    }
+
     /// Whether a partition has nothing in its directory but what a log keeps there.
     fn is_all_ours(&self, dir: &Path) -> Result<bool, Error> {
-        let is_ours = |name: &str| {
-            let stem = name.strip_suffix(names::TEMPORARY).unwrap_or(name);
-            [PARTITION_METADATA, EPOCHS, SUMMARY].contains(&stem)
-                || name == OUTDATED_SUMMARY
-                || names::parse(stem).is_some()
-        };
         let entries = self.fs.list(dir).map_err(Error::io("list", dir))?;
-        Ok(entries.iter().all(|entry| !entry.stat.is_dir && is_ours(&entry.name)))
+        Ok(entries.iter().all(is_file_of_log))
     }
 
     /// Where a partition's files are or will be.
@@ -453,7 +462,9 @@ impl LogDir {
 
     /// Removes a directory that was renamed for deletion. May take long.
     pub fn remove(&self, path: &Path) -> Result<(), Error> {
-        self.fs.remove_dir_all(path).map_err(Error::io("remove", path))
+        symlinks::empty_target(&*self.fs, path)
+            .and_then(|()| self.fs.remove_dir_all(path))
+            .map_err(Error::io("remove", path))
     }
 
     /// The folder of a partition while it moves here. Its number begins with zeros, unlike those of Apache Kafka.
@@ -522,9 +533,21 @@ pub(crate) fn is_unfinished(fs: &dyn FileSystem, dir: &Path) -> Result<bool, Err
     if fs.stat(&dir.join(PARTITION_METADATA)).is_ok_and(|metadata| metadata.len > 0) {
         return Ok(false);
     }
+    // No broker has created a link. Its disk may be missing.
+    if fs.link_target(dir).is_some() {
+        return Ok(false);
+    }
     let entries = fs.list(dir).map_err(Error::io("list", dir))?;
     let is_log = |name: &str| names::parse(name).is_some_and(|(_, suffix)| suffix == names::LOG);
     Ok(!entries.iter().any(|entry| is_log(&entry.name) && entry.stat.len > 0))
+}
+
+pub(crate) fn is_file_of_log(Entry { name, stat }: &Entry) -> bool {
+    let stem = name.strip_suffix(names::TEMPORARY).unwrap_or(name);
+    !stat.is_dir
+        && ([PARTITION_METADATA, EPOCHS, SUMMARY].contains(&stem)
+            || name == OUTDATED_SUMMARY
+            || names::parse(stem).is_some())
 }
 
 fn unless_damaged<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
@@ -545,7 +568,7 @@ fn create_dir_all(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         create_dir_all(fs, parent)?;
     }
-    fs.create_dir(dir).map_err(Error::io("create", dir))
+    fs.create_dir(dir).map_err(|error| Error::io("create", dir)(symlinks::broken(fs, dir).unwrap_or(error)))
 }
 
 pub(crate) fn parse_dir(name: &str) -> Option<DirEntryKind> {

@@ -58,6 +58,10 @@ impl LogDir {
 
     /// Deletes one of them. It is renamed first, so that the next start finishes what a crash interrupts. May take long.
     pub fn remove_stray(&self, stray: &Stray) -> Result<(), Error> {
+        // The target of a link may be in use under another name.
+        if self.file_system().link_target(&stray.path).is_some() {
+            return self.file_system().remove_file(&stray.path).map_err(Error::io("remove", &stray.path));
+        }
         let name = stray.path.file_name().unwrap_or_default().to_string_lossy();
         let deleted = self.root().join(format!("{}{DELETE_SUFFIX}", name.trim_end_matches(STRAY_SUFFIX)));
         self.file_system().rename(&stray.path, &deleted).map_err(Error::io("rename", &stray.path))?;

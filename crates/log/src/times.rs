@@ -85,6 +85,16 @@ impl TimeSearch {
 }
 
 impl Log {
+    /// A record time before which there are only segments whose last write was before `written_ms`, counted from the
+    /// oldest. `None` if the oldest was written later.
+    pub fn time_after_writes_before(&self, written_ms: i64) -> Option<i64> {
+        let count = self.segments.iter().take_while(|it| it.size == 0 || it.modified_ms < written_ms).count();
+        let (old, new) = self.segments.split_at(count);
+        let after =
+            old.iter().filter(|it| it.size > 0).map(|it| it.largest_timestamp()).max()?.saturating_add(1);
+        Some(new.first().map_or(after, |it| after.min(it.largest_timestamp())))
+    }
+
     /// One step of a [`TimeSearch::run`]: in the first segment at `at` or later that may have the record.
     pub fn time_search(&self, wanted: RecordTime, at: Offset) -> Result<Option<TimeSearch>, Error> {
         self.check_online()?;

@@ -5,11 +5,12 @@
 mod memory;
 mod platform;
 mod real;
+pub(crate) mod symlinks;
 mod watched;
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use memory::{Fault, MemoryFs};
@@ -29,11 +30,15 @@ pub trait FileSystem: Debug + Send + Sync {
 
     /// Length, kind and time of last change of what is at `path`.
     fn stat(&self, path: &Path) -> io::Result<Stat>;
-    /// Whether the file at `path` has another name too; false if there is no such file.
+    /// Whether the file at `path` has another name too, or is a symbolic link; false if there is no such file.
     fn is_linked(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
     }
-    /// What is in a directory, in no order.
+    /// Where `path` leads if it is a symbolic link. The target may be missing.
+    fn link_target(&self, _path: &Path) -> Option<PathBuf> {
+        None
+    }
+    /// What is in a directory, in no order. Symbolic links are followed.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     /// Creates one directory; its parent exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;

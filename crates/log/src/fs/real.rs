@@ -11,7 +11,9 @@ use rustix::fs::{FlockOperation, fcntl_lock, flock};
 use rustix::io::Errno;
 
 use super::{Entry, File, FileSystem, Open, Stat, Volume, platform};
-use crate::log_dir::LOCK;
+use crate::fs::symlinks;
+use crate::log_dir::{LOCK, parse_dir};
+use crate::names;
 
 /// Files of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,10 +46,14 @@ impl FileSystem for RealFs {
     }
 
     fn is_linked(&self, path: &Path) -> io::Result<bool> {
-        match std::fs::metadata(path) {
+        match std::fs::symlink_metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            found => Ok(found?.nlink() > 1),
+            found => found.map(|it| it.nlink() > 1 || it.is_symlink()),
         }
+    }
+
+    fn link_target(&self, path: &Path) -> Option<PathBuf> {
+        Some(path.parent()?.join(path.read_link().ok()?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
@@ -56,6 +62,17 @@ impl FileSystem for RealFs {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             match entry.metadata() {
+                Ok(link) if link.is_symlink() => match self.stat(&entry.path()) {
+                    Ok(stat) => entries.push(Entry { name, stat }),
+                    // Records behind a broken link are not lost, so neither a log nor a segment counts as absent.
+                    Err(_) if parse_dir(&name).is_some() => {
+                        entries.push(Entry { name, stat: Stat { is_dir: true, ..stat(&link) } })
+                    }
+                    Err(error) if names::parse(&name).is_some_and(|(_, suffix)| suffix == names::LOG) => {
+                        return Err(symlinks::broken(self, &entry.path()).unwrap_or(error));
+                    }
+                    Err(_) => {}
+                },
                 Ok(metadata) => entries.push(Entry { name, stat: stat(&metadata) }),
                 // Removed between the listing and the look at it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -78,7 +95,8 @@ impl FileSystem for RealFs {
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        std::fs::remove_dir_all(dir)
+        // An empty directory can be removed without a descriptor.
+        std::fs::remove_dir_all(dir).or_else(|error| std::fs::remove_dir(dir).map_err(|_| error))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -138,7 +156,25 @@ struct RealVolume {
 
 impl Volume for RealVolume {
     fn sync(&self) -> io::Result<()> {
-        platform::sync_volume(&self.file, || sync_tree(&self.dir))
+        platform::sync_volume(&self.file, || sync_tree(&self.dir))?;
+        // A linked partition may be on another volume.
+        for entry in std::fs::read_dir(&self.dir)? {
+            let entry = entry?;
+            let is_link = entry.file_type().is_ok_and(|it| it.is_symlink());
+            if is_link && entry.file_name().to_str().and_then(parse_dir).is_some() {
+                let path = entry.path();
+                match std::fs::File::open(&path) {
+                    // No open log is behind it.
+                    Err(error)
+                        if matches!(
+                            error.kind(),
+                            io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
+                        ) => {}
+                    folder => platform::sync_volume(&folder?, || sync_tree(&path))?,
+                }
+            }
+        }
+        Ok(())
     }
 }
 

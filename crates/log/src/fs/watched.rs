@@ -1,10 +1,13 @@
-//! A file system that tracks changes in progress, so that a thread that is not blocked can detect a hung disk.
+//! A file system that tracks changes in progress, so that a thread that is not blocked can detect a hung disk. It also
+//! reports each change that fails.
 
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_disk::{Health, Kind};
+use rustix::io::Errno;
 
 use super::{Entry, File, FileSystem, Open, Stat, Volume};
 
@@ -22,19 +25,29 @@ impl<F> WatchedFs<F> {
     }
 
     /// A change that creates a name. None is made in a directory that has taken the place of the watched one.
-    fn create<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn create<T>(&self, path: &Path, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if self.health.is_displaced() {
             return Err(io::Error::other("the data directory is no longer in its place"));
         }
-        self.health.during(Kind::Change, act)
+        let _operation = self.health.begin(Kind::Change);
+        self.noted(path, act())
+    }
+
+    fn noted<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        result.inspect_err(|error| self.health.write_failed(path, 0, error))
     }
 }
 
 impl<F: FileSystem> FileSystem for WatchedFs<F> {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let open = || self.inner.open(path, how);
-        let file = if how == Open::Existing { open() } else { self.create(open) }?;
-        Ok(Arc::new(WatchedFile { file, health: Arc::clone(&self.health) }))
+        let file = if how == Open::Existing { self.noted(path, open()) } else { self.create(path, open) }?;
+        Ok(Arc::new(WatchedFile {
+            file,
+            path: path.to_owned(),
+            was_cached: AtomicBool::new(false),
+            health: Arc::clone(&self.health),
+        }))
     }
 
     fn read_uncached(&self, path: &Path, position: u64, len: usize) -> io::Result<Vec<u8>> {
@@ -49,21 +62,25 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
         self.inner.is_linked(path)
     }
 
+    fn link_target(&self, path: &Path) -> Option<PathBuf> {
+        self.inner.link_target(path)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         self.inner.list(dir)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.create(|| self.inner.create_dir(dir))
+        self.create(dir, || self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.create(|| self.inner.rename(from, to))
+        self.create(to, || self.inner.rename(from, to))
     }
 
     /// Not counted: unlinking gigabytes is slow even on a healthy disk.
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.inner.remove_file(path)
+        self.noted(path, self.inner.remove_file(path))
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -71,7 +88,9 @@ impl<F: FileSystem> FileSystem for WatchedFs<F> {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.health.during(Kind::Sync, || self.inner.sync_dir(dir))
+        self.health
+            .during(Kind::Sync, || self.inner.sync_dir(dir))
+            .inspect_err(|_| self.health.write_faults().suspect(dir))
     }
 
     fn open_volume(&self, dir: &Path) -> io::Result<Box<dyn Volume>> {
@@ -99,31 +118,51 @@ struct WatchedVolume {
 impl Volume for WatchedVolume {
     /// Not counted as an operation: it waits for all that any process has written.
     fn sync(&self) -> io::Result<()> {
-        self.inner.sync().inspect_err(|error| self.health.condemn(error))
+        self.inner.sync().inspect_err(|error| {
+            // Without a descriptor nothing was synced, so nothing was lost.
+            if !matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE)) {
+                self.health.condemn(error);
+            }
+        })
     }
 }
 
 #[derive(Debug)]
 struct WatchedFile {
     file: Arc<dyn File>,
+    path: PathBuf,
+    /// The last answer of [`File::is_cached`]. Reads from the page cache are not tracked.
+    was_cached: AtomicBool,
     health: Arc<Health>,
+}
+
+impl WatchedFile {
+    /// A change after which the file has at least `len` bytes.
+    fn change<T>(&self, len: impl FnOnce() -> u64, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _operation = self.health.begin(Kind::Change);
+        act().inspect_err(|error| self.health.write_failed(&self.path, len(), error))
+    }
 }
 
 impl File for WatchedFile {
     fn read_at(&self, into: &mut Vec<u8>, position: u64) -> io::Result<usize> {
+        let _operation = (!self.was_cached.load(Ordering::Relaxed)).then(|| self.health.begin_read());
         self.file.read_at(into, position).inspect_err(|error| self.health.failed(error))
     }
 
     fn is_cached(&self, position: u64) -> bool {
-        self.file.is_cached(position)
+        let is_cached = self.file.is_cached(position);
+        self.was_cached.store(is_cached, Ordering::Relaxed);
+        is_cached
     }
 
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.health.during(Kind::Change, || self.file.write_at(pieces, position))
+        let end = || position + pieces.iter().map(|it| it.len() as u64).sum::<u64>();
+        self.change(end, || self.file.write_at(pieces, position))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.health.during(Kind::Change, || self.file.set_len(len))
+        self.change(|| len, || self.file.set_len(len))
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -132,7 +171,7 @@ impl File for WatchedFile {
     }
 
     fn reserve(&self, len: u64) -> io::Result<()> {
-        self.health.during(Kind::Change, || self.file.reserve(len))
+        self.change(|| len, || self.file.reserve(len))
     }
 
     fn set_modified(&self, modified_ms: i64) -> io::Result<()> {
