@@ -108,7 +108,7 @@ impl Housekeeping {
             due.retention = now + millis(config.log_retention_check_interval_ms());
         }
         // In every round: the disk of a tiered topic may hold only minutes of it.
-        all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally(clock::unix_ms_for_ages()));
+        all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally(clock::for_ages()));
         let unix_ms = clock::unix_ms();
         for replica in &all {
             // From this level on, removed segments are deleted without waiting for `file.delete.delay.ms`.
@@ -143,9 +143,10 @@ impl Housekeeping {
     }
 
     fn retain(&self, all: &[Arc<Replica>], producer_expiration_ms: i64) {
-        let now = clock::unix_ms_for_ages();
+        let now = clock::for_ages();
         for replica in all {
-            replica.retain(now, producer_expiration_ms);
+            replica
+                .retain(replica.time_for_limit(now, replica.config().retention_ms()), producer_expiration_ms);
             replica.retain_locally(now);
         }
     }

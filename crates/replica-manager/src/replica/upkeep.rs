@@ -8,6 +8,7 @@ use milena_disk::{Health, SpaceLevel};
 use milena_log::{Error, Expired, FlushHandle, Synced};
 use milena_records::Offset;
 use milena_replica::{Checkpointed, DeleteRefusal};
+use milena_server_common::clock::AgeClock;
 use tracing::{info, warn};
 
 use super::{Replica, State, now};
@@ -41,6 +42,17 @@ impl Replica {
         self.with(|state| state.overdue_bytes(offset, unix_ms))?
     }
 
+    /// The time by which to apply an age limit. While a jump of the clock is left out, new records would lie in the
+    /// future. But a segment that this process has kept unchanged for `limit_ms` is that old, whichever time is right.
+    pub(crate) fn time_for_limit(&self, clock: AgeClock, limit_ms: i64) -> i64 {
+        if clock.behind_ms == 0 || !(0..clock.since_jump_ms).contains(&limit_ms) {
+            return clock.now_ms;
+        }
+        let wall_ms = clock.now_ms + clock.behind_ms;
+        let after = self.with(|state| state.log().time_after_writes_before(wall_ms - limit_ms)).flatten();
+        after.map_or(clock.now_ms, |it| it.saturating_add(limit_ms).clamp(clock.now_ms, wall_ms))
+    }
+
     /// Removes expired segments and producers.
     pub(crate) fn retain(&self, now_ms: i64, producer_expiration_ms: i64) {
         let retained = self.change(|state| {
@@ -64,7 +76,8 @@ impl Replica {
     }
 
     /// Removes uploaded segments that are beyond the local retention.
-    pub(crate) fn retain_locally(&self, now_ms: i64) {
+    pub(crate) fn retain_locally(&self, clock: AgeClock) {
+        let now_ms = self.time_for_limit(clock, self.config.load().local_retention().ms);
         if self.is_tiered() {
             self.roll_for_tier(now_ms);
         }
