@@ -23,4 +23,5 @@ pub mod scrubber;
 pub mod strays;
 #[cfg(test)]
 mod testing;
+pub mod unwritable;
 pub mod waiters;

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use crate::replica::Replica;
 use crate::replication::CopyQuotas;
 use crate::scrubber::Findings;
+use crate::unwritable::OpenErrors;
 
 /// Interval between checks of an expired lease.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -39,6 +40,8 @@ pub enum TopicRef {
 
 /// All partitions of which this broker has a replica.
 pub struct Partitions {
+    /// Why logs could not be opened at a second attempt, while further ones follow.
+    pub(crate) open_errors: OpenErrors,
     broker: BrokerId,
     map: RwLock<Map>,
     kept_from: Mutex<BTreeMap<(Uuid, i32), Offset>>,
@@ -108,6 +111,7 @@ impl Partitions {
         lease: Arc<Lease>,
     ) -> Self {
         Self {
+            open_errors: OpenErrors::default(),
             broker,
             map: RwLock::default(),
             kept_from: Mutex::default(),

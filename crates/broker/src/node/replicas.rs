@@ -23,6 +23,7 @@ use milena_replica_manager::replication::{
 };
 use milena_replica_manager::scrubber::Scrubber;
 use milena_replica_manager::strays::{StrayReview, StrayService};
+use milena_replica_manager::unwritable::HandOver;
 use milena_requests::api::services::Services;
 use milena_server_common::memory;
 use milena_server_common::memory_budget::MemoryBudget;
@@ -96,6 +97,11 @@ impl Replicas {
                 epoch,
                 ended: lost_dirs.clone(),
             };
+            tasks.spawn(task::critical_until(
+                "unwritable replicas",
+                shutdown,
+                HandOver::beside(&losing).run(),
+            ));
             tasks.spawn(task::critical("lost directories", losing.run(shutdown.clone())));
         }
         tasks.spawn(task::critical("ISR updater", isr_updater.run(shutdown.clone())));

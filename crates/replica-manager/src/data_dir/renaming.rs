@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 
 use milena_log::{Error, LastShutdown};
 use milena_metadata::{Image, names};
@@ -83,6 +84,11 @@ impl DataDirs {
 }
 
 impl DataDir {
+    /// The folder of a replica that is here.
+    pub(crate) fn folder_of(&self, replica: &Replica) -> PathBuf {
+        self.root.partition_path(&replica.topic, replica.index)
+    }
+
     /// The partitions whose logs are here and not open, under any name.
     pub(crate) fn closed_logs(&self) -> Vec<(Uuid, i32)> {
         self.existing.lock().unwrap().closed().map(|(name, id)| (id, name.1)).collect()

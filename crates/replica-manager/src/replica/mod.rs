@@ -92,6 +92,8 @@ pub struct Replica {
     pub(crate) rewriting: Mutex<()>,
     /// See [`Replica::was_handed_over`].
     handed_over: AtomicBool,
+    /// See [`Replica::note_refused`].
+    has_refused: AtomicBool,
     /// Whether files of removed segments may wait for deletion.
     has_removed: AtomicBool,
     /// Whether it is in the list of partitions whose ISR is checked next.
@@ -145,6 +147,7 @@ impl Replica {
             is_changing_disk: AtomicBool::new(false),
             damaged: AtomicBool::new(false),
             handed_over: AtomicBool::new(false),
+            has_refused: AtomicBool::new(false),
             needs_copy: AtomicBool::new(false),
             rewriting: Mutex::default(),
             has_removed: AtomicBool::new(true),
@@ -219,6 +222,16 @@ impl Replica {
     /// Free space on the disk with the log.
     pub fn disk_space(&self) -> SpaceLevel {
         self.disk.load().level()
+    }
+
+    /// Records that batches were refused because the disk is full.
+    pub fn note_refused(&self) {
+        self.has_refused.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that has happened since the last call, and the disk is still full.
+    pub(crate) fn take_refused(&self) -> bool {
+        self.has_refused.swap(false, Ordering::Relaxed) && self.disk_space() == SpaceLevel::Full
     }
 
     /// Whether this replica is the leader.

@@ -40,9 +40,16 @@ impl Replica {
         self.with(|state| state.needs_isr_checks()).unwrap_or(false)
     }
 
-    /// The position to send to the leader, if this replica follows.
-    pub(crate) fn position(&self) -> Option<Position> {
-        self.with(|state| state.position())?
+    /// The position for the leader, if this replica follows, and whether it may be sent now. It waits while the log's end
+    /// is not saved. It also waits while it would bring an unwritable replica back into an ISR that does not need it.
+    pub(crate) fn position(&self) -> Option<(Position, bool)> {
+        self.with(|state| {
+            let (position, leadership) = (state.position()?, state.state().leadership());
+            let stays_out = !state.state().is_in_sync()
+                && leadership.isr.len() >= leadership.required_copies()
+                && self.disk.load().write_faults().of(state.log().dir()).is_some();
+            Some((position, state.log().is_end_saved() && !stays_out))
+        })?
     }
 
     /// Processes a response of the leader.

@@ -198,7 +198,11 @@ impl FetchSession<'_> {
             self.flushes.spawn(async move { (key, replica.flush().await) });
             return None;
         }
-        Some(encode_position(key.to_message(), &replica.position()?))
+        let (position, may_send) = replica.position()?;
+        if !may_send {
+            self.waiting.push((Instant::now() + LONGEST_WAIT, key));
+        }
+        may_send.then(|| encode_position(key.to_message(), &position))
     }
 
     /// Applies a change of the followed partitions.
@@ -241,7 +245,8 @@ impl FetchSession<'_> {
         let bytes = answer.records.len();
         // On a full disk only the log start offset is followed, which may free space.
         let is_full = fetched.replica.disk_space() == SpaceLevel::Full;
-        if is_full {
+        if is_full && bytes > 0 {
+            fetched.replica.note_refused();
             answer.records.clear();
         }
         if fetched.replica.is_new() && !answer.records.is_empty() {

@@ -316,6 +316,7 @@ impl Appender<'_> {
         let space = replica.disk_space();
         let response = match self.guards.of(place.0, place.1) {
             _ if space == SpaceLevel::Full => {
+                replica.note_refused();
                 failed(index, ErrorCode::KafkaStorageError, Some(DISK_FULL.to_owned()))
             }
             _ if !partitions.may_lead() => {
