@@ -1,7 +1,7 @@
 //! The sentences of `milena explain partition`: Kafka's rules of election and acknowledgement (KIP-966) applied to one
 //! partition. It decides nothing, and only describes what the brokers would do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -113,9 +113,26 @@ impl Facts {
 
     /// Puts the facts into words.
     pub fn explain(&self) -> Explained {
+        self.explain_with(&BTreeMap::new())
+    }
+
+    /// The same, given the error of each replica that cannot be written.
+    pub fn explain_with(&self, write_errors: &BTreeMap<i32, &str>) -> Explained {
         let mut now = vec![self.why_leader()];
-        now.extend(self.replicas.iter().filter(|id| !self.isr.contains(id)).map(|&id| self.why_out(id)));
+        now.extend(self.replicas.iter().filter_map(|id| {
+            match (self.isr.contains(id), write_errors.get(id)) {
+                (true, None) => None,
+                (false, None) => Some(self.why_out(*id)),
+                (true, Some(error)) => Some(format!("broker {id} cannot write its log: {error}")),
+                (false, Some(error)) => {
+                    Some(format!("broker {id} is not in sync: it cannot write its log: {error}"))
+                }
+            }
+        }));
         now.push(match self.has_majority_without(None) {
+            true if self.leader.is_some() && self.isr.iter().any(|id| write_errors.contains_key(id)) => {
+                "acks=all may fail while an in-sync replica cannot write".to_owned()
+            }
             true => self.writes(self.isr.len(), self.leader.is_some()),
             false => NO_MAJORITY.to_owned(),
         });

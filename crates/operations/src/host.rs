@@ -6,14 +6,26 @@ use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::{DirReport, HostReport};
+use milena_reports::{DirReport, HostAnswer, HostReport};
 use milena_requests::api::services::Services;
 use milena_server_common::{clock, platform};
 use rustix::process::{Resource, getrlimit};
 
 use super::http::readiness::Readiness;
 
-pub(crate) fn report(services: &Services) -> HostReport {
+pub(crate) fn report(services: &Services) -> HostAnswer {
+    let (mut answer, clock) = (HostAnswer::default(), clock::for_ages());
+    answer.host = host(services);
+    answer.storage.write_faults = services.data_dirs.write_faults(&services.partitions);
+    answer.storage.clock_delay_ms = (clock.behind_ms > 0).then_some((clock.behind_ms, clock.left_ms));
+    for dir in services.data_dirs.all() {
+        let lengths = dir.health().standstills().iter().map(|it| it.as_millis() as u64).collect();
+        answer.storage.standstills_ms.push((dir.root().display().to_string(), lengths));
+    }
+    answer
+}
+
+fn host(services: &Services) -> HostReport {
     let links = services.cluster.liveness.iter().flat_map(|it| it.beats().broken_links());
     let certificates = services.certificates.iter().map(|it| (it.listener.to_string(), it.seconds_left()));
     HostReport {

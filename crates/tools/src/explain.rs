@@ -9,7 +9,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, PartitionDescription};
 use milena_admin::{TopicPartition, cluster, conditions, offsets, reports};
 use milena_client::Client;
-use milena_reports::{HostReport, ReportQuery};
+use milena_reports::{HostAnswer, ReportQuery};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Format};
 use serde::Serialize;
@@ -89,16 +89,23 @@ impl PartitionArgs {
         // A user without permission to describe the quorum still gets the rest of the explanation.
         let quorum = cluster::quorum(&client).await.ok().flatten();
         let facts = Facts::new(&partition, &members, quorum, needed, moving);
-        let hosts = reports::ask::<HostReport>(
+        let hosts = reports::ask::<HostAnswer>(
             &client,
             &Vec::from_iter(facts.live.iter().copied()),
             &ReportQuery::Host,
         )
         .await;
-        let mut explained = facts.explain();
-        explained.now.extend(conditions::broken_links(hosts.values().flatten(), |[_, to]| {
-            facts.replicas.contains(to)
-        }));
+        let name = Some(format!("{}-{}", self.topic, self.partition));
+        let write_errors = hosts.iter().filter_map(|(id, answer)| {
+            let faults = &answer.as_ref().ok()?.storage.write_faults;
+            Some((*id, &*faults.iter().find(|it| it.partition == name)?.error))
+        });
+        let mut explained = facts.explain_with(&write_errors.collect());
+        explained
+            .now
+            .extend(conditions::broken_links(hosts.values().flatten().map(|it| &it.host), |[_, to]| {
+                facts.replicas.contains(to)
+            }));
         let report = Report {
             start_offset: offset(&client, &partition, &at, offsets::at::EARLIEST).await,
             end_offset: offset(&client, &partition, &at, offsets::at::LATEST).await,
