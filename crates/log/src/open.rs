@@ -11,7 +11,7 @@ use milena_records::{LeaderEpoch, Offset};
 use crate::checkpoint;
 use crate::cleaner;
 use crate::config::LogConfig;
-use milena_partition::{EpochCache, OpenTransactions};
+use milena_partition::EpochCache;
 
 use crate::epochs;
 use crate::error::{Damage, Error};
@@ -20,7 +20,7 @@ use crate::fs::{FileSystem, Stat};
 use crate::log::{EPOCHS, Log, PARTITION_METADATA};
 use crate::log_dir::{Checkpoint, LastShutdown};
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
-use crate::recovery::Recovery;
+use crate::recovery::{Owner, Recovery};
 use crate::removal::Aside;
 use crate::replay::ReplayEvent;
 use crate::segment::Place;
@@ -143,13 +143,27 @@ impl Log {
         options: &OpenOptions,
         replay: &mut dyn FnMut(ReplayEvent<'_>),
     ) -> Result<(Self, OpenReport), Error> {
+        Self::recover(storage, (dir, topic_id), &config, (options, Owner::alone(options.damage)), replay)
+    }
+}
+
+impl<'a> Recovery<'a> {
+    /// Lists the directory, and reads its small files.
+    pub fn begin(
+        storage: &Arc<Storage>,
+        (dir, topic_id): (&Path, Option<TopicId>),
+        config: Arc<LogConfig>,
+        (options, owner): (&'a OpenOptions, Owner<'a>),
+    ) -> Result<(Self, Files), Error> {
         let topic_id = topic_id.map_or_else(|| read_topic_id(&*storage.fs, dir), Ok)?;
         let mut files = Files::list(storage, dir)?;
         if files.has_others {
             cleaner::finish_swaps(storage, dir)?;
             files = Files::list(storage, dir)?;
         }
-        let mut summary = Summary::read(Place { storage, dir }, options).unwrap_or_default();
+        let is_strict = !owner.accepts_missing_segments();
+        let mut summary =
+            Summary::read(Place { storage, dir }, options).filter(|_| is_strict).unwrap_or_default();
         let epochs = read_epochs(storage, dir, &summary);
         // A summary is not flushed, but its name is, with that of the second segment.
         let had_summary = files.logs.keys().nth(1).is_some_and(|base| *base < options.recovery_point);
@@ -157,11 +171,12 @@ impl Log {
             && summary.segments.is_empty()
             && !files.has_outdated_summary
             && (options.shutdown != LastShutdown::Unclean || had_summary);
-        let lost_beginning = files.lost_beginning(options, epochs.as_ref()).filter(|_| has_no_summary);
+        let lost_beginning =
+            files.lost_beginning(options, epochs.as_ref()).filter(|_| has_no_summary && is_strict);
         summary
             .segments
             .extend(lost_beginning.map(|base| (base, SegmentSummary::lost(base, options.now_ms))));
-        let mut log = Self {
+        let mut log = Log {
             storage: Arc::clone(storage),
             dir: dir.into(),
             topic_id,
@@ -199,18 +214,8 @@ impl Log {
             // An imported or upgraded directory has no summaries yet.
             && !checkpoint::lacks_sum(&*storage.fs, &dir.with_file_name(Checkpoint::RecoveryPoint.file()));
         let is_summary_torn = lacks_summary && files.has_summary && options.shutdown == LastShutdown::Unclean;
-        let recovery = Recovery {
-            log,
-            options,
-            report: OpenReport { lacks_summary, is_summary_torn, ..OpenReport::default() },
-            saved_epochs: epochs,
-            summary,
-            transactions: OpenTransactions::default(),
-            replay_from: Offset::ZERO,
-            rise: None,
-            walked: BTreeMap::new(),
-        };
-        recovery.run(&files, replay)
+        let report = OpenReport { lacks_summary, is_summary_torn, ..OpenReport::default() };
+        Ok((Self::new(log, (options, owner), report, summary, epochs), files))
     }
 }
 
@@ -251,8 +256,7 @@ impl Files {
         let is_explained = options.may_begin_later
             // Retention may have run just before the cluster reached the level for summaries. A compacted log has got
             // one at that moment.
-            || (!options.may_have_gaps && !self.deleted.is_empty() && options.shutdown != LastShutdown::Clean)
-            || options.damage == DamagePolicy::CutThere;
+            || (!options.may_have_gaps && !self.deleted.is_empty() && options.shutdown != LastShutdown::Clean);
         let start = epochs?.entries().first()?.start_offset.max(options.log_start);
         (start < *self.logs.keys().next()? && !is_explained).then_some(start)
     }

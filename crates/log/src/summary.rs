@@ -21,7 +21,7 @@ use crate::fs::{Open, read_exact_at};
 use crate::log::Log;
 use crate::log_dir::LastShutdown;
 use crate::offset_sums::OffsetSum;
-use crate::open::{DamagePolicy, OpenOptions};
+use crate::open::OpenOptions;
 use crate::scan::crc32c;
 use crate::segment::{Place, TimestampOffset};
 
@@ -53,10 +53,7 @@ pub(crate) struct SegmentSummary {
 
 impl Summary {
     pub fn read(place: Place<'_>, options: &OpenOptions) -> Option<Self> {
-        if !place.storage.keeps_summaries()
-            || options.damage == DamagePolicy::CutThere
-            || is_on(Bug::TrustListOfSegments)
-        {
+        if !place.storage.keeps_summaries() || is_on(Bug::TrustListOfSegments) {
             return None;
         }
         let file = place.storage.fs.open(&place.dir.join(SUMMARY), Open::Existing).ok()?;

@@ -41,7 +41,7 @@ pub use follower::FollowStep;
 pub use leader::{Follower, PositionResult};
 pub use markers::MarkerRefusal;
 pub use messages::{Outcome, Position, Refusal, Response};
-pub use open::{Checkpointed, OnDamage, RecoveredLog, kept, log_config};
+pub use open::{Checkpointed, OnDamage, RecoveredLog, kept, log_config, step_while_open};
 pub use promotion::AbortedCopy;
 pub use read::{
     FetchFrom, FetchRead, FetchRefusal, Fetched, FollowerRead, FoundOffset, HeaderRead, OffsetQuery,

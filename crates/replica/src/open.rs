@@ -1,22 +1,20 @@
-//! Opens or creates the log of a replica, and decides what is safe after a crash or with a damaged log.
+//! Opens or creates the log of a replica, and tells [`milena_log::recovery`] what the metadata says about it.
 
-use std::collections::BTreeSet;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use milena_bugs::{Bug, is_on};
 use milena_config::TopicConfig;
 use milena_levels::Ability;
+use milena_log::recovery::{Flaw, Others, Owner, Policy, Standing, Step, decide};
 use milena_log::{
-    Damage, DamagePolicy, Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, OpenReport,
-    OtherReplicas, ReplayEvent, Storage, TopicId,
+    Error, LastRun, LastShutdown, Log, LogConfig, OpenOptions, OtherReplicas, ReplayEvent, Storage, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::decide::longest_log;
 use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition};
 use milena_partition::Producers;
-use milena_records::{BatchHeader, Offset};
+use milena_records::Offset;
 use tracing::warn;
 
 /// Fewest and most batches at the end of a log that are searched for those an idempotent producer may repeat. Each
@@ -51,40 +49,31 @@ pub struct Checkpointed {
     pub cleaned_to: Offset,
 }
 
-/// What to do with a damaged log.
+/// The column of [`decide`] by which a log is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnDamage {
-    /// Leave the log unchanged and the partition offline.
+    /// [`Policy::Refuse`].
     Refuse,
-    /// Like `Refuse`, except that the log ends before batches that were not flushed and were lost in a power failure:
-    /// no other replica has more.
+    /// [`Standing::OnlyCopy`].
     CutUnflushed,
-    /// End the log at the damage.
+    /// [`Policy::Cut`].
     Cut,
-    /// Set the log aside and begin empty: the leader has all records, and this replica is not in the ISR until it has
-    /// caught up. If only unflushed batches are missing, the log ends there instead, and less is copied.
+    /// [`Standing::Spare`]. The owner sets a log aside that is too damaged to open.
     SetAside,
-    /// Like `Refuse` or `CutUnflushed`, after damaged batches were taken from the other replicas. If only records within
-    /// batches are still damaged, the log opens, and is repaired later.
+    /// [`Standing::Eligible`] or [`Standing::Compared`].
     Repair {
-        /// Whether it is otherwise like `CutUnflushed`.
+        /// Whether it is the second.
         cuts_unflushed: bool,
     },
 }
 
 impl OnDamage {
-    /// What `milena.log.damage` means for the replica on broker `me`. A log that may be the last copy is never set
-    /// aside: another broker must lead, and this one must be in neither the ISR nor the ELR. A replica in the ISR or ELR
-    /// does not cut off batches lost in a power failure either, unless it is the only replica: another replica may still
-    /// have them.
+    /// What `milena.log.damage` means for the replica on broker `me`, if it cannot read other replicas.
     pub fn of(setting: &str, me: BrokerId, partition: &Partition) -> Self {
-        let is_spare = partition.leader.is_some_and(|leader| leader != me)
-            && !partition.isr.contains(&me)
-            && !partition.elr.contains(&me);
-        match setting {
-            "cut" => Self::Cut,
-            "refetch" if is_spare => Self::SetAside,
-            "refetch" if partition.replicas == [me] => Self::CutUnflushed,
+        match (policy(setting), standing(me, partition)) {
+            (Policy::Cut, _) => Self::Cut,
+            (Policy::Refetch, Standing::Spare) => Self::SetAside,
+            (Policy::Refetch, Standing::OnlyCopy) => Self::CutUnflushed,
             _ => Self::Refuse,
         }
     }
@@ -94,10 +83,23 @@ impl OnDamage {
         let is_compared =
             !partition.elr.contains(&me) && longest_log::candidates(image, partition).contains(&me);
         match Self::of(setting, me, partition) {
-            Self::Refuse if setting == "refetch" && image.level().allows(Ability::SelfRepair) => {
+            Self::Refuse
+                if policy(setting) == Policy::Refetch && image.level().allows(Ability::SelfRepair) =>
+            {
                 Self::Repair { cuts_unflushed: is_compared }
             }
             other => other,
+        }
+    }
+
+    fn column(self) -> (Standing, Policy) {
+        match self {
+            Self::Refuse => (Standing::Eligible, Policy::Refuse),
+            Self::Cut => (Standing::Eligible, Policy::Cut),
+            Self::CutUnflushed => (Standing::OnlyCopy, Policy::Refetch),
+            Self::SetAside => (Standing::Spare, Policy::Refetch),
+            Self::Repair { cuts_unflushed: false } => (Standing::Eligible, Policy::Refetch),
+            Self::Repair { cuts_unflushed: true } => (Standing::Compared, Policy::Refetch),
         }
     }
 }
@@ -155,74 +157,19 @@ impl RecoveredLog {
         unix_ms: i64,
     ) -> Result<Self, Error> {
         let Checkpointed { recovery_point, log_start, high_watermark, cleaned_to } = offsets;
-        let damage = match on_damage {
-            OnDamage::Refuse | OnDamage::Repair { cuts_unflushed: false } => DamagePolicy::Refuse,
-            OnDamage::CutUnflushed | OnDamage::SetAside | OnDamage::Repair { cuts_unflushed: true } => {
-                DamagePolicy::CutUnflushed
-            }
-            OnDamage::Cut => DamagePolicy::CutThere,
-        };
         let options = OpenOptions {
             cleaned_to,
             recovery_point,
             log_start,
-            damage,
             may_have_gaps: config.compacts(),
             may_begin_later: config.remote_storage_enable(),
             ..OpenOptions::new(shutdown, unix_ms)
         };
-        let may_repair = matches!(on_damage, OnDamage::Repair { .. });
-        let open = |options: &OpenOptions| {
-            let mut producers = Producers::default();
-            let mut replay = |event: ReplayEvent<'_>| event.apply(&mut producers);
-            Log::open_with_id(storage, (dir, topic_id), Arc::new(log_config(config)), options, &mut replay)
-                .map(|(log, report)| (log, report, producers))
-        };
-        let open = || {
-            if may_repair { open_and_repair(open, &options, (storage, dir), others) } else { open(&options) }
-        };
-        let (mut log, report, mut producers) = open()?;
-        if report.lacks_summary {
-            let was_compacted = config.compacts() || cleaned_to > Offset::ZERO;
-            let is_lost = |gap: Range<Offset>| {
-                let cause = "without segment-summary, a lost segment looks like a compacted one";
-                warn!(dir = %dir.display(), ?gap, cause, event = "disk", "a log has lost a file; check the disk");
-                match on_damage {
-                    OnDamage::Cut => false,
-                    // Replicas that have compacted differently would wait for each other.
-                    OnDamage::Repair { .. } if report.is_summary_torn && was_compacted => false,
-                    OnDamage::SetAside | OnDamage::Repair { .. } => {
-                        may_have_batch(others, gap).unwrap_or(!was_compacted)
-                    }
-                    OnDamage::Refuse | OnDamage::CutUnflushed => !was_compacted,
-                }
-            };
-            log.mark_lost(is_lost, unix_ms)?;
-        }
-        if may_repair && log.restore_end(others, unix_ms)? {
-            let cause = format!("{} had lost its last batches", dir.display());
-            warn!(cause, event = "disk", "a damaged segment was repaired; check the disk");
-            drop(log);
-            (log, _, producers) = open()?;
-        }
-        // The followers would truncate their copies to a shortened log.
-        let committed = (shutdown != LastShutdown::Unclean).then_some(high_watermark);
-        let known_end = log.noted_end()?.map(|it| it.end_offset.max(recovery_point)).or(committed);
-        if let Some(to) = known_end.filter(|it| *it > log.log_end()) {
-            let cause = Error::Damaged {
-                path: dir.into(),
-                position: 0,
-                damage: Damage::Gap { from: log.log_end(), to },
-            };
-            if damage == DamagePolicy::Refuse || (may_repair && log.log_end() < recovery_point) {
-                return Err(cause);
-            }
-            warn!(%cause, "a log ends earlier than it did");
-            storage.forget_end(dir)?;
-        }
-        if on_damage == OnDamage::SetAside {
-            log.check_none_lost()?;
-        }
+        let (owner, mut producers) =
+            (Owner::new(on_damage.column(), high_watermark, others), Producers::default());
+        let (config, mut replay) =
+            (Arc::new(log_config(config)), |it: ReplayEvent<'_>| it.apply(&mut producers));
+        let (log, report) = Log::recover(storage, (dir, topic_id), &config, (&options, owner), &mut replay)?;
         restore_recent_batches(&log, &mut producers, unix_ms);
         if let Some(torn) = report.torn_tail {
             warn!(file = %torn.path.display(), position = torn.position, bytes = torn.bytes, log_end = %torn.log_end, damage = %torn.damage, "cut off an unfinished write");
@@ -231,44 +178,26 @@ impl RecoveredLog {
     }
 }
 
-/// Opens a log, and takes the damaged batches that prevent this from `others`.
-fn open_and_repair(
-    open: impl Fn(&OpenOptions) -> Result<(Log, OpenReport, Producers), Error>,
-    options: &OpenOptions,
-    (storage, dir): (&Storage, &Path),
-    others: &OtherReplicas<'_>,
-) -> Result<(Log, OpenReport, Producers), Error> {
-    let mut opened = open(&OpenOptions { refuses_doubtful_epoch: true, ..*options });
-    let mut repaired = BTreeSet::new();
-    while let Err(cause @ Error::Damaged { path, .. }) = &opened
-        && repaired.insert(path.clone())
-    {
-        match storage.repair_unopened(path, others) {
-            Ok(true) => warn!(%cause, event = "disk", "a damaged segment was repaired; check the disk"),
-            Ok(false) => {}
-            Err(error) => warn!(%error, "repair failed"),
-        }
-        opened = open(options);
-    }
-    if matches!(opened, Err(Error::Damaged { damage: Damage::Short { .. } | Damage::Gap { .. }, .. }))
-        && let Some(last) = storage.last_base_before_noted_end(dir)
-    {
-        // The log may end early, as after a loss of power. The caller restores the rest, or refuses it.
-        let (shutdown, recovery_point) = (LastShutdown::Unclean, options.recovery_point.min(last));
-        return open(&OpenOptions { shutdown, recovery_point, damage: DamagePolicy::Refuse, ..*options })
-            .or(opened);
-    }
-    let Err(Error::Damaged { damage: Damage::Crc { offset, .. }, .. }) = opened else { return opened };
-    let mut opened = open(&OpenOptions { verify_tail_bytes: 0, ..*options })?;
-    opened.0.suspect_from(offset);
-    Ok(opened)
+/// The step for a damaged segment of an open log, by `milena.log.damage`.
+pub fn step_while_open(setting: &str, me: BrokerId, partition: &Partition, others: Others) -> Step {
+    decide(Flaw::WhileOpen, standing(me, partition), policy(setting), others)
 }
 
-/// Whether another replica has a batch within `gap`, or none can be asked. `None` if none can read from there on.
-fn may_have_batch(others: &OtherReplicas<'_>, gap: Range<Offset>) -> Option<bool> {
-    let answers = others(gap.start);
-    let first = answers.iter().filter_map(|it| BatchHeader::parse(it).ok()).map(|it| it.base_offset).min();
-    if answers.is_empty() { Some(true) } else { first.map(|it| it < gap.end) }
+fn standing(me: BrokerId, partition: &Partition) -> Standing {
+    let is_eligible = partition.isr.contains(&me) || partition.elr.contains(&me);
+    match partition.leader {
+        Some(leader) if leader != me && !is_eligible => Standing::Spare,
+        _ if partition.replicas == [me] => Standing::OnlyCopy,
+        _ => Standing::Eligible,
+    }
+}
+
+fn policy(setting: &str) -> Policy {
+    match setting {
+        "refetch" => Policy::Refetch,
+        "cut" => Policy::Cut,
+        _ => Policy::Refuse,
+    }
 }
 
 /// Since which registration of its broker a data directory has lost nothing that was acknowledged.

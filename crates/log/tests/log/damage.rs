@@ -164,7 +164,7 @@ fn an_operator_may_accept_the_loss() {
     let (log, report) = rig.open(&accept).unwrap();
     assert_eq!(log.log_end(), Offset(9));
     assert_eq!(report.torn_tail.unwrap().path, log_file(6));
-    assert!(rig.fs.content(&Path::new(DIR).join("00000000000000000012.log.deleted")).is_some());
+    assert!(rig.fs.content(&Path::new(DIR).join("00000000000000000012.0.lost")).is_some());
 }
 
 #[test]
