@@ -111,8 +111,7 @@ impl LostDirs {
         let decide =
             |image: &Image| directories::found_corrupt(image, &config, self.broker, self.epoch, &damaged);
         let is_due = |image: &Image| decide(image).is_ok_and(|decision| !decision.records.is_empty());
-        if damaged.is_empty() || config.log_damage() != "refetch" || !is_due(&self.partitions.view().image())
-        {
+        if damaged.is_empty() || !is_due(&self.partitions.view().image()) {
             return;
         }
         match tokio::time::timeout(DAMAGE_REPORT_TIMEOUT, self.controller.change(decide)).await {

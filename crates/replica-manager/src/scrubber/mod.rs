@@ -42,6 +42,8 @@ pub struct Findings {
 struct State {
     /// By partition and suspected offset.
     damage: BTreeMap<(PartitionKey, Offset), String>,
+    /// What an operator can do about the damage of a partition.
+    advice: BTreeMap<PartitionKey, String>,
     /// Led partitions whose replicas differed at their last comparison.
     differences: BTreeMap<PartitionKey, String>,
     repaired: u64,
@@ -82,13 +84,16 @@ impl Partitions {
         let (mut state, replica) =
             (self.findings.lock(), |key: &PartitionKey| self.get(key.topic, key.index));
         state.damage.retain(|(key, _), _| replica(key).is_some_and(|it| it.is_damaged()));
+        state.advice.retain(|key, _| replica(key).is_some_and(|it| it.is_damaged()));
         state.differences.retain(|key, _| replica(key).is_some());
         let all = state.damage.iter().map(|((key, _), text)| (key, text)).chain(&state.differences);
         let wanted = all
             .filter(|(key, _)| topic.is_none_or(|topic| replica(key).is_some_and(|it| *it.topic == *topic)));
-        let mut texts: Vec<_> = wanted.map(|(_, text)| text.clone()).collect();
+        let (mut texts, mut advice) = (Vec::from_iter(wanted), state.advice.clone());
         texts.dedup();
-        texts
+        let advised =
+            |(key, text): (_, &String)| advice.remove(key).map_or(text.clone(), |it| format!("{text}; {it}"));
+        texts.into_iter().map(advised).collect()
     }
 
     /// The partitions that are assigned to `broker` and have no open log, as `topic-index`.

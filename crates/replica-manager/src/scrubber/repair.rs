@@ -2,9 +2,11 @@
 
 use std::ops::Range;
 
+use milena_log::recovery::{Others, Step};
 use milena_log::{CleaningError, SegmentCheck};
 use milena_metadata::BrokerId;
 use milena_records::{BatchHeader, Offset};
+use milena_replica::step_while_open;
 use tracing::{error, warn};
 
 use super::Scrubber;
@@ -21,14 +23,15 @@ impl Scrubber {
             return;
         }
         let _rewriting = replica.rewriting.lock().unwrap();
-        let mut is_beyond_repair = false;
+        let may_fetch = self.step(replica, Others::NotAsked) == Step::Fetch;
+        let mut unrepaired = Vec::new();
         for offset in replica.suspects() {
-            match self.repair_segment(replica, offset) {
-                Ok(true) => {
+            match self.repair_segment(replica, offset, may_fetch) {
+                Ok(None) => {
                     replica.clear_suspect(offset);
                     self.state().damage.remove(&(PartitionKey::of(replica), offset));
                 }
-                Ok(false) => is_beyond_repair = true,
+                Ok(Some(offsets)) => unrepaired.push(offsets),
                 Err(CleaningError::GivenUp) => {}
                 Err(CleaningError::Fault(error)) => {
                     warn!(topic = %replica.topic, partition = replica.index, %error, "repair failed; trying again");
@@ -36,23 +39,53 @@ impl Scrubber {
                 }
             }
         }
-        replica.set_needs_copy(
-            is_beyond_repair && self.may_fetch() && (!self.has_level() || self.has_sound_source(replica)),
+        // Brokers of an earlier level cannot be asked.
+        let has_source =
+            !unrepaired.is_empty() && may_fetch && (!self.has_level() || self.has_sound_source(replica));
+        let step = self.step(replica, if has_source { Others::Have } else { Others::Lack });
+        replica.set_needs_copy(matches!(step, Step::HandOver | Step::SetAside));
+        self.advise(replica, if has_source { &[] } else { &unrepaired });
+    }
+
+    fn step(&self, replica: &Replica, others: Others) -> Step {
+        let image = self.partitions.view().image();
+        image.stored_partition(replica.topic_id, replica.index).map_or(Step::ServeAround, |partition| {
+            step_while_open(self.settings.broker().log_damage(), self.broker, partition, others)
+        })
+    }
+
+    /// Names the command that gives up the beginning of a log, if that is among the `unrepaired` offsets. The broker does
+    /// not run it: a replica that cannot read those records now may still have them.
+    fn advise(&self, replica: &Replica, unrepaired: &[Range<Offset>]) {
+        let (key, start) = (PartitionKey::of(replica), replica.log_start());
+        let end = unrepaired.iter().fold(start, |end, it| if it.contains(&end) { it.end } else { end });
+        if end == start || !replica.config().deletes() {
+            self.state().advice.remove(&key);
+            return;
+        }
+        let (topic, partition) = (&replica.topic, replica.index);
+        let json = format!(
+            r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":{partition},"offset":{end}}}]}}"#
         );
+        let advice = format!(
+            "no running replica has supplied the records before offset {end}; to go on without them: echo '{json}' >cut.json \
+             && milena kafka-delete-records --offset-json-file cut.json --bootstrap-server HOST:PORT"
+        );
+        if self.state().advice.insert(key, advice.clone()).as_ref() != Some(&advice) {
+            error!(%topic, partition, "{advice}");
+        }
     }
 
-    fn may_fetch(&self) -> bool {
-        self.settings.broker().log_damage() == "refetch"
-    }
-
-    /// Returns whether the segment of `offset` is sound now.
-    fn repair_segment(&self, replica: &Replica, offset: Offset) -> Result<bool, CleaningError> {
+    /// Returns the offsets that stay damaged in the segment of `offset`, unless it is sound now.
+    fn repair_segment(
+        &self,
+        replica: &Replica,
+        offset: Offset,
+        may_fetch: bool,
+    ) -> Result<Option<Range<Offset>>, CleaningError> {
         let mut pace = |_| !self.shutdown.is_cancelled();
-        let mut sources = if self.may_fetch() && self.has_level() {
-            self.other_replicas(replica, false)
-        } else {
-            Vec::new()
-        };
+        let mut sources =
+            if may_fetch && self.has_level() { self.other_replicas(replica, false) } else { Vec::new() };
         if let Some(lost) = replica.check_segment(offset)?.filter(SegmentCheck::is_lost) {
             sources = Vec::from_iter(self.source_of_lost(replica, &sources, lost.offsets()));
         }
@@ -66,7 +99,7 @@ impl Scrubber {
         };
         let mut replaced = None;
         for _ in 0..ROUNDS {
-            let Some(check) = replica.check_segment(offset)? else { return Ok(true) };
+            let Some(check) = replica.check_segment(offset)? else { return Ok(None) };
             let Some(finding) = check.verify(&mut pace)? else {
                 if let Some(finding) = replaced {
                     self.repaired(replica, finding);
@@ -75,7 +108,7 @@ impl Scrubber {
                         self.is_sound_on(id, replica, check.offsets());
                     }
                 }
-                return Ok(true);
+                return Ok(None);
             };
             if !replica.has_segment(&check) {
                 return Err(CleaningError::GivenUp);
@@ -86,14 +119,16 @@ impl Scrubber {
             {
                 error!(topic = %replica.topic, partition = replica.index, cause = text, event = "disk", "a segment is damaged");
             }
-            let Some(check) = replica.begin_repair(offset)? else { return Ok(true) };
-            let Some(new) = check.rebuild(&finding, &mut fetch, &mut pace)? else { return Ok(false) };
+            let Some(check) = replica.begin_repair(offset)? else { return Ok(None) };
+            let Some(new) = check.rebuild(&finding, &mut fetch, &mut pace)? else {
+                return Ok(Some(finding.offsets));
+            };
             if !replica.swap_cleaned(new)? {
                 return Err(CleaningError::GivenUp);
             }
             replaced = Some(text);
         }
-        Ok(false)
+        Ok(Some(offset..offset))
     }
 
     /// The one replica from which a lost segment is taken. A mix of two compactions can bring deleted keys back, so a
