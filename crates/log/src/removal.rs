@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use crate::error::Error;
 use crate::fs::{File, FileSystem, Open, read_up_to, write_all_at};
 use crate::log::Log;
+use crate::log_dir::LogDir;
 use crate::names::{self, DELETED, DIVERGED, INDEX, LOG, LOST, TIME_INDEX, TXN_INDEX};
 use crate::segment::{Place, Segment};
 
@@ -141,7 +142,11 @@ impl Log {
     pub fn expire_aside(&mut self, now_ms: i64, needs_space: bool) -> Result<(), Error> {
         let retention_ms = Some(self.config.retention_ms).filter(|it| self.config.delete && *it >= 0);
         let kept_ms = retention_ms.map_or(ASIDE_MS, |it| it.min(ASIDE_MS));
-        let is_due = |it: &Aside| needs_space || now_ms.saturating_sub(it.since_ms) > kept_ms;
+        let (fs, dir) = (&self.storage.fs, &self.dir);
+        // An operator may have deleted the file. The event tells `milena doctor`.
+        let is_gone =
+            |it: &Aside| fs.stat(&it.path(dir)).is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+        let is_due = |it: &Aside| needs_space || now_ms.saturating_sub(it.since_ms) > kept_ms || is_gone(it);
         while let Some(at) = self.aside.iter().position(is_due) {
             let (file, first) = (self.aside[at].path(&self.dir), self.aside[at].first);
             rename(&*self.storage.fs, &file, &deleted(self.place(), first, LOG))?;
@@ -150,6 +155,23 @@ impl Log {
             info!(expired = %file.display(), needs_space, event = "truncation", "records that were set aside are deleted");
         }
         Ok(())
+    }
+}
+
+impl LogDir {
+    /// Removes a whole log that is not open, by renaming its directory. If the `reason` destroys the records,
+    /// [`LogDir::remove`] follows. `unique` keeps the names apart.
+    pub fn discard(
+        &self,
+        (topic, partition): (&str, i32),
+        reason: Reason,
+        unique: u128,
+    ) -> Result<PathBuf, Error> {
+        match reason.kept_as() {
+            None => self.rename_deleted(topic, partition, unique),
+            Some(LOST) => self.rename_damaged(topic, partition, unique),
+            Some(_) => self.rename_stray(topic, partition, unique),
+        }
     }
 }
 

@@ -14,10 +14,11 @@ use milena_cluster::Committed;
 use milena_config::TopicConfig;
 use milena_config::tables::RETIRED_TOPIC_SETTINGS;
 use milena_group::TopicId;
-use milena_log::{Error, LastShutdown};
+use milena_log::recovery::{Others, Step};
+use milena_log::{Error, LastShutdown, Reason};
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
-use milena_replica::OnDamage;
+use milena_replica::{OnDamage, step_while_open};
 use milena_roles::{lives, origin};
 use milena_server_common::settings::Settings;
 use milena_server_common::task::{self, Task};
@@ -252,9 +253,11 @@ impl Applier {
         let replicas = self.partitions.remove_topic(topic.id);
         replicas.iter().for_each(|it| self.fetchers.stop(PartitionKey::of(it)));
         let abandoned = replicas.iter().filter(|it| it.abandon().is_some());
-        let mut removed_dirs: Vec<_> = abandoned.filter_map(|it| self.data_dirs.rename_deleted(it)).collect();
-        let unopened =
-            topic.iter().filter_map(|(index, _)| self.data_dirs.drop_unopened(&topic.name, topic.id, index));
+        let mut removed_dirs: Vec<_> =
+            abandoned.filter_map(|it| self.data_dirs.rename_deleted(it, Reason::Request)).collect();
+        let unopened = topic.iter().filter_map(|(index, _)| {
+            self.data_dirs.drop_unopened(&topic.name, topic.id, index, Reason::Request)
+        });
         removed_dirs.extend(unopened);
         removed_dirs
     }
@@ -310,10 +313,10 @@ impl Applier {
     /// anew. That needs a new leader epoch. A leader remembers how far each follower fetched, and might admit a
     /// follower to the ISR for a log that it no longer has.
     fn is_handed_over(&self, replica: &Replica, after: &Partition) -> bool {
-        let on_damage = || OnDamage::of(self.settings.broker().log_damage(), self.broker, after);
+        let step = || step_while_open(self.settings.broker().log_damage(), self.broker, after, Others::Have);
         replica.needs_copy()
             && replica.end().is_some_and(|(epoch, _)| epoch < after.leader_epoch)
-            && on_damage() == OnDamage::SetAside
+            && step() == Step::SetAside
     }
 
     /// Opens the log of a partition, or creates it. The replica has no role yet.
@@ -378,11 +381,11 @@ impl Applier {
     /// Stops serving a partition that a reassignment took from this broker.
     fn drop_partition(&self, change: &PartitionChanged) -> Option<PathBuf> {
         let Some(replica) = self.partitions.remove(change.topic, change.index) else {
-            return self.data_dirs.drop_unopened(&change.name, change.topic, change.index);
+            return self.data_dirs.drop_unopened(&change.name, change.topic, change.index, Reason::Moved);
         };
         info!(topic = %replica.topic, partition = replica.index, "this broker is no longer a replica");
         replica.abandon()?;
-        self.data_dirs.rename_deleted(&replica)
+        self.data_dirs.rename_deleted(&replica, Reason::Moved)
     }
 
     /// Applies changed settings to the topics that they concern.

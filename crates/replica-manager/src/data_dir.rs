@@ -19,8 +19,8 @@ use milena_disk::Health;
 use milena_levels::{Ability, Level};
 use milena_log::fs::{FileSystem, RealFs, WatchedFs};
 use milena_log::{
-    Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Storage, Synced,
-    TopicId,
+    Checkpoint, CheckpointEntry, Error, LastRun, LastShutdown, LogDir, MetaProperties, Reason, Storage,
+    Synced, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_records::Offset;
@@ -342,9 +342,7 @@ impl DataDir {
         match opened {
             Err(error) if is_damaged && on_damage == OnDamage::SetAside => {
                 let (topic, index) = (&*name.0, name.1);
-                let aside =
-                    self.root.rename_damaged(topic, index, u128::from_be_bytes(milena_random::bytes()))?;
-                self.partitions.fetch_sub(1, Ordering::Relaxed);
+                let aside = self.discard(topic, index, Reason::Damage)?;
                 self.existing.lock().unwrap().forget(name.clone());
                 self.damaged.add(1);
                 warn!(
@@ -383,11 +381,11 @@ impl DataDir {
 
     /// Frees the directory name of a deleted partition whose log could not be opened, if there is one. Returns the
     /// directory to remove.
-    pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32) -> Option<PathBuf> {
+    pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32, reason: Reason) -> Option<PathBuf> {
         let topic = &self.name_on_disk(topic, index);
         let path = self.existing.lock().unwrap().unopened(&(topic.to_owned(), index))?;
         if self.root.topic_id(&path).is_ok_and(|found| found == TopicId(id.0)) {
-            return self.rename_deleted(topic, index);
+            return self.rename_deleted(topic, index, reason);
         }
         // The directory has no readable topic id.
         if let Err(error) = self.set_aside(topic, index) {
@@ -397,14 +395,13 @@ impl DataDir {
     }
 
     /// Frees the directory name of a deleted partition. [`DataDir::remove`] deletes the files.
-    pub(crate) fn rename_deleted(&self, topic: &str, index: i32) -> Option<PathBuf> {
-        let renamed = self.root.rename_deleted(topic, index, u128::from_be_bytes(milena_random::bytes()));
+    pub(crate) fn rename_deleted(&self, topic: &str, index: i32, reason: Reason) -> Option<PathBuf> {
+        let renamed = self.discard(topic, index, reason);
         self.existing.lock().unwrap().forget((topic.to_owned(), index));
         match renamed {
             Ok(path) => {
                 // Otherwise the next log of that name does so.
                 let _ = self.storage.forget_end(&self.root.partition_path(topic, index));
-                self.partitions.fetch_sub(1, Ordering::Relaxed);
                 Some(path)
             }
             Err(error) => {
@@ -438,6 +435,13 @@ impl DataDir {
         self.storage.close_idle_files();
     }
 
+    /// See [`LogDir::discard`].
+    fn discard(&self, topic: &str, index: i32, reason: Reason) -> Result<PathBuf, Error> {
+        let path = self.root.discard((topic, index), reason, u128::from_be_bytes(milena_random::bytes()))?;
+        self.partitions.fetch_sub(1, Ordering::Relaxed);
+        Ok(path)
+    }
+
     fn set_aside(&self, topic: &str, index: i32) -> Result<(), Error> {
         self.rename_stray(topic, index)?;
         self.existing.lock().unwrap().forget((topic.to_owned(), index));
@@ -445,8 +449,7 @@ impl DataDir {
     }
 
     fn rename_stray(&self, topic: &str, index: i32) -> Result<(), Error> {
-        let path = self.root.rename_stray(topic, index, u128::from_be_bytes(milena_random::bytes()))?;
-        self.partitions.fetch_sub(1, Ordering::Relaxed);
+        let path = self.discard(topic, index, Reason::Diverged)?;
         self.note_new_stray();
         warn!(topic, partition = index, path = %path.display(), "directory set aside: it is no replica of this broker");
         Ok(())

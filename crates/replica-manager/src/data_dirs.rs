@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use milena_config::TopicConfig;
 use milena_disk::SpaceLevel;
-use milena_log::{Error, MetaProperties, TopicId};
+use milena_log::{Error, MetaProperties, Reason, TopicId};
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::{Broker, BrokerId, Image, Partition};
 use milena_replica::{Checkpointed, OnDamage};
@@ -296,9 +296,9 @@ impl DataDirs {
 
     /// Frees the directory name of a deleted partition whose log could not be opened, if there is one. Returns the
     /// directory to remove.
-    pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32) -> Option<PathBuf> {
+    pub(crate) fn drop_unopened(&self, topic: &str, id: Uuid, index: i32, reason: Reason) -> Option<PathBuf> {
         self.forget_lost(topic, index);
-        self.in_use().find_map(|dir| dir.drop_unopened(topic, id, index))
+        self.in_use().find_map(|dir| dir.drop_unopened(topic, id, index, reason))
     }
 
     /// Drops what failed directories recorded of a partition: the cluster continues without that copy.
@@ -307,8 +307,8 @@ impl DataDirs {
     }
 
     /// Frees the directory name of a deleted partition. [`DataDirs::remove`] deletes the files.
-    pub(crate) fn rename_deleted(&self, replica: &Replica) -> Option<PathBuf> {
-        self.of(replica).rename_deleted(&replica.topic, replica.index)
+    pub(crate) fn rename_deleted(&self, replica: &Replica, reason: Reason) -> Option<PathBuf> {
+        self.of(replica).rename_deleted(&replica.topic, replica.index, reason)
     }
 
     /// Deletes the files of a deleted partition. This may take long.

@@ -14,6 +14,7 @@ mod log_ends;
 mod model;
 mod real_files;
 mod relocation;
+mod removal;
 mod restart;
 mod scrub;
 mod strays;

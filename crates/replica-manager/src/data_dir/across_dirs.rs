@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use milena_log::apache::own_root;
-use milena_log::{Error, Extent, TopicId};
+use milena_log::{Error, Extent, Reason, TopicId};
 use milena_replica::Checkpointed;
 use tracing::warn;
 
@@ -73,8 +73,7 @@ impl DataDir {
 
     /// Sets this copy aside because another directory has a better one.
     pub(crate) fn set_copy_aside(&self, topic: &str, index: i32) -> Result<(), Error> {
-        let path = self.root.rename_stray(topic, index, u128::from_be_bytes(milena_random::bytes()))?;
-        self.partitions.fetch_sub(1, Ordering::Relaxed);
+        let path = self.discard(topic, index, Reason::Diverged)?;
         self.forget(topic, index);
         self.note_new_stray();
         warn!(topic, partition = index, aside = %path.display(), "copy of a partition set aside: another data directory has a better one");

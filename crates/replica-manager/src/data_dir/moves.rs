@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_log::{Error, Relocation, TopicId};
+use milena_log::{Error, Reason, Relocation, TopicId};
 use tracing::warn;
 
 use super::DataDir;
@@ -47,7 +47,7 @@ impl DataDir {
             state.relocate(copy, &self.root.partition_path(&name.0, name.1))?;
             self.existing.lock().unwrap().gone.remove(&name);
             self.partitions.fetch_add(1, Ordering::Relaxed);
-            let former = from.rename_deleted(&name.0, name.1);
+            let former = from.rename_deleted(&name.0, name.1, Reason::Moved);
             if let Err(error) = from.root.sync_names() {
                 warn!(%error, "the former log of a moved replica may come back; the next start then sets it aside");
             }

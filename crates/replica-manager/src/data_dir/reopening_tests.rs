@@ -66,7 +66,7 @@ fn topic_created_again_does_not_inherit_the_offsets_of_the_old_one() {
             let mut data_dir = DataDir::open(dir.path(), 64).unwrap();
             drop(open(&data_dir, OLD, OnDamage::Refuse).unwrap());
             data_dir.write_checkpoints(|| vec![row(recovery_point, log_start)]).unwrap();
-            data_dir.rename_deleted("words", 0).unwrap();
+            data_dir.rename_deleted("words", 0, Reason::Request).unwrap();
             if restarted {
                 drop(data_dir);
                 data_dir = DataDir::open(dir.path(), 64).unwrap();
@@ -190,8 +190,8 @@ fn name_of_a_log_that_cannot_be_opened_is_free_when_its_topic_is_gone() {
         let data_dir = DataDir::open(dir.path(), 64).unwrap();
         if was_told {
             assert!(open(&data_dir, OLD, OnDamage::Refuse).is_err());
-            assert_eq!(data_dir.drop_unopened("words", OLD, 1), None);
-            assert!(data_dir.drop_unopened("words", OLD, 0).is_some());
+            assert_eq!(data_dir.drop_unopened("words", OLD, 1, Reason::Request), None);
+            assert!(data_dir.drop_unopened("words", OLD, 0, Reason::Request).is_some());
         }
         assert_eq!(open(&data_dir, NEW, OnDamage::Refuse).unwrap().recovered.log.log_end(), Offset(0));
         let want = if was_told { (1, 0) } else { (0, 1) };

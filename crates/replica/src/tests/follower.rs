@@ -106,3 +106,46 @@ fn late_batch_does_not_overtake_those_that_a_new_leader_has_truncated() {
         [3, 0].map(|it| produce(&mut replica, batch(it), Guard::WAIVED, NOW).map(|it| it.base_offset));
     assert_eq!(appended, [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(Offset(0))]);
 }
+
+#[test]
+fn committed_records_go_only_if_the_leader_has_others_and_was_elected_uncleanly() {
+    use milena_log::Reason::{Diverged, NeverCommitted, UncleanElection};
+    // The leader's epoch 1 ends at offset 1.
+    for (high_watermark, isr, leader_end, want) in [
+        (1, &[0, 1][..], 1, Some(NeverCommitted)),
+        (1, &[0], 1, Some(Diverged)),
+        (3, &[0], 1, None),
+        (3, &[0, 1], 2, None),
+        (3, &[0], 2, Some(UncleanElection)),
+    ] {
+        let (_, mut replica) = follower();
+        replica.state.followed(Offset(high_watermark), Offset::ZERO);
+        replica.lead(leadership(0, 4, isr), NOW);
+        let outcome = Outcome::Diverging(EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset(1) });
+        let response = Response { log_end: Offset(leader_end), ..response(&replica, outcome) };
+        assert_eq!(
+            replica.reason_to_cut(Offset(1), &response),
+            want,
+            "{high_watermark} {isr:?} {leader_end}"
+        );
+        replica.follow(&response, NOW);
+        assert_eq!(
+            (replica.refuses_leader(), replica.log_end().0),
+            if want.is_none() { (true, 3) } else { (false, 1) }
+        );
+    }
+}
+
+#[test]
+fn leader_commits_nothing_while_a_follower_with_a_longer_log_is_active() {
+    let lives = |active| Arc::new([(1, milena_partition::BrokerLife { epoch: 7, active })].into());
+    let ((_, mut follower), (_, mut leader)) = (follower(), replica(0, &[]));
+    follower.state.followed(Offset(3), Offset::ZERO);
+    leader.see_brokers(&lives(true));
+    leader.lead(leadership(0, 3, &[0]), NOW);
+    leader.take_position(&crate::Follower { broker: 1, broker_epoch: 7 }, &follower.position().unwrap(), NOW);
+    produce(&mut leader, batch(0), Guard::WAIVED, NOW).unwrap();
+    assert_eq!(leader.high_watermark(), Offset(0));
+    leader.see_brokers(&lives(false));
+    assert_eq!(leader.high_watermark(), Offset(1));
+}
