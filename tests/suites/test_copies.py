@@ -1,0 +1,282 @@
+# suite: copies, part repair, beside others, covers quorum
+"""Data directories are put back to snapshots, or started a second time elsewhere."""
+
+import concurrent.futures
+import shutil
+import socket
+import struct
+from pathlib import Path
+
+import crc32c
+import pytest
+from harness import wire
+from harness.broker import KIND, Broker
+from harness.cluster import Cluster
+from harness.damage import assert_all_is_read, fill
+from harness.monitoring import PATIENT, milena
+from harness.recovery import recover
+from harness.waiting import until
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka does not compare its voters")
+
+SETTINGS = PATIENT | {"min.insync.replicas": "2"}
+NOT_YET = (OSError, wire.Refused)
+VOTERS = "controller.quorum.voters"
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create("t")
+        yield cluster
+
+
+def start(*brokers):
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(Broker.start, brokers))
+
+
+def snapshot(broker, to=None):
+    to = to or broker.directory / "snapshot"
+    broker.freeze()
+    shutil.copytree(broker.data, to, ignore=shutil.ignore_patterns("milena.ballast"))
+    broker.freeze(False)
+    boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    (to / "running").write_text((to / "running").read_text().replace(boot, "another"))
+
+
+def restore(*brokers):
+    for broker in brokers:
+        shutil.rmtree(broker.data)
+        (broker.directory / "snapshot").rename(broker.data)
+
+
+def commit(cluster, group, *offsets):
+    def is_taken(offset):
+        topics = [{"name": "t", "partitions": [{"partition_index": 0, "committed_offset": offset}]}]
+        fields = {"group_id": group, "generation_id_or_member_epoch": -1, "topics": topics}
+        answer = cluster.ask("OffsetCommit", 5, to=cluster.coordinator(group), **fields)
+        return answer["topics"][0]["partitions"][0]["error_code"] == 0
+
+    for offset in offsets:
+        until(lambda offset=offset: is_taken(offset), ignoring=NOT_YET)
+
+
+def committed(cluster, group):
+    def ask():
+        topics = [{"name": "t", "partition_indexes": [0]}]
+        return cluster.ask("OffsetFetch", 5, to=cluster.coordinator(group), group_id=group, topics=topics)
+
+    answer = until(ask, meets=lambda it: it["error_code"] == 0, ignoring=NOT_YET)
+    return answer["topics"][0]["partitions"][0]["committed_offset"]
+
+
+def await_one_state(cluster):
+    for command in ("verify", "health"):
+        until(
+            lambda command=command: milena(cluster.brokers[1], "cluster", command, code=None),
+            meets=lambda it: it.returncode == 0,
+        )
+
+
+def rolled_back(cluster):
+    return sorted(
+        (node, kept.suffix[1:]) for node, it in cluster.brokers.items() for kept in it.data.glob("before-rollback.*")
+    )
+
+
+def restore_from_different_moments(cluster, elections=False):
+    """Only the snapshot of node 3 has the topic `late` and the last offsets of the group `busy`."""
+    first, second, third = cluster.brokers.values()
+    snapshot(first)
+    commit(cluster, "busy", *range(10))
+    snapshot(second)
+    for broker in [first, second, third] * 2 if elections else []:
+        broker.stop()
+        broker.start()
+        cluster.wait_whole("t")
+        cluster.produce("t", wire.batch([(None, b"late")]))
+    commit(cluster, "busy", *range(10, 30))
+    cluster.create("late", assignment=[[3, 1, 2]])
+    cluster.produce("late", wire.batch([(None, b"only here")]))
+    cluster.create("latest", 1)
+    snapshot(third)
+    cluster.stop()
+    restore(first, second, third)
+
+
+@pytest.mark.parametrize("terms", ["lower", "higher"])
+@pytest.mark.full(unless="lower")
+def test_newest_snapshot_that_starts_last_is_rolled_back_and_kept(cluster, terms):
+    first, second, third = cluster.brokers.values()
+    wanted = fill(cluster.bootstrap, "t", 3)
+    restore_from_different_moments(cluster, elections=terms == "higher")
+    start(first, second)
+    commit(cluster, "billing", 77)
+    third.start()
+    until(lambda: rolled_back(cluster), meets=lambda it: it == [(3, "cluster"), (3, "coordination")])
+    await_one_state(cluster)
+    assert committed(cluster, "billing") == 77
+    assert_all_is_read(cluster.bootstrap, "t", wanted)
+    assert_all_is_read(cluster.bootstrap, "t", fill(cluster.bootstrap, "t", 3))
+    until(lambda: any(b"only here" in it.read_bytes() for it in third.data.glob("late-0.*-stray/*.log")))
+    said = milena(first, "doctor", code=None).stdout
+    for group in ("cluster", "coordination"):
+        assert f"of the Raft group {group} on node 3" in " ".join(said.split())
+
+
+@pytest.mark.full
+def test_newest_snapshot_that_starts_first_loses_nothing(cluster):
+    first, second, third = cluster.brokers.values()
+    restore_from_different_moments(cluster)
+    start(third, first)
+    second.start()
+    await_one_state(cluster)
+    assert (committed(cluster, "busy"), rolled_back(cluster)) == (29, [])
+    cluster.wait_whole("late")
+
+
+@pytest.mark.full
+def test_two_histories_that_start_together_keep_the_majoritys(cluster):
+    first, second, third = cluster.brokers.values()
+    restore_from_different_moments(cluster, elections=True)
+    start(first, second)
+    commit(cluster, "billing", 77)
+    cluster.stop()
+    start(third, first, second)
+    await_one_state(cluster)
+    assert committed(cluster, "billing") == 77
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("complete", ["runs", "pauses"])
+def test_one_voter_is_restored_and_another_is_behind(cluster, complete):
+    first, second, third = cluster.brokers.values()
+    snapshot(first)
+    second.stop()
+    commit(cluster, "billing", *range(10))
+    wanted = fill(cluster.bootstrap, "t", 3)
+    first.kill()
+    restore(first)
+    third.freeze(complete == "pauses")
+    start(first, second)
+    if complete == "pauses":
+        commit(cluster, "billing", 77)
+        third.freeze(False)
+    await_one_state(cluster)
+    assert committed(cluster, "billing") == (77 if complete == "pauses" else 9)
+    assert bool(rolled_back(cluster)) == (complete == "pauses")
+    if complete == "runs":
+        assert_all_is_read(cluster.bootstrap, "t", wanted)
+
+
+def rewrite_raft_log(broker, old, new):
+    """Changes entries, and gives all records valid checksums again."""
+    (file,) = broker.data.glob("raft/*.log")
+    log, at = bytearray(file.read_bytes().replace(old, new)), 0
+    while at < len(log):
+        end = at + 40 + struct.unpack_from("<I", log, at + 8)[0]
+        struct.pack_into("<I", log, at, crc32c.crc32c(bytes(log[at + 4 : end])))
+        if end < len(log):
+            log[end + 4 : end + 8] = log[at : at + 4]
+        at = end
+    file.write_bytes(log)
+    shutil.rmtree(broker.data / "state")
+
+
+@pytest.mark.full
+def test_health_fails_while_a_voter_has_another_state(cluster):
+    first, _, third = cluster.brokers.values()
+    commit(cluster, "billing", 1)
+    commit(cluster, "busy", *range(30))
+    await_one_state(cluster)
+    third.stop()
+    rewrite_raft_log(third, b"billing", b"another")
+    third.start()
+    problem = "the nodes differ in the Raft group coordination: node 3 has another state"
+    health = until(lambda: milena(first, "cluster", "health", code=None), meets=lambda it: problem in it.stdout)
+    assert health.returncode == 1
+    assert "--rejoin" in milena(first, "doctor", code=None).stdout
+    third.stop()
+    milena(first, "cluster", "remove-voter", 3)
+    recover(third, "--rejoin")
+    third.start()
+    milena(first, "cluster", "add-voter", 3)
+    await_one_state(cluster)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("setting", [VOTERS, "controller.quorum.bootstrap.servers"])
+def test_copy_of_a_cluster_works_and_calls_no_address_of_the_original(tmp_path, setting):
+    copy = Cluster(tmp_path / "copy", SETTINGS)
+    with Cluster(tmp_path, SETTINGS, count=4, voters=3) as original:
+        original.create("t", assignment=[[1, 2, 3]])
+        original.create("led-by-the-fourth", assignment=[[4, 1, 2]])
+        wanted = fill(original.bootstrap, "t", 1)
+        for node, broker in copy.brokers.items():
+            snapshot(original.brokers[node], broker.data)
+            if setting != VOTERS:
+                broker.settings[setting] = ",".join(it[2:] for it in broker.settings.pop(VOTERS).split(","))
+    ports = [socket.create_server(("127.0.0.1", it.port + 1)) for it in original.brokers.values()]
+    try:
+        for _ in range(2):
+            start(*copy.brokers.values())
+            assert_all_is_read(copy.bootstrap, "t", wanted)
+            copy.stop()
+    finally:
+        copy.stop()
+    for port in ports:
+        port.setblocking(False)
+        with port, pytest.raises(BlockingIOError):
+            port.accept()
+
+
+def elsewhere(broker):
+    """The same node with other ports and no data yet."""
+    other = Broker(broker.directory / "elsewhere")
+    for name, value in broker.settings.items():
+        moved = value.replace(f":{broker.port}", f":{other.port}")
+        other.settings[name] = moved.replace(f":{broker.port + 1}", f":{other.port + 1}")
+    return other
+
+
+@pytest.mark.full
+def test_copy_of_a_node_is_refused_beside_a_paused_original_and_replaces_a_dead_one(cluster):
+    original = cluster.brokers[3]
+    copy = elsewhere(original)
+    snapshot(original, copy.data)
+    original.freeze()
+    with pytest.raises(RuntimeError, match=r"node\.id 3 is in use"), copy:
+        pass
+    original.freeze(False)
+    await_one_state(cluster)
+    original.kill()
+    with copy:
+        await_one_state(cluster)
+
+
+@pytest.mark.full
+def test_broker_gets_its_registration_back(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS)
+    original = cluster.brokers[3]
+    copy = elsewhere(original)
+    with cluster:
+        cluster.create("t")
+        snapshot(original, copy.data)
+        original.freeze()
+        fill_backlog(original.port + 1)
+        with copy:
+            wanted = fill(copy.address, "t", 3)
+            original.freeze(False)
+            until(lambda: "node.id 3 is in use" in original.log.read_text())
+            copy.kill()
+        until(lambda: original.port in [it["port"] for it in cluster.metadata([])["brokers"]])
+        await_one_state(cluster)
+        assert_all_is_read(original.address, "t", wanted)
+
+
+def fill_backlog(port):
+    """Makes the port of a paused process as silent as that of a paused machine."""
+    with pytest.raises(TimeoutError):
+        for _ in range(10_000):
+            socket.create_connection(("127.0.0.1", port), timeout=0.5).close()
