@@ -234,7 +234,9 @@ impl World {
             from_follower: true,
         };
         let fetched = FetchRead::new(from, false, true).complete(replica);
-        if let Ok(latest) = latest {
+        if let Ok(latest) = latest
+            && !self.is_shortened(node, partition)
+        {
             self.oracle_latest(node, partition, latest.offset);
         }
         self.oracle_consumed(node, partition, offset, fetched);

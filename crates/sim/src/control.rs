@@ -9,6 +9,7 @@ use milena_metadata::decide::longest_log::{self, LogEnd};
 use milena_metadata::decide::reassign::{self, Reassignment};
 use milena_metadata::{BrokerEpoch, BrokerId, Command, PartitionEpoch, Record, Refusal};
 use milena_partition::{IsrAnswer, IsrChange, Leadership};
+use milena_replica::Replica;
 use milena_roles::leadership;
 
 use crate::message::{Message, Proposed};
@@ -32,6 +33,7 @@ pub(crate) enum Intent {
     MinIsr { to: i32 },
     Preferred,
     LongestLog { partition: usize },
+    ReplaceLeader { partition: usize },
 }
 
 /// An intent in progress.
@@ -224,6 +226,16 @@ impl World {
                 let elect =
                     |topic| longest_log::elect(&image, config, (topic, *partition as i32), own, &ends, true);
                 Ok(Vec::from_iter(image.topic_by_id(TOPIC).and_then(elect)))
+            }
+            Intent::ReplaceLeader { partition } => {
+                let replace = |(topic, replica): (_, &Replica)| {
+                    let (leader_epoch, end) =
+                        (replica.leader_epoch(), (replica.end().epoch, replica.log_end()));
+                    let end = LogEnd { broker_epoch: epoch, leader_epoch, end };
+                    longest_log::replace_leader(&image, config, (topic, *partition as i32), own, &end)
+                };
+                let replica = self.replica(node, *partition).filter(|it| it.refuses_leader());
+                Ok(Vec::from_iter(image.topic_by_id(TOPIC).zip(replica).and_then(replace)))
             }
             Intent::Preferred => Ok(elect::elect(&image, ElectionType::Preferred, None).records),
         }

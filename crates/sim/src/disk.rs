@@ -4,11 +4,13 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use milena_config::TopicConfig;
 use milena_log::fs::{Fault, MemoryFs};
-use milena_log::{Error, FileSystem, LastShutdown, LogDir, Storage, TopicId};
+use milena_log::{Error, FileSystem, LastShutdown, LogDir, OtherReplicas, Storage, TopicId};
 use milena_metadata::BrokerEpoch;
 use milena_metadata::decide::brokers::Kept;
+use milena_records::Offset;
 use milena_replica::{Checkpointed, OnDamage, RecoveredLog};
 use milena_wire::Uuid;
 
@@ -45,7 +47,7 @@ impl Disk {
         let last_run = root.begin().expect("the marks are readable");
         root.mark_registering(&incarnation.to_string()).expect("the disk has space at a start");
         let found = root.partitions().expect("the directory is readable");
-        let exists = |partition| found.iter().any(|it| it.path == path(&root, partition));
+        let exists = |partition| found.iter().any(|it| it.path == log_path(partition));
         let logs = (0..self.checkpoints.len()).map(|it| exists(it).then_some(last_run.shutdown)).collect();
         let storage = Storage::new(fs, 16);
         storage.keep_summaries();
@@ -63,30 +65,41 @@ impl Disk {
         twice(|| self.dir().root.mark_running(epoch.0));
     }
 
-    /// Opens the log of a partition, or creates it.
+    /// Opens the log of a partition; `None` if it must be created.
     pub(crate) fn open_log(
+        &self,
+        partition: usize,
+        config: &TopicConfig,
+        (on_damage, others): (OnDamage, &OtherReplicas<'_>),
+        unix_ms: i64,
+    ) -> Option<Result<RecoveredLog, Error>> {
+        let OpenDir { storage, logs, .. } = self.dir();
+        let (path, left) = (log_path(partition), (logs[partition]?, self.checkpoints[partition]));
+        match RecoveredLog::open_beside(others, storage, (&path, None), left, config, on_damage, unix_ms) {
+            Err(Error::Damaged { .. }) if on_damage == OnDamage::SetAside => None,
+            opened => Some(opened),
+        }
+    }
+
+    /// Creates an empty log in place of any other.
+    pub(crate) fn create_log(
         &mut self,
         partition: usize,
         config: &TopicConfig,
-        on_damage: OnDamage,
         unix_ms: i64,
     ) -> Result<RecoveredLog, Error> {
-        let OpenDir { root, storage, logs } = self.dir();
-        let (path, storage) = (path(root, partition), Arc::clone(storage));
-        if let Some(shutdown) = logs[partition] {
-            let left = (shutdown, self.checkpoints[partition]);
-            match RecoveredLog::open(&storage, &path, left, config, on_damage, unix_ms) {
-                Err(Error::Damaged { .. }) if on_damage == OnDamage::SetAside => {}
-                opened => return opened,
-            }
-        }
         self.delete_log(partition);
-        RecoveredLog::create(&storage, &path, TopicId(TOPIC.0), config, unix_ms)
+        RecoveredLog::create(&self.dir().storage, &log_path(partition), TopicId(TOPIC.0), config, unix_ms)
+    }
+
+    /// Batches for the repair of another replica.
+    pub(crate) fn read_log(&self, partition: usize, from: Offset) -> Option<Bytes> {
+        self.dir().storage.read_unopened(&log_path(partition), from).ok()
     }
 
     /// Deletes the log of a partition, if there is one.
     pub(crate) fn delete_log(&mut self, partition: usize) {
-        let path = path(&self.dir().root, partition);
+        let path = log_path(partition);
         if self.fs.stat(&path).is_ok() {
             twice(|| self.fs.remove_dir_all(&path));
             twice(|| self.fs.sync_dir(Path::new(ROOT)));
@@ -126,8 +139,8 @@ impl Disk {
     }
 }
 
-fn path(root: &LogDir, partition: usize) -> PathBuf {
-    root.partition_path(TOPIC_NAME, partition as i32)
+pub(crate) fn log_path(partition: usize) -> PathBuf {
+    Path::new(ROOT).join(format!("{TOPIC_NAME}-{partition}"))
 }
 
 /// Repeats an operation that met [`Disk::fail_once`].

@@ -57,6 +57,7 @@ impl World {
                     self.queue.push(now + self.random.range(1, down_ms) * 1_000, Event::Restart { node });
                 }
             }
+            Fault::Damage { node, partition } if self.acts.is_some() => self.handle_files(node, partition),
             Fault::Damage { node, partition } => self.damage(node, partition),
             Fault::Pause { node, for_ms } => {
                 // Do not extend a pause: messages already waiting for its end would arrive after later ones.

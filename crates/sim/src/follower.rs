@@ -2,6 +2,7 @@
 
 use milena_replica::{FollowStep, Follower, Outcome, Response};
 
+use crate::control::Intent;
 use crate::message::{Event, Message};
 use crate::world::World;
 
@@ -57,6 +58,10 @@ impl World {
             self.oracle_truncated(node, partition, committed_end);
         }
         self.oracle_followed(node, partition);
+        self.oracle_refusal(node, partition);
+        if self.replica(node, partition).is_some_and(|it| it.refuses_leader()) {
+            self.propose(node, Intent::ReplaceLeader { partition });
+        }
         match step {
             FollowStep::SendPosition => self.send_position(node, partition),
             FollowStep::SendPositionLater | FollowStep::LowerRecoveryPoint => {

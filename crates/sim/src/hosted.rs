@@ -70,9 +70,18 @@ impl World {
             record,
             &self.nodes[node].image,
         );
+        let is_damaged = self.damage_closed_log(node, partition).is_some();
+        let (config, others) = (&self.topic_config, |from| self.read_others(node, partition, from));
+        let opened = self.nodes[node].disk.open_log(partition, config, (on_damage, &others), now.unix_ms);
+        if let Some(acts) = &mut self.acts {
+            acts.repairs += u64::from(is_damaged && on_damage != OnDamage::SetAside);
+        }
         let it = &mut self.nodes[node];
-        let log = match it.disk.open_log(partition, &self.topic_config, on_damage, now.unix_ms) {
+        let log = match opened.unwrap_or_else(|| it.disk.create_log(partition, config, now.unix_ms)) {
             Ok(log) => log,
+            Err(error) if is_damaged => {
+                return self.violate(|| format!("node {node} has not repaired: {error}"));
+            }
             Err(error) => return self.trace(|_| format!("node {node}: {error}")),
         };
         let mut replica = Replica::new(node as i32, Arc::clone(&self.topic_config), log);

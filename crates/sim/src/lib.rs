@@ -28,6 +28,7 @@ mod faults;
 mod follower;
 mod frame;
 pub mod groups;
+pub mod handling;
 mod hosted;
 pub mod hunt;
 mod incidents;

@@ -65,7 +65,7 @@ impl World {
             let lost_tail = !node.has_all_data && node.epoch.is_none();
             let end =
                 node.hosted[partition].as_ref().map_or(node.ends[partition], |it| it.replica.log_end().0);
-            if !lost_tail && end < committed.len() as i64 {
+            if !lost_tail && !self.is_shortened(id.0 as usize, partition) && end < committed.len() as i64 {
                 let (id, record, known) = (*id, record.clone(), committed.len());
                 return self.violate(|| {
                     format!(
@@ -163,7 +163,8 @@ impl World {
     /// The answer to a refused batch. A deposed leader may refuse a sequence that its successor would accept.
     pub(crate) fn oracle_refused(&mut self, node: usize, partition: usize, code: ErrorCode) -> ProduceAnswer {
         let epoch = self.nodes[node].hosted[partition].as_ref().map(|it| it.replica.leader_epoch());
-        let is_deposed = self.promised[partition].leaders.keys().next_back().copied() != epoch;
+        let is_deposed = self.promised[partition].leaders.keys().next_back().copied() != epoch
+            || self.is_shortened(node, partition);
         if code != ErrorCode::OutOfOrderSequenceNumber || !is_deposed {
             return ProduceAnswer::Refused(code);
         }

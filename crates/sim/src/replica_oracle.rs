@@ -22,7 +22,8 @@ impl World {
             return self
                 .violate(|| format!("both {before} and {node} lead partition {partition} in {epoch:?}"));
         }
-        let committed_end = self.committed_end(node, partition);
+        let committed_end =
+            self.committed_end(node, partition).filter(|_| !self.is_shortened(node, partition));
         if is_newest && let Some(end) = committed_end.filter(|end| *end < self.committed(partition)) {
             self.violate(|| {
                 format!("LeaderCompleteness: node {node} leads partition {partition} without offset {end}")

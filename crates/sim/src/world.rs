@@ -13,6 +13,7 @@ use milena_wire::Uuid;
 
 use crate::client::Producer;
 use crate::consensus::Consensus;
+use crate::handling::Acts;
 use crate::message::Event;
 use crate::network::Network;
 use crate::node::Node;
@@ -82,6 +83,8 @@ pub(crate) struct World {
     pub(crate) promised: Vec<Promised>,
     pub(crate) violation: Option<Violation>,
     pub(crate) stats: Stats,
+    /// Set in the runs of [`crate::handling`].
+    pub(crate) acts: Option<Acts>,
     /// Faults are over.
     pub(crate) healing: bool,
     lines: Option<Vec<String>>,
@@ -90,18 +93,7 @@ pub(crate) struct World {
 
 /// Runs a plan to its end, or to the first violation. A panic of a state machine is one.
 pub fn run(plan: &Plan, options: &Options) -> Report {
-    let mut world = World::new(plan, options);
-    if let Some(text) = broken_promise(|| world.run()) {
-        world.violate(|| format!("panic: {text}"));
-    }
-    Report {
-        seed: plan.seed,
-        stats: world.stats,
-        simulated_us: world.now,
-        trace_hash: world.hash ^ world.consensus.as_ref().map_or(0, |it| it.hash()),
-        violation: world.violation,
-        trace: world.lines.unwrap_or_default(),
-    }
+    World::new(plan, options).report()
 }
 
 /// The second mode's quorum, if that is wanted.
@@ -166,7 +158,7 @@ fn topic_config(plan: &Plan, broker: &BrokerConfig) -> TopicConfig {
 }
 
 impl World {
-    fn new(plan: &Plan, options: &Options) -> Self {
+    pub(crate) fn new(plan: &Plan, options: &Options) -> Self {
         let mut random = Random::new(plan.seed, 2);
         let drift = plan.drift_ppm;
         let nodes: Vec<Node> = (0..plan.nodes)
@@ -214,6 +206,7 @@ impl World {
             promised: (0..plan.partitions).map(|_| Promised::default()).collect(),
             violation: None,
             stats: Stats::default(),
+            acts: None,
             healing: false,
             lines: options.trace.then(Vec::new),
             hash: plan.seed,
@@ -225,6 +218,21 @@ impl World {
         if self.lines.is_some() {
             let line = format!("{:>12.6} {}", self.now as f64 / 1e6, line(self));
             self.lines.get_or_insert_default().push(line);
+        }
+    }
+
+    /// Runs the plan.
+    pub(crate) fn report(&mut self) -> Report {
+        if let Some(text) = broken_promise(|| self.run()) {
+            self.violate(|| format!("panic: {text}"));
+        }
+        Report {
+            seed: self.plan.seed,
+            stats: std::mem::take(&mut self.stats),
+            simulated_us: self.now,
+            trace_hash: self.hash ^ self.consensus.as_ref().map_or(0, |it| it.hash()),
+            violation: self.violation.take(),
+            trace: self.lines.take().unwrap_or_default(),
         }
     }
 

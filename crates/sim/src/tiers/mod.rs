@@ -222,7 +222,12 @@ impl World {
             exchange.step(replicas.iter_mut().map(|it| &mut **it).collect(), at, &mut self.random, self.now);
         let has_caught_up = matches!(exchange, Exchange::Accepted(_, position)
             if position.leader_epoch == self.partition().leader_epoch && position.fetch_offset == replicas[leader].log_end());
+        let takes_over =
+            replicas[at].refuses_leader() && replicas[at].leader_epoch() == self.partition().leader_epoch;
         drop(replicas);
+        if takes_over {
+            self.elect(at);
+        }
         self.nodes[at].exchange = exchange;
         self.nodes[at].is_new &= !has_caught_up;
     }

@@ -2,6 +2,7 @@
 
 mod bugs;
 mod groups;
+mod handling;
 mod levels;
 mod liveness;
 mod mirrors;
