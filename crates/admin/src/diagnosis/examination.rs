@@ -6,6 +6,7 @@ use milena_client::{Client, Error};
 use milena_reports::mirrors::MirrorStatus;
 use milena_reports::{EventFilter, HostReport, ReportQuery, TimelineEvent};
 
+use super::set_aside;
 use crate::cluster::{self, MIN_ISR, Members, Quorum, UnhealthyPartitions};
 use crate::conditions::{self, Fenced};
 use crate::configs::{self, Entry, Kind};
@@ -39,7 +40,7 @@ pub struct Examination {
     pub broker_settings: BTreeMap<i32, Vec<Entry>>,
     /// Reports by broker.
     pub hosts: BTreeMap<i32, ExaminedHost>,
-    /// Events of disks, fencing and slow requests of the last hour.
+    /// Events of disks, fencing, rollbacks and slow requests of the last hour; then those of truncations and elections.
     pub events: Vec<TimelineEvent>,
     /// The requests that failed, with their errors.
     pub unchecked: Vec<String>,
@@ -117,12 +118,19 @@ impl Examination {
         }
         let brokers: Vec<_> = found.hosts.keys().copied().collect();
         if !brokers.is_empty() {
-            let kinds = ["disk", "fencing", "slow-request"].map(String::from).into();
-            let filter = EventFilter { since_ms: time::now_ms() - HOUR_MS, kinds, ..EventFilter::default() };
-            let list =
-                found.known("events", reports::events(client, &brokers, filter).await).unwrap_or_default();
-            found.events = list.events;
-            found.unchecked.extend(list.warnings);
+            let recent = ["disk", "fencing", "rollback", "slow-request"];
+            for (kinds, ms) in [(&recent[..], HOUR_MS), (&set_aside::KINDS[..], set_aside::KEPT_MS)] {
+                let (since_ms, kinds) =
+                    (time::now_ms() - ms, kinds.iter().map(|it| (*it).to_owned()).collect());
+                let filter =
+                    EventFilter { since_ms, kinds, limit: EventFilter::MOST, ..EventFilter::default() };
+                let list = found
+                    .known("events", reports::events(client, &brokers, filter).await)
+                    .unwrap_or_default();
+                found.events.extend(list.events);
+                found.unchecked.extend(list.warnings);
+            }
+            found.unchecked.dedup();
         }
         Self { members, ..found }
     }

@@ -1,5 +1,6 @@
 //! Checks of each broker's process, disks and connections.
 
+use milena_reports::verification::STATES_DIFFER;
 use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, LONGEST_LOG_EVENT, TimelineEvent};
 
 use super::examination::{Examination, value_of};
@@ -99,8 +100,9 @@ fn process(id: i32, host: &HostReport, out: &mut Diagnosis) {
 
 fn scrub(id: i32, host: &HostReport, out: &mut Diagnosis) {
     let Some(scrub) = &host.scrub else { return };
-    for damage in &scrub.damage {
-        let fix = "start a broker with another replica; docs/operations.md says what to do without one";
+    for damage in scrub.damage.iter().filter(|it| !it.starts_with(STATES_DIFFER)) {
+        let fix =
+            "if a broker with another replica is down, start it; docs/repair.md says what to do otherwise";
         out.add(Disk, "damage", format!("broker {id}: {damage}"), fix);
     }
     if scrub.repaired > 0 {

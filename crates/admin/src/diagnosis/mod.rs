@@ -6,6 +6,7 @@ mod examination;
 mod findings;
 mod hosts;
 mod mirrors;
+mod set_aside;
 #[cfg(test)]
 mod tests;
 mod tiers;
@@ -17,6 +18,7 @@ pub use findings::{Area, Diagnosis};
 pub fn of(found: &Examination) -> Diagnosis {
     let mut diagnosis = Diagnosis { findings: Vec::new(), unchecked: found.unchecked.clone() };
     hosts::check(found, &mut diagnosis);
+    set_aside::check(found, &mut diagnosis);
     cluster::check(found, &mut diagnosis);
     diagnosis
 }
