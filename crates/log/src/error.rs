@@ -7,6 +7,8 @@ use milena_levels::Level;
 use milena_records::Offset;
 use rustix::io::Errno;
 
+pub(crate) const NO_TOPIC_ID: &str = "the file with the topic id is missing";
+
 /// A fault of the log: what was done, where, and why it failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -118,6 +120,9 @@ impl Damage {
     /// What an operator does about it.
     fn advice(&self) -> &'static str {
         match self {
+            Self::Text(what) if what == NO_TOPIC_ID => {
+                "copy it from another partition of the topic, or start once with milena.log.damage=cut"
+            }
             Self::Text(_) => "restore the file from a replica or a backup, or remove it if it may be rebuilt",
             Self::Gap { .. } => {
                 "start a broker that has these offsets, restore the partition's directory from this node's backup, or \
@@ -152,6 +157,11 @@ impl Error {
             }
             _ => false,
         }
+    }
+
+    /// Whether a file could not even be opened, for lack of descriptors or of permission.
+    pub(crate) fn is_refused_open(&self) -> bool {
+        self.is_out_of_descriptors() || self.io_kind() == Some(io::ErrorKind::PermissionDenied)
     }
 
     /// Whether the operation failed for lack of disk space or file descriptors. A full disk during a sync does not

@@ -193,7 +193,7 @@ impl FlushHandle {
     /// durable, which is lower than planned if the log was truncated meanwhile.
     ///
     /// After an error the log is offline for good: a sync that failed must not be tried again (ATC'20, Rebello et al.).
-    /// Running out of descriptors is not a failed sync: the data stays unsynced, and the next flush retries.
+    /// A file that cannot be opened is not a failed sync: the data stays unsynced, and the next flush retries.
     pub fn run(self) -> Result<Offset, Error> {
         let flushing = Arc::clone(&lock(&self.state).flushing);
         let _flushing = flushing.lock().expect("no panic while the lock is held");
@@ -212,7 +212,7 @@ impl FlushHandle {
                 Ok(state.recovery_point)
             }
             Err(error) => {
-                state.failed |= !error.is_out_of_descriptors();
+                state.failed |= !error.is_refused_open();
                 Err(error)
             }
         }
@@ -263,7 +263,7 @@ pub(crate) fn make_creation_durable(place: Place<'_>, state: &Mutex<FlushState>)
         }
         Err(error) => {
             let error = Error::io("sync", place.dir)(error);
-            lock(state).failed |= !error.is_out_of_descriptors();
+            lock(state).failed |= !error.is_refused_open();
             Err(error)
         }
     }

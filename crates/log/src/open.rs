@@ -301,8 +301,10 @@ impl Files {
 
 pub(crate) fn read_topic_id(fs: &dyn FileSystem, dir: &Path) -> Result<TopicId, Error> {
     let path = dir.join(PARTITION_METADATA);
-    let text = checkpoint::read(fs, &path)?
-        .ok_or_else(|| checkpoint::damaged(&path, "the file with the topic id is missing"))?;
+    let text = checkpoint::read(fs, &path)?.ok_or_else(|| match crate::fs::symlinks::broken(fs, dir) {
+        Some(error) => Error::io("open", dir)(error),
+        None => checkpoint::damaged(&path, crate::error::NO_TOPIC_ID),
+    })?;
     let id = text.lines().find_map(|line| line.strip_prefix("topic_id: "));
     id.and_then(|id| id.trim().parse().ok()).ok_or_else(|| checkpoint::damaged(&path, "no topic id in it"))
 }

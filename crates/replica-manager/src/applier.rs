@@ -156,6 +156,7 @@ impl Applier {
                 info!(topic = %change.name, partition = index, "partition online");
             }
             self.unopened.lock().unwrap().remove(&key);
+            self.partitions.open_errors.lock().unwrap().remove(&key);
         }
     }
 
@@ -370,6 +371,10 @@ impl Applier {
                     false => unopened.remove(&key) | matches!(error, Error::Offline { .. }),
                 };
                 drop(unopened);
+                match may_pass && is_known {
+                    true => self.partitions.open_errors.lock().unwrap().insert(key, error.to_string()),
+                    false => self.partitions.open_errors.lock().unwrap().remove(&key),
+                };
                 if !is_known {
                     error!(topic = %change.name, partition = change.index, %error, "partition offline");
                 }
