@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::Client;
-use milena_reports::{BrokerCondition, BrokerReport, HostReport, ReportQuery};
+use milena_reports::{BrokerCondition, BrokerReport, HostReport, ReportQuery, StorageReport};
 
 use crate::cluster::Members;
 use crate::reports;
@@ -67,6 +67,13 @@ pub fn broken_links<'a>(
         format!("node {to} runs, but cannot be reached from {nodes} {}", crate::some_of(from))
     };
     unreached.into_iter().map(sentence).collect()
+}
+
+/// A sentence about what a broker cannot write, with the first error.
+pub(crate) fn write_faults(id: i32, report: &StorageReport) -> Option<String> {
+    let error = &report.write_faults.first()?.error;
+    let names = report.write_faults.iter().map(|it| it.partition.as_deref().unwrap_or("a data directory"));
+    Some(format!("broker {id} cannot write {}: {error}", crate::some_of(Vec::from_iter(names))))
 }
 
 /// Whether the cluster is complete without a fenced broker.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_client::Client;
 use milena_reports::verification::STATES_DIFFER;
-use milena_reports::{BrokerCondition, HostReport, ReportQuery};
+use milena_reports::{BrokerCondition, HostAnswer, HostReport, ReportQuery, StorageReport};
 use serde::Serialize;
 
 use crate::cluster::{self, Members, Quorum, UnhealthyPartitions};
@@ -66,7 +66,10 @@ impl Health {
         let fenced = Fenced::of(client, &members, &reached).await;
         let judged = Self::judge(&members, &fenced, quorum.as_ref(), unhealthy, wanted.unwrap_or(1) as usize);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
-        let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
+        let answers = reports::ask::<HostAnswer>(client, &reached, &ReportQuery::Host).await;
+        let judged = judged
+            .with_write_faults(answers.iter().filter_map(|(id, it)| Some((*id, &it.as_ref().ok()?.storage))));
+        let hosts = BTreeMap::from_iter(answers.into_iter().map(|(id, it)| (id, it.map(|it| it.host))));
         let mut judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
@@ -89,6 +92,7 @@ impl Health {
     /// The same from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
+            .with_write_faults(found.hosts.iter().map(|(id, it)| (*id, &it.storage)))
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
@@ -100,6 +104,14 @@ impl Health {
         if !self.offline.is_empty() || !self.under_replicated.is_empty() {
             let failed = hosts.filter(|(_, host)| host.dirs.iter().any(|dir| dir.failed));
             self.reasons.extend(failed.map(|(id, _)| format!("a data directory of broker {id} has failed")));
+        }
+        self
+    }
+
+    fn with_write_faults<'a>(mut self, reports: impl Iterator<Item = (i32, &'a StorageReport)>) -> Self {
+        for reason in reports.filter_map(|(id, it)| conditions::write_faults(id, it)) {
+            self.healthy = false;
+            self.reasons.push(reason);
         }
         self
     }

@@ -1,7 +1,9 @@
 //! Checks of each broker's process, disks and connections.
 
 use milena_reports::verification::STATES_DIFFER;
-use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, LONGEST_LOG_EVENT, TimelineEvent};
+use milena_reports::{
+    DISK_FULL_EVENT, DirReport, HostReport, LONGEST_LOG_EVENT, StorageReport, TimelineEvent,
+};
 
 use super::examination::{Examination, value_of};
 use super::findings::Area::{Disk, Host, Network};
@@ -26,6 +28,7 @@ pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
         process(*id, &host.report, out);
         host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
+        storage(*id, &host.storage, out);
         was_full(found, *id, &host.report, out);
         scrub(*id, &host.report, out);
         let most = value_of(found.broker_settings.get(id), "max.connections").and_then(|it| it.parse().ok());
@@ -171,6 +174,32 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
         _ => return,
     };
     out.add(Disk, "file-system", format!("{name} is on {kind} and {danger}"), "log.dirs=DIR on XFS or ext4");
+}
+
+fn storage(id: i32, report: &StorageReport, out: &mut Diagnosis) {
+    if let Some(problem) = conditions::write_faults(id, report) {
+        let fix = "check that path with ls -ld, lsattr -d, df -i and quota, and the process with prlimit; the replicas \
+                   return by themselves";
+        out.add(Disk, "unwritable", problem, fix);
+    }
+    for (dir, lengths) in report.standstills_ms.iter().filter(|(_, it)| it.len() > 1) {
+        let (count, seconds) = (lengths.len(), lengths.iter().sum::<u64>() / 1000);
+        let problem =
+            format!("{dir} of broker {id} has stood still {count} times lately, for {seconds} s in all");
+        out.add(Disk, "disk-stood-still", problem, "check the device with dmesg and iostat -x 1");
+    }
+    if let Some((behind_ms, left_ms)) = report.clock_delay_ms {
+        let [behind, left] = [behind_ms, left_ms].map(|ms| match (ms + 30_000) / 60_000 {
+            minutes @ ..120 => format!("{minutes} min"),
+            minutes => format!("{} h", minutes / 60),
+        });
+        let problem = format!(
+            "broker {id} was off for {behind}, or its clock has jumped; for another {left} that time does not count \
+             towards the age of records"
+        );
+        let fix = "if the clock is wrong, set it right; if it is right, wait, or restart the broker to end the delay";
+        out.add(Host, "retention-delayed", problem, fix);
+    }
 }
 
 /// A disk that has free space again, perhaps only because the balancer has taken replicas off it.

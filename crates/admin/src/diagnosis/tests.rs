@@ -18,7 +18,7 @@ fn healthy() -> Examination {
             dirs,
             ..Default::default()
         };
-        found.hosts.insert(id, ExaminedHost { report, asked_ms: 0, answered_ms: 500 });
+        found.hosts.insert(id, ExaminedHost { report, answered_ms: 500, ..Default::default() });
         found.broker_settings.insert(id, setting("max.connections", "10"));
     }
     let voters = (1..=3).map(|id| QuorumMember { id, log_end: 1, last_fetch_ms: 9_000 }).collect();
@@ -81,6 +81,13 @@ fn each_fault_has_its_finding_and_no_other() {
         ("disk-space", |it| host(it).dirs[0].free_bytes = Some(9)),
         ("disk-space", |it| host(it).dirs[0].level = 1),
         ("stray-logs", |it| host(it).dirs[0].stray_bytes = vec![5]),
+        ("unwritable", |it| it.hosts.get_mut(&2).unwrap().storage.write_faults.push(Default::default())),
+        ("disk-stood-still", |it| {
+            it.hosts.get_mut(&2).unwrap().storage.standstills_ms.push(("/d".into(), vec![14_000; 2]))
+        }),
+        ("retention-delayed", |it| {
+            it.hosts.get_mut(&2).unwrap().storage.clock_delay_ms = Some((90_000, 60_000))
+        }),
         ("disk-standstill", |it| host(it).dirs[0].standstill_ms = 6_000),
         ("file-system", |it| host(it).dirs[0].file_system = Some("tmpfs".to_owned())),
         ("dead-letters", |it| host(it).dead_letter_failures = vec![Default::default(); 2]),
