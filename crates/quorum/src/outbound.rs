@@ -176,7 +176,7 @@ impl RaftNetworkV2<Types> for Client {
         let request = append_to(self.outbound.group, rpc);
         let answer = timeout(self.outbound.heartbeat_timeout, self.heartbeat(request, kept)).await;
         let answer = answer.map_err(|late| self.failed(late.into()))?.map_err(unreachable)?;
-        append_answer_from(answer).map_err(|error| self.failed(error))
+        append_answer_from(&self.outbound.history, self.to, answer).map_err(|error| self.failed(error))
     }
 
     fn stream_append<'s, S>(
@@ -201,7 +201,8 @@ impl RaftNetworkV2<Types> for Client {
             let requests = overdue.count(stream::iter([append_to(group, first)]).chain(later)).boxed();
             let answers = self.network().map_err(unreachable)?.append(self.to, false, requests).await;
             let answers = overdue.watch(to, answers.map_err(unreachable)?).map(move |answer| {
-                append_answer_from(answer.map_err(unreachable)?).map_err(|error| failed(to, error))
+                append_answer_from(&self.outbound.history, to, answer.map_err(unreachable)?)
+                    .map_err(|error| failed(to, error))
             });
             Ok(answers.boxed())
         })
@@ -260,7 +261,9 @@ impl RaftNetworkV2<Types> for Client {
         let sent = async {
             self.check_follower(&vote).await?;
             let answer = self.network()?.snapshot(self.to, chunks).await?;
-            vote_from(answer.vote).map_err(|error| Unreachable { node: self.to, reason: error.to_string() })
+            vote_from(answer.vote)
+                .map(|vote| self.outbound.history.vote_in_answer(self.to, vote))
+                .map_err(|error| Unreachable { node: self.to, reason: error.to_string() })
         };
         pin_mut!(sent);
         pin_mut!(cancel);
@@ -321,6 +324,7 @@ impl Client {
         let answer =
             self.network().map_err(unreachable)?.vote(self.to, request).await.map_err(unreachable)?;
         let vote = vote_from(answer.vote).map_err(|error| self.failed(error))?;
+        let vote = if answer.granted { vote } else { history.vote_in_answer(self.to, vote) };
         Ok(VoteResponse::new(vote, answer.last.map(log_id_from), answer.granted))
     }
 }
@@ -343,12 +347,18 @@ fn append_to(group: GroupId, request: AppendEntriesRequest<Types>) -> message::A
     }
 }
 
-fn append_answer_from(answer: message::AppendResponse) -> io::Result<AppendResult<Types>> {
+fn append_answer_from(
+    history: &History,
+    from: NodeId,
+    answer: message::AppendResponse,
+) -> io::Result<AppendResult<Types>> {
     use append_response::Outcome;
     Ok(match answer.outcome {
         Some(Outcome::Matched(matched)) => Ok(matched.last.map(log_id_from)),
         Some(Outcome::Conflict(at)) => Err(AppendError::Conflict { log_id: log_id_from(at), hint: None }),
-        Some(Outcome::HigherVote(vote)) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
+        Some(Outcome::HigherVote(vote)) => {
+            Err(AppendError::HigherVote(history.vote_in_answer(from, vote_from(Some(vote))?)))
+        }
         None => return Err(crate::convert::malformed("append answer without outcome")),
     })
 }

@@ -9,13 +9,13 @@ pub(crate) mod rollback;
 mod states;
 mod verdict;
 
-use crate::convert::{log_id_from, position};
+use crate::convert::{log_id_from, position, stored_vote};
 use crate::message::{self, CompareRequest, CompareResponse, DifferingStates, EntryDigest, RollBackRequest};
 use crate::network::{Network, Unreachable};
 use crate::reads::Reads;
 use crate::state::StateStore;
-use crate::types::LogId;
-use crate::wal::{Position, RecordKind, Wal, crc32c};
+use crate::types::{LogId, Vote};
+use crate::wal::{Position, RecordKind, StoredVote, Wal, crc32c};
 use futures_util::future::{join, join_all};
 use milena_state::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +114,13 @@ impl History {
         if term >= self.summary().term {
             self.join();
         }
+    }
+
+    /// The vote in an answer of `from`. A vote for this node in a term that it has forgotten becomes one for `from`:
+    /// openraft would otherwise go on leading, in a term that it has not won.
+    pub(crate) fn vote_in_answer(&self, from: NodeId, vote: Vote) -> Vote {
+        let StoredVote { term, node, .. } = stored_vote(&vote);
+        if node == self.node.0 && term > self.summary().term { Vote::new(term, from) } else { vote }
     }
 
     /// Describes this log to another member.
