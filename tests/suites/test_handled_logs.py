@@ -1,0 +1,160 @@
+# suite: handled-logs, part repair, beside others, covers log replica partition
+"""What operators do to the logs of stopped brokers, and what becomes of records that a leader lacks."""
+
+import pathlib
+import re
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import mirrors
+from harness.broker import KIND, MILENA
+from harness.cluster import Cluster
+from harness.commands import run
+from harness.damage import LEVELS, SMALL_SEGMENTS, assert_all_is_read, read
+from harness.monitoring import PATIENT, milena, milena_json
+from harness.waiting import until
+
+pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's followers obey their leader")
+
+
+def write(broker, offsets):
+    for offset in offsets:
+        mirrors.write(broker, "t", offset)
+
+
+def assert_has(cluster, offsets):
+    assert_all_is_read(cluster.bootstrap, "t", {LEVELS[0]: {0: [(it, b"%d" % it) for it in offsets]}})
+
+
+def findings(broker, check):
+    return [it for it in milena_json(broker, "doctor", code=None)["findings"] if it["check"] == check]
+
+
+@pytest.mark.full(unless="emptied-2")
+@pytest.mark.parametrize("case", ["emptied-2", "emptied-1", "older-2", "older-1", "folder-2"])
+def test_last_leader_that_has_lost_records_unnoticed_truncates_no_other(tmp_path, case):
+    how, min_isr = case.split("-")
+    with Cluster(tmp_path, PATIENT) as cluster:
+        sick, second, third = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2, 3]], min_insync_replicas=min_isr)
+        write(sick, range(3))
+        older = shutil.copytree(sick.data / "t-0", tmp_path / "older")
+        write(sick, range(3, 6))
+        for broker in (third, second, sick):
+            broker.stop()
+        shutil.rmtree(sick.data / "t-0")
+        for pattern in ["replication-offset-checkpoint"] if how == "folder" else ["*-checkpoint*", "log-ends"]:
+            for path in sick.data.glob(pattern):
+                path.unlink()
+        if how == "older":
+            older.rename(sick.data / "t-0")
+        start_together(sick, third)
+        cluster.make_whole()
+        cluster.wait_whole("t")
+        write(sick, [6])
+        assert_has(cluster, range(7))
+        assert any("lacks committed records" in it.log.read_text() for it in (second, third)) == (how != "folder")
+        assert findings(sick, "records-set-aside") == []
+
+
+def start_together(*brokers):
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda it: it.start(), brokers))
+
+
+@pytest.mark.full(unless="kill")
+@pytest.mark.parametrize("how", ["kill", "stop"])
+def test_records_that_an_unclean_election_has_cost_can_be_read_as_the_doctor_says(tmp_path, how):
+    retention = {"log.retention.check.interval.ms": "500", "log.initial.task.delay.ms": "0"}
+    with Cluster(tmp_path, PATIENT | retention) as cluster:
+        old, new, _ = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2]], min_insync_replicas=1, unclean_leader_election_enable=True)
+        write(old, [0])
+        new.stop()
+        mirrors.write(old, "t", "only-here")
+        getattr(old, how)()
+        new.start()
+        write(new, [1])
+        old.start()
+        cluster.wait_whole("t")
+        assert_has(cluster, [0, 1])
+        (finding,) = until(lambda: findings(new, "records-set-aside"), "the doctor says nothing")
+        _, *command = finding["fix"].split(",")[0].split()
+        assert re.findall(r"payload: (.*)", run(MILENA, *command).stdout) == ["only-here"]
+        pathlib.Path(command[-1]).unlink()
+        until(lambda: not findings(new, "records-set-aside"), "the doctor still names the file")
+
+
+@pytest.mark.full
+def test_uncommitted_records_of_a_former_leader_raise_no_alarm(tmp_path):
+    with Cluster(tmp_path, PATIENT) as cluster:
+        old, new, _ = cluster.brokers.values()
+        cluster.create("t", assignment=[[1, 2]], min_insync_replicas=2)
+        write(old, [0])
+        new.stop()
+        mirrors.write(old, "t", "uncommitted", acks=1)
+        old.stop()
+        new.start()
+        until(lambda: cluster.partitions("t")[0]["leader_id"] == 2, "the other replica does not lead")
+        old.start()
+        cluster.wait_whole("t")
+        write(new, [1])
+        assert_has(cluster, [0, 1])
+        assert len(list(old.data.glob("t-0/*.diverged"))) == 1
+        assert findings(new, "records-set-aside") == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("count", [1, 3])
+def test_oldest_segments_that_are_removed_everywhere_need_one_named_command_at_most(tmp_path, count):
+    with Cluster(tmp_path, PATIENT, count=count) as cluster:
+        brokers = list(cluster.brokers.values())
+        cluster.create("t", 1, count, **SMALL_SEGMENTS)
+        write(brokers[0], range(60))
+        for broker in brokers:
+            broker.stop()
+        starts = []
+        for broker in brokers:
+            *removed, kept = sorted(broker.data.glob("t-0/*.log"))[:3]
+            starts.append(int(kept.stem))
+            for path in [it for segment in removed for it in segment.parent.glob(f"{segment.stem}.*")]:
+                path.unlink()
+        cluster.make_whole()
+        if count > 1:
+            cluster.wait_whole("t")
+
+            def advice():
+                return re.search(r"echo '(.*?)' >cut", " ".join(it["problem"] for it in findings(brokers[0], "damage")))
+
+            (tmp_path / "cut.json").write_text(until(advice, "the doctor names no command")[1])
+            milena(brokers[0], "kafka-delete-records", "--offset-json-file", tmp_path / "cut.json")
+        earliest = milena(brokers[0], "kafka-get-offsets", "--topic", "t", "--time", "earliest").stdout
+        assert earliest.strip() == f"t:0:{starts[0]}"
+        assert_has(cluster, range(starts[0], 60))
+        until(lambda: not findings(brokers[0], "damage"), "the damage stays")
+
+
+@pytest.mark.full
+def test_directory_that_is_copied_in_two_passes_has_the_records_of_the_second(tmp_path):
+    settings = {"log.cleaner.backoff.ms": "100", "log.cleaner.min.cleanable.ratio": "0"}
+    with Cluster(tmp_path, PATIENT | settings, count=1) as cluster:
+        broker, copy = cluster.brokers[1], tmp_path / "copy"
+        cluster.create("t", 1, 1, **SMALL_SEGMENTS)
+        write(broker, range(60))
+        broker.freeze()
+        shutil.copytree(broker.data, copy)
+        broker.freeze(False)
+        merging = ["--set", "cleanup.policy=compact", "--set", "segment.index.bytes=1000000"]
+        milena(broker, "config", "alter", "topic", "t", *merging)
+        until(lambda: len(list(broker.data.glob("t-0/*.log"))) == 2, "the segments are not merged")
+        broker.stop()
+        last = int(max(broker.data.glob("t-0/*.log")).stem)
+        shutil.copytree(broker.data, copy, dirs_exist_ok=True)
+        shutil.rmtree(broker.data)
+        copy.rename(broker.data)
+        assert len(list(broker.data.glob("t-0/*.log"))) > 2
+        broker.start()
+        records = read(cluster.bootstrap, "t", LEVELS[0], {0: [(0, b""), (59, b"")]})[0]
+        assert [offset for offset, _ in records] == list(range(last - 1, 60))
+        assert milena_json(broker, "cluster", "verify")["sound"]
