@@ -100,7 +100,10 @@ def test_replica_that_cannot_write_hands_over_and_returns(tmp_path, fault):
         cluster.create("other", assignment=[[1, 2, 3]])
         with FAULTS[fault](sick) as error:
             assert_stays_out(cluster, load)
-            assert (cluster.leader("other", to=2) == 1) == (fault in ("folders", "files"))
+            if fault in ("folders", "files"):
+                assert cluster.leader("other", to=2) == 1
+            else:
+                until(lambda: cluster.leader("other", to=2) != 1, "it still leads an idle partition", within=10)
             await_line(sick, error or "Too many open files")
             if error:
                 assert error in milena(sound, "doctor", code=1).stdout
@@ -113,6 +116,9 @@ def test_full_second_directory_hands_over(tmp_path):
     cluster, second = Cluster(tmp_path, SETTINGS), tmp_path / "second"
     cluster.brokers[1].settings |= {"log.dirs": second, "metadata.log.dir": cluster.brokers[1].data}
     with small_disk(second, 64), cluster, loaded(cluster) as load, filled(second, 1 << 20):
+        # The former leader goes on fetching, so it is in sync again until the new leader has a record.
+        until(lambda: cluster.leader("t", to=2) != 1, "it still leads", within=15)
+        load.wait_acked(10, within=15)
         assert_stays_out(cluster, load)
 
 
