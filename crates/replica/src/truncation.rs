@@ -30,6 +30,10 @@ impl Replica {
         if self.has_only_copies() {
             return Some(Reason::Diverged);
         }
+        // A leader that has copied a compacted log does not know the epochs of which no record is left.
+        if self.config.compacts() && response.log_end >= committed {
+            return Some(Reason::Diverged);
+        }
         // An unclean election leaves no other replica eligible.
         let is_eligible = is_in_sync || self.state.leadership().elr.contains(&self.broker);
         let is_longer = response.log_end < committed && (is_eligible || self.has_all_of(response));

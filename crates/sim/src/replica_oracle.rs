@@ -117,10 +117,12 @@ impl World {
         Some(common_end(replica, verified, replica.log_end().0, &self.promised[partition]))
     }
 
-    /// A truncation must not remove committed records. `before` is [`World::committed_end`] before it.
+    /// A truncation removes no committed record that compaction would keep. `before` is [`World::committed_end`] before it.
     pub(crate) fn oracle_truncated(&mut self, node: usize, partition: usize, before: Option<i64>) {
         let Some(end) = self.replica(node, partition).map(Replica::log_end) else { return };
-        if before.is_some_and(|before| end.0 < before) {
+        // A leader that has copied a compacted log does not know the epochs of which no record is left.
+        let is_needed = |at| !self.promised[partition].allows(at, None, self.plan.compacts);
+        if before.is_some_and(|before| (end.0..before).any(is_needed)) {
             self.violate(|| format!("node {node} partition {partition} cuts committed offset {end}"));
         }
     }
