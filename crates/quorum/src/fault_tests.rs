@@ -157,7 +157,7 @@ async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
         node.shutdown().await;
 
         let (wal, _) = Wal::open(disk.clone(), &dir.path().join("raft"), 4096).unwrap();
-        wal.save_committed(GroupId::CLUSTER.0, None).unwrap();
+        wal.save_committed(GroupId::CLUSTER.0, Some(Position { term: 1, index: index - 1 })).unwrap();
         wal.close();
         let state_dir = dir.path().join("state");
         let (store, _) =
