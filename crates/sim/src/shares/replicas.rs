@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use milena_bugs::Bug;
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
 use milena_log::fs::MemoryFs;
 use milena_log::{Storage, TopicId};
@@ -66,7 +67,8 @@ impl Replicas {
             ..Partition::new(vec![BrokerId(0), BrokerId(1)], vec![leader], 1)
         };
         self.replicas.iter_mut().for_each(|(it, _)| _ = it.apply(&partition, now));
-        self.replicate(now);
+        // The group must meet lost records, so the former leader gives up those that it would keep.
+        milena_bugs::with(Some(Bug::ElectShorterLog), || self.replicate(now));
         self.leader().log_end().0
     }
 
