@@ -180,11 +180,11 @@ impl GroupLags {
         topics.filter(|lags| shows(&lags[0])).map(sum).collect()
     }
 
-    /// Groups and topics in which the next records would be skipped. It leaves out logs that are in use at this moment.
+    /// Groups and topics in which the next records would be skipped. It walks all committed offsets.
     pub(crate) fn offsets_after_end(&self) -> Vec<(String, String)> {
         let found = self.committed(None).into_iter().filter_map(|(group, topic, partition, committed)| {
             let replica = self.partitions.get(topic, partition)?;
-            (committed > replica.idle_log_end()?.0).then(|| (group.to_string(), replica.topic.to_string()))
+            (committed > replica.last_log_end().0).then(|| (group.to_string(), replica.topic.to_string()))
         });
         BTreeSet::from_iter(found).into_iter().take(MOST_TOPICS).collect()
     }

@@ -12,10 +12,9 @@ use milena_server_common::events::log_lines;
 use milena_server_common::{clock, platform};
 use rustix::process::{Resource, getrlimit};
 
-use super::group_lag::GroupLags;
 use super::http::readiness::Readiness;
 
-pub(crate) fn report(services: &Services, lags: &GroupLags) -> HostAnswer {
+pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String)>) -> HostAnswer {
     let (mut answer, clock) = (HostAnswer::default(), clock::for_ages());
     answer.host = host(services);
     answer.storage.write_faults = services.data_dirs.write_faults(&services.partitions);
@@ -33,7 +32,7 @@ pub(crate) fn report(services: &Services, lags: &GroupLags) -> HostAnswer {
         let closed = assigned.filter(|(index, _)| services.partitions.get(topic.id, *index).is_none());
         answer.storage.closed_logs.extend(closed.map(|(index, _)| (topic.name.to_string(), index)));
     }
-    answer.storage.offsets_after_end = lags.offsets_after_end();
+    answer.storage.offsets_after_end = offsets_after_end;
     answer.storage.dropped_log_lines = log_lines::dropped_lately();
     answer
 }

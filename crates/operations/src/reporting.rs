@@ -18,6 +18,7 @@ use milena_requests::api::cluster::describe_cluster;
 use milena_requests::api::context::Context;
 use milena_requests::api::private_requests::PrivateRequests;
 use milena_security::{CLUSTER_NAME, Operation, ResourceType};
+use milena_server_common::task;
 use milena_wire::ErrorCode;
 use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -227,7 +228,15 @@ async fn report(
             VerifyRequest::Progress => services.partitions.findings.progress(),
             VerifyRequest::Quorum => quorum_check::verify(&services.cluster.members).await,
         }),
-        ReportQuery::Host => serde_json::to_vec(&host::report(services, &monitor.group_lags)),
+        ReportQuery::Host => {
+            let lags = Arc::clone(&monitor.group_lags);
+            let after_end = task::blocking(move || lags.offsets_after_end()).await;
+            let stopping = || Explained {
+                code: ErrorCode::BrokerNotAvailable,
+                message: "the broker is stopping".into(),
+            };
+            serde_json::to_vec(&host::report(services, after_end.ok_or_else(stopping)?))
+        }
         ReportQuery::Metrics => serde_json::to_vec(&metrics::render(monitor, Scrape::default())),
     };
     Ok(report.expect("reports have only text as keys"))

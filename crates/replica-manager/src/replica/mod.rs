@@ -105,6 +105,8 @@ pub struct Replica {
     pub(crate) isr_watched: AtomicBool,
     /// Records that this follower lacked of the high watermark after the leader's latest response.
     follower_lag: AtomicI64,
+    /// See [`Replica::last_log_end`].
+    last_log_end: AtomicI64,
 }
 
 struct OpenReplica {
@@ -142,6 +144,7 @@ impl Replica {
             config: ArcSwap::new(config),
             is_new: AtomicBool::new(state.log().creation_handle().is_some()),
             files_aside: Mutex::new(state.log().files_aside()),
+            last_log_end: AtomicI64::new(state.log_end().0),
             open: Mutex::new(Some(OpenReplica { state, acks: WaitingAcks::default(), sweep_at: 0 })),
             flushes: Mutex::default(),
             flush_ended: Notify::new(),
@@ -288,9 +291,9 @@ impl Replica {
         self.with(|state| state.log_end()).unwrap_or(Offset::NONE)
     }
 
-    /// The same for reports, which must not wait for a disk. `None` while the replica is in use or closed.
-    pub fn idle_log_end(&self) -> Option<Offset> {
-        Some(self.open.try_lock().ok()?.as_ref()?.state.log_end())
+    /// The log end offset when the lock was last released. For reports, which must not wait for a disk.
+    pub fn last_log_end(&self) -> Offset {
+        Offset(self.last_log_end.load(Ordering::Relaxed))
     }
 
     /// Bytes on disk.
@@ -341,6 +344,7 @@ impl Replica {
         let open = open.as_mut()?;
         let result = act(open);
         self.publish_damage(&open.state);
+        self.last_log_end.store(open.state.log_end().0, Ordering::Relaxed);
         Some(result)
     }
 }
