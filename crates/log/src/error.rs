@@ -127,7 +127,8 @@ impl Damage {
             Self::Gap { .. } => {
                 "start a broker that has these offsets, and then restart this one if the partition is offline; or \
                  restore the partition's directory from this node's backup; or start once with milena.log.damage=cut \
-                 to go on without them"
+                 to go on without them; if the local log begins after them, that also gives up all of the partition's \
+                 records in tiered storage"
             }
             _ => {
                 "this part had been durable or is followed by valid batches, so it is not cut off: restore the \

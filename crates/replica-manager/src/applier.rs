@@ -337,7 +337,8 @@ impl Applier {
             false => OnDamage::in_cluster(settings.log_damage(), self.broker, &change.after, image),
         };
         let (name, cordoned) = ((&*change.name, change.topic, change.index), settings.cordoned_log_dirs());
-        match self.data_dirs.open_partition(name, &config, on_damage, cordoned) {
+        let tier = image.stored_pointer(change.topic, change.index).cloned();
+        match self.data_dirs.open_partition(name, &config, tier.as_deref(), on_damage, cordoned) {
             Ok(opened) => {
                 let replica = Arc::new(Replica::new(
                     (Arc::clone(&change.name), change.topic, change.index),
@@ -345,7 +346,7 @@ impl Applier {
                     config,
                     opened,
                     Arc::clone(&self.isr),
-                    (image.stored_pointer(change.topic, change.index).cloned(), self.remote.clone()),
+                    (tier, self.remote.clone()),
                 ));
                 replica.see_brokers(lives);
                 self.partitions.insert(Arc::clone(&replica));

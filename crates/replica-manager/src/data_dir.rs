@@ -23,6 +23,7 @@ use milena_log::{
     Synced, TopicId,
 };
 use milena_metadata::decide::brokers::Kept;
+use milena_metadata::tier::TierPointer;
 use milena_records::Offset;
 use milena_replica::{OnDamage, RecoveredLog};
 use milena_server_common::clock;
@@ -266,12 +267,13 @@ impl DataDir {
         id: Uuid,
         index: i32,
         config: &TopicConfig,
+        tier: Option<&TierPointer>,
         on_damage: OnDamage,
     ) -> Result<OpenedLog, Error> {
         let (name, id) = ((topic.to_owned(), index), TopicId(id.0));
         let left = self.existing.lock().unwrap().claim(&name);
         if let Some(left) = left
-            && let Some(opened) = self.reopen(&name, id, config, on_damage, &left)?
+            && let Some(opened) = self.reopen(&name, id, config, tier, on_damage, &left)?
         {
             return Ok(opened);
         }
@@ -297,6 +299,7 @@ impl DataDir {
         name: &Name,
         id: TopicId,
         config: &TopicConfig,
+        tier: Option<&TierPointer>,
         on_damage: OnDamage,
         left: &ExistingLog,
     ) -> Result<Option<OpenedLog>, Error> {
@@ -330,9 +333,10 @@ impl DataDir {
                     clock::unix_ms(),
                 )
                 .and_then(|log| {
-                    match self.repair_sources.get().and_then(|it| it.doubtful_tier_end(key)) {
-                        Some(end) if config.remote_storage_enable() => {
-                            log.check_tier_end(end, on_damage).map(|()| log)
+                    let is_rolled_back = self.repair_sources.get().is_some_and(|it| it.is_rolled_back());
+                    match tier.filter(|_| config.remote_storage_enable()) {
+                        Some(tier) if is_rolled_back || log.must_keep(tier, config, clock::unix_ms()) => {
+                            log.check_tier_end(tier.end, on_damage).map(|()| log)
                         }
                         _ => Ok(log),
                     }

@@ -13,6 +13,7 @@ use milena_config::TopicConfig;
 use milena_disk::SpaceLevel;
 use milena_log::{Error, MetaProperties, Reason, TopicId};
 use milena_metadata::decide::brokers::Kept;
+use milena_metadata::tier::TierPointer;
 use milena_metadata::{Broker, BrokerId, Image, Partition};
 use milena_replica::{Checkpointed, OnDamage};
 use milena_wire::Uuid;
@@ -229,11 +230,12 @@ impl DataDirs {
         &self,
         (topic, id, index): (&str, Uuid, i32),
         config: &TopicConfig,
+        tier: Option<&TierPointer>,
         on_damage: OnDamage,
         cordoned: &[String],
     ) -> Result<OpenedLog, Error> {
         self.check_renamed(topic, index)?;
-        let open = |dir: &DataDir| dir.open_partition(topic, id, index, config, on_damage);
+        let open = |dir: &DataDir| dir.open_partition(topic, id, index, config, tier, on_damage);
         if let [only] = &self.dirs[..] {
             return open(only);
         }

@@ -77,12 +77,6 @@ impl RepairSources {
         self.is_rolled_back.get() != Some(&false)
     }
 
-    /// Where tiered storage ends, if a log may have known a later end.
-    pub(crate) fn doubtful_tier_end(&self, key: PartitionKey) -> Option<Offset> {
-        self.is_rolled_back()
-            .then(|| Some(self.committed.image().tiers().pointer(key.topic, key.index)?.end))?
-    }
-
     /// The leader's batches from an offset on; none if its log lacks that offset. `None` if it cannot tell.
     pub(crate) async fn read_leader(
         &self,

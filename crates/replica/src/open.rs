@@ -13,6 +13,7 @@ use milena_log::{
 };
 use milena_metadata::decide::brokers::Kept;
 use milena_metadata::decide::longest_log;
+use milena_metadata::tier::TierPointer;
 use milena_metadata::{BrokerEpoch, BrokerId, Image, Partition};
 use milena_partition::Producers;
 use milena_records::Offset;
@@ -183,7 +184,20 @@ impl RecoveredLog {
         Ok(Self { log, producers, high_watermark, log_start })
     }
 
-    /// Fails if the log has deleted records for an upload that a rollback of the metadata has forgotten.
+    /// Whether `tier` has records that retention cannot have passed. The checkpoint alone does not tell: a crash may
+    /// come between the removal of a segment and the next checkpoint.
+    pub fn must_keep(&self, tier: &TierPointer, config: &TopicConfig, unix_ms: i64) -> bool {
+        let kept = config.total_retention();
+        let newest_ms = match tier.first.end >= tier.end {
+            true => tier.first.time_ms,
+            false => tier.first.time_ms.max(tier.uploaded_ms),
+        };
+        let is_old = (0..unix_ms.saturating_sub(newest_ms)).contains(&kept.ms);
+        let is_large = (0..=self.log.size_bytes() as i64).contains(&kept.bytes);
+        tier.start < tier.end && !is_old && !is_large
+    }
+
+    /// Fails if the log has deleted records for an upload that the metadata has forgotten.
     pub fn check_tier_end(&self, tier_end: Offset, on_damage: OnDamage) -> Result<(), Error> {
         let ((standing, policy), local_start) = (on_damage.column(), self.log.log_start());
         if (self.log_start..local_start).contains(&tier_end)

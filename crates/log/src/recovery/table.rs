@@ -42,7 +42,7 @@ flaws! {
     CompactedGap,
     /// The same after a loss of power.
     CompactedGapAfterPowerLoss,
-    /// After a rollback, the log begins after the end of tiered storage.
+    /// The log begins after the end of tiered storage.
     GapAfterTier,
     /// A segment of an open log is damaged.
     WhileOpen,

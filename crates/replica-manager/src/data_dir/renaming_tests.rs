@@ -31,7 +31,7 @@ fn start(fs: &MemoryFs, root: &Path) -> DataDirs {
 
 fn open(dirs: &DataDirs, name: &str, id: Uuid) -> Result<milena_log::Log, Error> {
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    Ok(dirs.open_partition((name, id, 0), &config, OnDamage::Refuse, &[])?.recovered.log)
+    Ok(dirs.open_partition((name, id, 0), &config, None, OnDamage::Refuse, &[])?.recovered.log)
 }
 
 fn written(root: &Path) -> MemoryFs {

@@ -14,7 +14,7 @@ const NEW: Uuid = Uuid([8; 16]);
 
 fn open(data_dir: &DataDir, topic: Uuid, on_damage: OnDamage) -> Result<OpenedLog, Error> {
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    data_dir.open_partition("words", topic, 0, &config, on_damage)
+    data_dir.open_partition("words", topic, 0, &config, None, on_damage)
 }
 
 /// Appends that many batches of one record.

@@ -21,7 +21,7 @@ fn checkpoints_written_at_the_same_time_do_not_fail_each_other() {
 
 fn open(dir: &Path, on_damage: OnDamage) -> Result<Offset, Error> {
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    let opened = DataDir::open(dir, 64)?.open_partition("words", TOPIC, 0, &config, on_damage)?;
+    let opened = DataDir::open(dir, 64)?.open_partition("words", TOPIC, 0, &config, None, on_damage)?;
     Ok(opened.recovered.log.log_end())
 }
 
@@ -30,7 +30,7 @@ fn damaged(recovery_point: i64) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path(), 64).unwrap();
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    let mut opened = data_dir.open_partition("words", TOPIC, 0, &config, OnDamage::Refuse).unwrap();
+    let mut opened = data_dir.open_partition("words", TOPIC, 0, &config, None, OnDamage::Refuse).unwrap();
     let mut second = 0;
     for offset in 0..3 {
         let mut builder = BatchBuilder::new(Compression::None);

@@ -41,7 +41,7 @@ fn registered(epoch: i64, log_dirs: Vec<Uuid>) -> Broker {
 
 fn create(dirs: &DataDirs, index: i32, cordoned: &[String]) -> OpenedLog {
     let config = TopicConfig::resolve(&Default::default(), &BrokerConfig::new(Default::default()).unwrap());
-    dirs.open_partition(("words", TOPIC, index), &config, OnDamage::Refuse, cordoned).unwrap()
+    dirs.open_partition(("words", TOPIC, index), &config, None, OnDamage::Refuse, cordoned).unwrap()
 }
 
 #[test]

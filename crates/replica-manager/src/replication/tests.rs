@@ -121,7 +121,7 @@ impl TestCluster {
             &Default::default(),
             &BrokerConfig::new(Default::default()).unwrap(),
         ));
-        let opened = data_dir.open_partition("words", TOPIC, 0, &config, OnDamage::Refuse).unwrap();
+        let opened = data_dir.open_partition("words", TOPIC, 0, &config, None, OnDamage::Refuse).unwrap();
         data_dir.mark_running(epoch).unwrap();
         let replica =
             Replica::new(("words".into(), TOPIC, 0), id, config, opened, Arc::clone(&isr), (None, None));
@@ -515,4 +515,13 @@ async fn a_new_copy_is_on_disk_before_it_is_let_into_the_isr() {
     };
     tokio::time::timeout(TIMEOUT, joined).await.expect("the copy is complete");
     assert_eq!(cluster.node(1).replica.checkpointed().unwrap().recovery_point, Offset(2));
+}
+
+#[tokio::test]
+async fn reports_know_the_end_of_a_log_that_is_locked() {
+    let mut cluster = TestCluster::new(2, 1).await;
+    cluster.elect(0, &[0]);
+    cluster.node(0).write(batch(&["one", "two"]));
+    let replica = &cluster.node(0).replica;
+    assert_eq!(replica.look(|_| replica.last_log_end()), Some(Offset(2)));
 }
