@@ -1,5 +1,7 @@
 //! Checks of each broker's process, disks and connections.
 
+use std::collections::BTreeSet;
+
 use milena_reports::verification::STATES_DIFFER;
 use milena_reports::{
     DISK_FULL_EVENT, DirReport, HostReport, LONGEST_LOG_EVENT, StorageReport, TimelineEvent,
@@ -8,7 +10,7 @@ use milena_reports::{
 use super::examination::{Examination, value_of};
 use super::findings::Area::{Disk, Host, Network};
 use super::findings::Diagnosis;
-use crate::{conditions, counted, time};
+use crate::{conditions, counted, some_of, time};
 
 /// The minimum limit of open files that leaves enough for connections beside the segments.
 const OPEN_FILES: u64 = 4_096;
@@ -30,6 +32,7 @@ pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
         host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
         storage(*id, &host.storage, out);
         was_full(found, *id, &host.report, out);
+        unconfirmed_gaps(found, *id, out);
         scrub(*id, &host.report, out);
         let most = value_of(found.broker_settings.get(id), "max.connections").and_then(|it| it.parse().ok());
         listeners(*id, &host.report, most, out);
@@ -221,6 +224,21 @@ fn was_full(found: &Examination, id: i32, host: &HostReport, out: &mut Diagnosis
         let problem =
             format!("a disk of broker {id} was full at {when} and refused producers; it has room again");
         out.add(Disk, "disk-was-full", problem, MORE_SPACE);
+    }
+}
+
+/// Gaps that consumers skip, although a lost segment may have left them.
+fn unconfirmed_gaps(found: &Examination, id: i32, out: &mut Diagnosis) {
+    let details = found.events.iter().filter(|it| it.node == id).map(|it| &it.details);
+    let gaps = details.filter(|it| it.get("unconfirmed").is_some_and(|it| it == "true"));
+    let dirs = BTreeSet::from_iter(gaps.filter_map(|it| it.get("dir")));
+    if !dirs.is_empty() {
+        let problem = format!(
+            "broker {id} may lack records in {}: segment-summary was lost, and no replica has confirmed the gaps",
+            some_of(&dirs)
+        );
+        let fix = "milena cluster events --kind disk names the offsets; compare them with a backup";
+        out.add(Disk, "unconfirmed-gap", problem, fix);
     }
 }
 

@@ -151,11 +151,16 @@ impl Recovery<'_> {
             let dir = self.log.dir.clone();
             let is_lost = |gap: Range<Offset>| {
                 let cause = "without segment-summary, a lost segment looks like a compacted one";
-                warn!(dir = %dir.display(), ?gap, cause, event = "disk", "a log has lost a file; check the disk");
-                match owner.decide(flaw, Others::NotAsked) {
-                    Step::Ask => owner.decide(flaw, ask(owner.others, gap)) != Step::Accept,
-                    step => step != Step::Accept,
-                }
+                let others = match owner.decide(flaw, Others::NotAsked) {
+                    Step::Ask => ask(owner.others, gap.clone()),
+                    _ => Others::NotAsked,
+                };
+                let is_accepted = owner.decide(flaw, others) == Step::Accept;
+                warn!(
+                    dir = %dir.display(), ?gap, unconfirmed = is_accepted && others != Others::Confirm, cause,
+                    event = "disk", "a log has lost a file; check the disk"
+                );
+                !is_accepted
             };
             self.log.mark_lost(is_lost, options.now_ms)?;
         }
