@@ -144,28 +144,13 @@ impl Quorum {
             let noted = former_addresses::read(data_dir.root());
             let told =
                 former_addresses::ask(own, config.quorum(), &stored, quorum.is_new || noted.is_err()).await;
-            // A node that knows no former address has answered too.
-            let noted = match (noted, &told) {
-                (Err(_), Ok(told))
-                    if told.is_empty()
-                        && own.addresses.all().len() + config.quorum().bootstrap_servers.len() > 1 =>
-                {
-                    former_addresses::write(data_dir.root(), &BTreeSet::new()).map(|()| BTreeSet::new())
-                }
-                (noted, _) => noted,
+            let former = if told.is_none() && quorum.is_new && config.quorum().names_others(config.node_id())
+            {
+                Err(std::io::Error::other("no node of the cluster answers; start the others first"))
+            } else {
+                let me = (node_id, own.address.as_str());
+                former_addresses::find(data_dir.root(), config.quorum(), me, &stored, told, noted)
             };
-            // Without an answer, the error about the file says more.
-            let told = if quorum.is_new { told } else { Ok(told.unwrap_or_default()) };
-            let former = told.and_then(|told| {
-                former_addresses::find(
-                    data_dir.root(),
-                    config.quorum(),
-                    (node_id, &own.address),
-                    &stored,
-                    told,
-                    noted,
-                )
-            });
             let path = data_dir.root().join(former_addresses::FILE);
             let former =
                 former.map_err(|source| milena_quorum::OpenError::Io { doing: "update", path, source })?;

@@ -2,6 +2,7 @@
 //! which may still run and would take the copy's nodes for their own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -18,15 +19,21 @@ use super::{JoinService, ROUND_PAUSE, TIMEOUT};
 
 /// One address a line. Once the first node has registered its new address, the metadata no longer shows the move.
 pub(crate) const FILE: &str = "former-addresses";
+/// Shows that [`FILE`] must exist. It lies with the metadata that names the addresses.
+const MARK: &str = "raft/moved";
 
 /// Longest time in which a node asks that needs the answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait of a node with metadata, which may be the first one to start.
 const MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The addresses that earlier starts have noted. The checksum has its own file, so it also shows a lost file.
+/// The addresses that earlier starts have noted.
 pub(crate) fn read(dir: &Path) -> io::Result<BTreeSet<String>> {
-    let text = read_summed(&RealFs, &dir.join(FILE)).map_err(|error| {
+    let text = match dir.join(MARK).try_exists()? && !dir.join(FILE).try_exists()? {
+        true => Err("it does not exist".to_owned()),
+        false => read_summed(&RealFs, &dir.join(FILE)).map_err(|error| error.to_string()),
+    };
+    let text = text.map_err(|error| {
         io::Error::other(format!(
             "the file is lost or damaged ({error}); start another node of this cluster first, or write the \
              original's addresses into the file and delete {FILE}.crc"
@@ -35,38 +42,37 @@ pub(crate) fn read(dir: &Path) -> io::Result<BTreeSet<String>> {
     Ok(text.trim_start_matches('\u{feff}').split_whitespace().map(str::to_owned).collect())
 }
 
-pub(crate) fn write(dir: &Path, former: &BTreeSet<String>) -> io::Result<()> {
+fn write(dir: &Path, former: &BTreeSet<String>) -> io::Result<()> {
     let lines: String = former.iter().flat_map(|it| [it, "\n"]).collect();
     replace_summed(&RealFs, &dir.join(FILE), &lines).map_err(io::Error::other)
 }
 
 /// The former addresses that a running node knows. A node `needs_answer` if it is new or has lost its file: it cannot
-/// recognize the original's addresses in the metadata.
+/// recognize the original's addresses in the metadata. `None` if no node has answered.
 pub(crate) async fn ask(
     own: &JoinService,
     configured: &Quorum,
     stored: &BTreeMap<NodeId, String>,
     needs_answer: bool,
-) -> io::Result<Vec<String>> {
+) -> Option<Vec<String>> {
     let known = own.addresses.all().into_values().chain(configured.bootstrap_servers.iter().cloned());
     let others: BTreeSet<String> = known.filter(|it| *it != own.address).collect();
     let is_in_doubt = needs_answer || stored.values().any(|it| *it != own.address && !others.contains(it));
     if others.is_empty() || !is_in_doubt {
-        return Ok(Vec::new());
+        return None;
     }
     let deadline = Instant::now() + ANSWER_TIMEOUT;
     loop {
         let first = select_ok(others.iter().map(|it| Box::pin(ask_one(own, it))));
         let reason = match timeout(if needs_answer { TIMEOUT } else { MEMBER_TIMEOUT }, first).await {
-            Ok(Ok((former, _))) => return Ok(former),
-            _ if !needs_answer => return Ok(Vec::new()),
+            Ok(Ok((former, _))) => return Some(former),
+            _ if !needs_answer => return None,
             Ok(Err(reason)) => reason,
             Err(_) => "no answer in time".to_owned(),
         };
         if Instant::now() > deadline {
-            return Err(io::Error::other(format!(
-                "no node of the cluster answers ({reason}); start the others first"
-            )));
+            warn!(reason, "no node has answered the request for former addresses");
+            return None;
         }
         sleep(ROUND_PAUSE).await;
     }
@@ -79,14 +85,15 @@ pub(crate) fn find(
     configured: &Quorum,
     own: (NodeId, &str),
     stored: &BTreeMap<NodeId, String>,
-    told: Vec<String>,
+    told: Option<Vec<String>>,
     noted: io::Result<BTreeSet<String>>,
 ) -> io::Result<BTreeSet<String>> {
+    let is_lost = noted.is_err();
     let mut former = match noted {
-        Err(_) if !told.is_empty() || has_moved(configured, own, stored) => BTreeSet::new(),
+        Err(_) if told.is_some() || has_moved(configured, own, stored) => BTreeSet::new(),
         noted => noted?,
     };
-    let known = former.len();
+    let (known, told) = (former.len(), told.unwrap_or_default());
     if has_moved(configured, own, stored) {
         former.extend(stored.values().filter(|it| *it != own.1).cloned());
     }
@@ -100,8 +107,11 @@ pub(crate) fn find(
         );
     }
     former.extend(told);
-    if former.len() > known && !is_single {
+    if is_lost || (former.len() > known && !is_single) {
         write(dir, &former)?;
+    }
+    if !former.is_empty() && !is_single && !dir.join(MARK).exists() {
+        File::create(dir.join(MARK))?.sync_all()?;
     }
     // The cluster may have moved back.
     former.retain(|it| !names(configured, it));
@@ -150,10 +160,8 @@ mod tests {
             ..Quorum::default()
         };
         let stored = (1..).map(NodeId).zip(stored.chars().map(String::from)).collect();
-        find(dir, &configured, (NodeId(1), own), &stored, Vec::new(), read(dir))
-            .unwrap()
-            .into_iter()
-            .collect()
+        std::fs::create_dir_all(dir.join("raft")).unwrap();
+        find(dir, &configured, (NodeId(1), own), &stored, None, read(dir)).unwrap().into_iter().collect()
     }
 
     #[test]
