@@ -17,6 +17,7 @@ pub mod peer_security;
 pub mod raft_leadership;
 pub mod raft_status;
 pub mod releases;
+pub mod uptime;
 
 pub use applied_everywhere::AppliedEverywhere;
 pub use cluster::Cluster;

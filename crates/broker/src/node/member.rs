@@ -100,16 +100,25 @@ impl Member {
         let interval = Duration::from_millis(config.log_retention_check_interval_ms() as u64);
         let deleting = expired_copies::delete(data_dirs.first().root().to_owned(), interval);
         tasks.spawn(task::critical_until("expiry of Raft copies", &shutdown, deleting));
+        let join_service = peering.as_ref().map(|it| Arc::clone(&it.join_service));
+        let begin_uptime = move || {
+            if let Some(own) = join_service {
+                own.up_since.get_or_init(std::time::Instant::now);
+            }
+        };
         if quorum.node.has_rolled_back() {
             let skipping = Arc::clone(&quorum.schemas).skip_ids(controller.clone());
             let node = quorum.node.clone();
             let skipping = async move {
                 skipping.await;
+                begin_uptime();
                 if let Some(Err(error)) = task::blocking(move || node.acknowledge_rollback()).await {
                     tracing::warn!(%error, "rollback not acknowledged; the next start skips schema ids again");
                 }
             };
             tasks.spawn(task::critical_until("skipping of schema ids", &shutdown, skipping));
+        } else {
+            begin_uptime();
         }
         let commands = Arc::clone(&quorum.committed.applied_commands);
         let timeline = Arc::new(Timeline::new(meta.node_id, data_dirs.first().root(), commands));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_cluster::{Committed, answer_of, members, raft_status, releases};
@@ -63,6 +63,8 @@ pub(crate) struct JoinService {
     pub(crate) security: PeerSecurity,
     /// See [`super::former_addresses`]; set when the metadata is read.
     pub(crate) former_addresses: OnceLock<BTreeSet<String>>,
+    /// When this start had joined the cluster and finished any rollback. The reported uptime counts from then.
+    pub(crate) up_since: OnceLock<Instant>,
     state: Mutex<StartState>,
     groups: OnceLock<Groups>,
 }
@@ -86,6 +88,7 @@ impl JoinService {
             addresses,
             security,
             former_addresses: OnceLock::new(),
+            up_since: OnceLock::new(),
             state,
             groups,
         }
@@ -236,7 +239,7 @@ impl Controlled for JoinService {
             peers: self.peers(),
             newest_level: own.newest.0 as u32,
             release: own.release,
-            up_ms: own.up_for.as_millis() as u64,
+            up_ms: self.up_since.get().map_or(0, |it| it.elapsed().as_millis() as u64),
             peer_security: self.security.mode().name().to_owned(),
             has_peer_credentials: self.security.has_credentials(),
             unprotected: self.security.plain_links().into_iter().map(|node| node.0).collect(),
