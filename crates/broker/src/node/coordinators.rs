@@ -75,7 +75,8 @@ impl Coordinators {
             proposals.clone(),
             state.completions.clone(),
             producer_ids.clone(),
-        );
+        )
+        .checking_epochs(member.members.clone(), Arc::clone(partitions));
         let service: Arc<dyn Transactional> = Arc::new(TransactionService::new(
             Arc::clone(partitions),
             transactions.clone(),

@@ -9,9 +9,11 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_cluster::Members;
 use milena_group::CommitInTransaction;
 use milena_peer::transactions::message::EnlistRequest;
 use milena_quorum::GroupHandle;
+use milena_replica_manager::partitions;
 use milena_server_common::clock;
 use milena_server_common::meters::Counter;
 use milena_txn::{
@@ -22,6 +24,7 @@ use milena_wire::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::completions::Completions;
+use super::forgotten::ForgottenEpochs;
 use super::proposals::{Proposals, Unanswered};
 use super::verifier::topic_id;
 use crate::error_codes::{group_code, transaction_code};
@@ -47,8 +50,7 @@ pub struct TransactionCoordinator {
     proposals: Proposals,
     completions: Completions,
     producer_ids: ProducerIds,
-    /// When this process began to run the coordinator, as a Unix time.
-    started_ms: i64,
+    forgotten: Option<Arc<ForgottenEpochs>>,
     /// Transactions that this broker aborted because of their time-out.
     pub timeouts: Arc<Counter>,
 }
@@ -71,16 +73,22 @@ impl TransactionCoordinator {
         completions: Completions,
         producer_ids: ProducerIds,
     ) -> Self {
-        let started_ms = clock::unix_ms();
         Self {
             raft,
             transactions,
             proposals,
             completions,
             producer_ids,
-            started_ms,
+            forgotten: None,
             timeouts: Arc::default(),
         }
+    }
+
+    /// Gives a starting producer a new producer id if a restore may have lost epochs of the old one.
+    #[must_use]
+    pub fn checking_epochs(self, members: Members, partitions: Arc<partitions::Partitions>) -> Self {
+        let forgotten = ForgottenEpochs::new(members, partitions, Arc::clone(&self.transactions));
+        Self { forgotten: Some(Arc::new(forgotten)), ..self }
     }
 
     /// The number of transactional ids, and when the oldest open transaction began.
@@ -106,8 +114,12 @@ impl TransactionCoordinator {
                 fresh_producer_id: fresh.unwrap_or_default(),
             })
         };
+        if !self.is_coordinator() {
+            return Err(ErrorCode::NotCoordinator);
+        }
         if expected.is_none()
-            && let Some(doubtful) = self.doubtful_producer_id(&transactional_id)?
+            && let Some(forgotten) = &self.forgotten
+            && let Some(doubtful) = forgotten.doubtful_producer_id(&transactional_id).await
         {
             self.replace_producer_id(&transactional_id, doubtful, &command).await?;
         }
@@ -115,24 +127,6 @@ impl TransactionCoordinator {
             Answer::Initialized(outcome) => outcome.map_err(transaction_code),
             _ => Err(ErrorCode::UnknownServerError),
         }
-    }
-
-    /// The producer id of `transactional_id`, if a partition may know later epochs of it than the coordinator.
-    ///
-    /// This node may have started from an older snapshot than a node that is still away. Its partitions would take the
-    /// batches of a repeated epoch for duplicates. Only a use since this start shows that the epoch is the latest.
-    fn doubtful_producer_id(&self, transactional_id: &str) -> Result<Option<i64>, ErrorCode> {
-        if !self.is_coordinator() {
-            return Err(ErrorCode::NotCoordinator);
-        }
-        let status = self.raft.status();
-        let has_peers = status.voters.len() + status.learners.len() > 1;
-        let transactions = self.transactions.read().unwrap();
-        let this_run = self.started_ms..=clock::unix_ms();
-        let known = transactions.find(transactional_id);
-        Ok(known
-            .filter(|it| has_peers && !this_run.contains(&it.use_time_ms()))
-            .map(|it| it.producer().producer_id))
     }
 
     /// Ends the transaction of the producer id `old`, lets the transactional id expire, and creates it again with

@@ -82,11 +82,14 @@ struct Sending {
     records: FuturesUnordered<BoxFuture<'static, (Arc<str>, u64, bool)>>,
 }
 
+/// The term, counted from the last epoch of an imported Apache Kafka.
+pub(super) fn coordinator_epoch(image: &Image, term: u64) -> i32 {
+    i32::try_from(term).unwrap_or(i32::MAX).saturating_add(image.imported_coordinator_epoch())
+}
+
 impl MarkerSender {
-    /// The term, counted from the last epoch of an imported Apache Kafka.
     fn coordinator_epoch(&self) -> i32 {
-        let imported = self.controller.image().imported_coordinator_epoch();
-        i32::try_from(self.term).unwrap_or(i32::MAX).saturating_add(imported)
+        coordinator_epoch(&self.controller.image(), self.term)
     }
 
     /// Runs until it is dropped.

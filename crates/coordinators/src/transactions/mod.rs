@@ -12,6 +12,7 @@
 
 mod completions;
 mod coordinator;
+mod forgotten;
 mod marker_queues;
 mod markers;
 mod proposals;
