@@ -105,6 +105,8 @@ struct Heard {
     body: HeartbeatBody,
     sent: Duration,
     arrived: Duration,
+    /// When this node sent the heartbeat that it confirms.
+    echoed: Option<Duration>,
     ends: Vec<LogEnd>,
     deaths: BTreeMap<NodeId, DeathReport>,
     relay_position: Option<RelayPosition>,
@@ -199,8 +201,19 @@ impl Monitor {
         if self.heard.get(&from).is_none_or(is_newest) {
             let Heartbeat { incarnation, body, sent, ends, relay_position, .. } = beat;
             let deaths = beat.deaths.into_iter().map(|(node, _, report)| (node, report)).collect();
-            self.heard
-                .insert(from, Heard { incarnation, body, sent, arrived: now, ends, deaths, relay_position });
+            self.heard.insert(
+                from,
+                Heard {
+                    incarnation,
+                    body,
+                    sent,
+                    arrived: now,
+                    echoed: echo.map(|it| it.sent),
+                    ends,
+                    deaths,
+                    relay_position,
+                },
+            );
         }
         let (echo, grant) = (echo?, beat.grant?);
         // The controller made the promise after our heartbeat had arrived, so it is valid at least from the time when
@@ -347,6 +360,12 @@ impl Monitor {
             false => suspected.map_or(Duration::ZERO, |since| now.saturating_sub(since)),
         };
         (silence, self.detector.session(node))
+    }
+
+    /// How long ago a peer surely ran as a registered broker. Unlike a silence, this includes pauses of this node.
+    pub fn served_ago(&self, node: NodeId, now: Duration) -> Option<Duration> {
+        let heard = self.heard.get(&node).filter(|it| it.body.wants != crate::Wants::Fenced)?;
+        Some(now.saturating_sub(heard.echoed?))
     }
 
     /// Ends of a peer's logs in its latest heartbeat to this node.

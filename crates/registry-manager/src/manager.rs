@@ -11,6 +11,7 @@ use milena_metadata::TooEarly;
 use milena_metadata::decide::registry::found;
 use milena_metadata::records::IMPORTED_COORDINATOR_EPOCH;
 use milena_registry::api::{self, Need, Outcome, Recency};
+use milena_registry::stored::record::Kind;
 use milena_registry::{Code, Policy, Refusal, Registry, transfer};
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
 use milena_security::{CLUSTER_NAME, Client, Operation, ResourceType};
@@ -112,10 +113,13 @@ impl RegistryManager {
                     _ => return Err(if is_unconfirmed { unconfirmed() } else { no_majority() }),
                 }
             }
-            if outcome.command.is_none() {
-                return Ok(outcome.response);
-            }
+            let Some(command) = &outcome.command else { return Ok(outcome.response) };
             self.form(&request).await?;
+            // A context has the last id. An import brings its own ids.
+            let raises_id = command.records.iter().any(|it| matches!(it.kind, Some(Kind::ContextSet(_))));
+            if raises_id && request.target != api::IMPORT_PATH && !self.store.check_ids(&self.cluster).await {
+                return Err(if is_unconfirmed { unconfirmed() } else { no_majority() });
+            }
             match self.change(client.as_ref(), &request, &outcome.warnings).await {
                 // All other requests can be repeated. A second deletion of the latest version would take another one.
                 Some(response) if response.status < 500 || request.method == "DELETE" => return Ok(response),

@@ -14,7 +14,7 @@ use milena_server_common::clock;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::StoredSchemas;
 
@@ -32,6 +32,8 @@ pub struct SchemaStore {
     pub(crate) peers: Option<Peers>,
     /// The leader decides one change at a time.
     turn: Mutex<()>,
+    /// When this node last knew that no forgotten id can be given out. Locked while ids skip.
+    pub(crate) ids_checked: Mutex<Option<Instant>>,
     threads: Arc<Semaphore>,
 }
 
@@ -45,6 +47,7 @@ impl SchemaStore {
             parsed: ParsedSchemas::default(),
             peers,
             turn: Mutex::default(),
+            ids_checked: Mutex::default(),
             threads,
         })
     }

@@ -150,6 +150,11 @@ impl Liveness {
         self.shared.monitor().silence(node, boottime())
     }
 
+    /// See [`milena_liveness::Monitor::served_ago`].
+    pub fn served_ago(&self, node: NodeId) -> Option<Duration> {
+        self.shared.monitor().served_ago(node, boottime())
+    }
+
     /// Ends of a peer's logs in its latest heartbeat.
     pub fn ends(&self, node: NodeId) -> Vec<LogEnd> {
         self.shared.monitor().ends(node)
