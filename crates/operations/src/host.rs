@@ -6,7 +6,7 @@ use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::{DirReport, HostAnswer, HostReport};
+use milena_reports::{DirReport, HostAnswer, HostReport, StorageReport};
 use milena_requests::api::services::Services;
 use milena_server_common::events::log_lines;
 use milena_server_common::{clock, platform};
@@ -32,9 +32,23 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
         let closed = assigned.filter(|(index, _)| services.partitions.get(topic.id, *index).is_none());
         answer.storage.closed_logs.extend(closed.map(|(index, _)| (topic.name.to_string(), index)));
     }
+    answer.host.scrub.get_or_insert_default().damage.extend(closed_leaders(services, &answer.storage));
     answer.storage.offsets_after_end = offsets_after_end;
     answer.storage.dropped_log_lines = log_lines::dropped_lately();
     answer
+}
+
+/// A partition's only replica stays its leader when the log is too damaged to open, so the metadata shows no fault.
+fn closed_leaders(services: &Services, storage: &StorageReport) -> Vec<String> {
+    // Not the view: the logs of a deleted topic are closed before that changes.
+    let image = services.cluster.committed.image();
+    let describe = |(topic, index): &(String, i32)| {
+        let (partition, name) = (image.topic(topic)?.partition(*index)?, format!("{topic}-{index}"));
+        let is_unwritable = storage.write_faults.iter().any(|it| it.partition.as_ref() == Some(&name));
+        (partition.leader == Some(services.cluster.broker_id) && !is_unwritable)
+            .then(|| format!("{name} is offline: its log is not open; the broker's log says why"))
+    };
+    storage.closed_logs.iter().filter_map(describe).collect()
 }
 
 fn host(services: &Services) -> HostReport {
