@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
-from harness import mirrors
+from harness import mirrors, tiers
 from harness.broker import KIND, MILENA
 from harness.clocks import FAKETIME, shifted_by
 from harness.cluster import Cluster
@@ -18,6 +18,7 @@ from harness.commands import run
 from harness.damage import LEVELS, SMALL_SEGMENTS, assert_all_is_read, read
 from harness.monitoring import PATIENT, milena, milena_json
 from harness.producing import send
+from harness.recovery import recover
 from harness.waiting import until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka's followers obey their leader")
@@ -332,3 +333,79 @@ def test_doctor_names_a_group_that_would_skip_the_next_records(tmp_path):
         words = found["fix"].split("`")[1].replace("GROUP", "ahead").replace("TOPIC", "t").split()[1:]
         assert [it["new_offset"] for it in milena_json(broker, *words)] == [3]
         assert findings(broker, "offset-after-end") == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("replicas", [[4, 1], [4]], ids=["replicated", "alone"])
+def test_recovery_from_an_older_voter_costs_no_tiered_record(tmp_path, replicas):
+    with Cluster(tmp_path, PATIENT | tiers.in_folder(tmp_path / "store"), count=4, voters=3) as cluster:
+        voter, newer = cluster.brokers[1], cluster.brokers[4]
+        cluster.create("t", assignment=[replicas], min_insync_replicas=1, segment_ms=200, **tiers.TIERED)
+        write(newer, [0])
+        tiers.wait_remote(newer, "t")
+        voter.freeze()
+        older = shutil.copytree(voter.data, tmp_path / "older", ignore=shutil.ignore_patterns("milena.ballast"))
+        voter.freeze(False)
+        write(newer, [1])
+        tiers.wait_remote(newer, "t")
+        newer.stop()
+        cluster.stop()
+        shutil.rmtree(voter.data)
+        older.rename(voter.data)
+        recover(voter)
+        recover(newer, "--rejoin")
+        start_together(voter, newer)
+        if replicas == [4]:
+            (found,) = until(lambda: findings(voter, "damage"))
+            assert "broker 4: t-0 is offline" in found["problem"]
+            assert "damaged segment on broker 4" in milena(voter, "cluster", "health", code=1).stdout
+            assert "gives up all of the partition's records in tiered storage" in newer.log.read_text()
+        else:
+            until(lambda: cluster.partitions("t")[0]["isr_nodes"], meets=lambda it: len(it) == 2)
+            assert tiers.listed(cluster.brokers[cluster.leader("t")], "t", -2)[0] == 0
+            assert_has(cluster, [0])
+            assert findings(voter, "damage") == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("limit", ["retention.ms", "retention.bytes"])
+def test_log_whose_retention_has_passed_the_tier_opens_without_its_checkpoint(tmp_path, limit):
+    store = tmp_path / "store"
+    with Cluster(tmp_path, PATIENT | tiers.in_folder(store), count=1) as cluster:
+        broker = cluster.brokers[1]
+        cluster.create("t", 1, 1, segment_ms=200, **tiers.TIERED)
+        write(broker, [0])
+        tiers.wait_remote(broker, "t")
+        broker.freeze()
+        store.rename(tmp_path / "away")
+        store.touch()
+        broker.freeze(False)
+        write(broker, [1])
+        change = ("--entity-type", "topics", "--entity-name", "t", "--alter", "--add-config", f"{limit}=0")
+        run(MILENA, "kafka-configs", "--bootstrap-server", broker.address, *change)
+        tiers.wait_offset(broker, "t", -2, 2)
+        broker.kill()
+        for path in broker.data.glob("log-start-offset-checkpoint*"):
+            path.unlink()
+        broker.start()
+        tiers.wait_offset(broker, "t", -2, 2)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_doctor_names_a_compacted_log_that_is_served_with_an_unconfirmed_gap(tmp_path, replicas):
+    with Cluster(tmp_path, PATIENT, count=replicas) as cluster:
+        broker = cluster.brokers[1]
+        cluster.create("t", 1, replicas, cleanup_policy="compact", min_compaction_lag_ms=3_600_000, **SMALL_SEGMENTS)
+        producer = Producer({"bootstrap.servers": cluster.bootstrap})
+        for key in range(80):
+            producer.produce("t", b"value", b"%d" % key)
+            assert producer.flush(30) == 0
+        broker.stop()
+        lost = sorted(broker.data.glob("t-0/*.log"))[1]
+        for path in [*lost.parent.glob(f"{lost.stem}.*"), lost.with_name("segment-summary")]:
+            path.unlink()
+        broker.start()
+        until(lambda: "a log has lost a file" in milena(broker, "cluster", "events", "--kind", "disk").stdout)
+        named = [str(lost.parent) in it["problem"] for it in findings(broker, "unconfirmed-gap")]
+        assert named == ([True] if replicas == 1 else [])
