@@ -144,8 +144,7 @@ def test_two_histories_that_start_together_keep_the_majoritys(cluster):
     first, second, third = cluster.brokers.values()
     restore_from_different_moments(cluster, elections=True)
     start(first, second)
-    # A follower learns of a commit with later entries. Until then its history does not differ from the third node's.
-    commit(cluster, "billing", 75, 76, 77)
+    commit(cluster, "billing", 77)
     cluster.stop()
     start(third, first, second)
     await_one_state(cluster)
@@ -310,6 +309,54 @@ def test_producer_id_is_replaced_only_for_a_new_producer_after_a_start_of_the_co
     assert initialize(cluster)[0] == producer_id
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("first_transaction", ["committed", "open"])
+def test_single_node_replaces_a_producer_id_only_if_a_log_has_later_epochs(tmp_path, first_transaction):
+    with Cluster(tmp_path, count=1) as cluster:
+        broker = cluster.brokers[1]
+        cluster.create("t", assignment=[[1]])
+        producer_id, _ = initialize(cluster)
+        mirrors.begin(mirrors.transactional(broker, "shop"), "t", "first").commit_transaction(LIMIT)
+        broker.kill()
+        broker.start()
+        assert initialize(cluster)[0] == producer_id
+        if first_transaction == "open":
+            mirrors.begin(mirrors.transactional(broker, "shop"), "t", "aborted")
+        snapshot(broker)
+        mirrors.begin(mirrors.transactional(broker, "shop"), "t", "before").commit_transaction(LIMIT)
+        until(lambda: len(mirrors.read(broker, "t")) == 2)
+        broker.stop()
+        for folder in ("raft", "state"):
+            shutil.rmtree(broker.data / folder)
+            (broker.directory / "snapshot" / folder).rename(broker.data / folder)
+        broker.start()
+        mirrors.begin(mirrors.transactional(broker, "shop"), "t", "after").commit_transaction(LIMIT)
+        until(lambda: [it for _, it in mirrors.read(broker, "t")], meets=lambda it: it == ["first", "before", "after"])
+
+
+@pytest.mark.full
+def test_node_that_was_paused_during_a_restore_repeats_no_epoch_and_no_schema_id(cluster):
+    node = cluster.coordinator("shop", 1)
+    paused = cluster.brokers[node]
+    restored, away = (it for it in cluster.brokers.values() if it is not paused)
+    assert new_schema(paused, "kept") == 1
+    snapshot(restored)
+    # With the longer log, the paused node wins the election.
+    producer_id, _ = initialize(cluster)
+    paused.freeze()
+    # It cannot know what the others commit meanwhile.
+    for broker in (restored, away):
+        broker.kill()
+    restore(restored)
+    starting = concurrent.futures.ThreadPoolExecutor().submit(restored.start)
+    concurrent.futures.wait([starting], timeout=5)
+    paused.freeze(False)
+    starting.result()
+    assert initialize(cluster)[0] != producer_id
+    assert cluster.coordinator("shop", 1) == node
+    assert new_schema(paused, "next") > 100_000
+
+
 def new_schema(broker, name):
     file = broker.directory / f"{name}.avsc"
     file.write_text(json.dumps({"type": "fixed", "name": name, "size": 1}))
@@ -336,17 +383,35 @@ def test_schema_ids_skip_once_after_a_rollback(cluster, node):
         until(lambda: not list(third.data.glob("raft/*.rollback")))
         third.kill()
     start(first, second)
-    new_schema(first, "meanwhile")
+    meanwhile = new_schema(first, "meanwhile")
+    assert meanwhile > 100_000
+    assert new_schema(first, "also") == meanwhile + 1
     third.start()
     until(lambda: (3, "schemas") in rolled_back(cluster))
     await_one_state(cluster)
     until(lambda: not (third.data / "raft/rolled-back").exists())
     skipped = new_schema(first, "next")
-    assert skipped > 100_000
+    assert skipped > meanwhile + 100_000
     third.stop()
     third.start()
     await_one_state(cluster)
     assert new_schema(first, "last") == skipped + 1
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("failed", ["controller", "follower"])
+def test_schema_ids_stay_consecutive_through_restarts_and_a_failure(cluster, failed):
+    assert new_schema(cluster.brokers[1], "one") == 1
+    cluster.stop()
+    start(*cluster.brokers.values())
+    controller = cluster.brokers[cluster.controller()]
+    first, second, third = sorted(
+        cluster.brokers.values(), key=lambda it: (it is controller) == (failed == "controller")
+    )
+    assert new_schema(first, "two") == 2
+    await_one_state(cluster)
+    third.kill()
+    assert [new_schema(first, "three"), new_schema(second, "four")] == [3, 4]
 
 
 @pytest.mark.full
@@ -453,12 +518,19 @@ def test_copy_of_a_cluster_works_and_calls_no_address_of_the_original(tmp_path, 
                 broker.settings[setting] = ",".join(it[2:] for it in broker.settings.pop(VOTERS).split(","))
     ports = [socket.create_server(("127.0.0.1", it.port + 1)) for it in original.brokers.values()]
     try:
-        for state in ("empty", "used", "without its file"):
+        for state in ("empty", "used", "without its file", "both files lost"):
             if state == "without its file":
                 (newcomer.data / "former-addresses").unlink()
             if state == "empty":
                 start(*voters)
                 newcomer.start()
+            elif state == "both files lost":
+                for file in newcomer.data.glob("former-addresses*"):
+                    file.unlink()
+                starting = concurrent.futures.ThreadPoolExecutor().submit(newcomer.start)
+                concurrent.futures.wait([starting], timeout=2)
+                start(*voters)
+                starting.result()
             else:
                 start(newcomer, *voters)
             assert_all_is_read(copy.bootstrap, "t", wanted)
