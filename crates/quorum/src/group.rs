@@ -53,6 +53,8 @@ pub(crate) struct Inner {
     pub applied: watch::Receiver<Option<LogId>>,
     pub reads: Reads,
     pub history: Arc<History>,
+    /// Set before this process first answers a command.
+    pub first_commit: tokio::sync::OnceCell<()>,
     pub inbound: Inbound,
     pub tasks: Mutex<Vec<AbortHandle>>,
     pub queue_permits: Arc<Semaphore>,

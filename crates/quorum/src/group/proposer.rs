@@ -8,6 +8,7 @@ use crate::types::{Command, LogId, Types};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use milena_state::GroupId;
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::{WriteOption, WriteResult};
 use std::marker::PhantomData;
@@ -144,11 +145,29 @@ impl<A: 'static> Proposer<A> {
     /// The next outcome of submitted commands.
     async fn next(&self, outcomes: &mut Outcomes) -> Result<Applied<A>, ProposeError> {
         match unless_ended(&self.group.inner.raft, outcomes.next()).await.flatten() {
-            Some(Ok(Ok(done))) => Ok(applied(done.log_id, done.response)),
+            Some(Ok(Ok(done))) => {
+                self.group.inner.first_commit.get_or_try_init(|| self.make_commit_durable()).await?;
+                Ok(applied(done.log_id, done.response))
+            }
             Some(Ok(Err(error))) => Err(not_applied(error)),
             Some(Err(fatal)) => Err(ProposeError::Stopped { reason: self.group.why(&fatal) }),
             None => Err(ProposeError::Stopped { reason: self.group.end() }),
         }
+    }
+
+    /// Waits until the followers have stored that a command is committed: one entry tells them, and the next one writes
+    /// it. After a restore, that is all which tells their history from the former one, whose members could otherwise
+    /// replace the command. In `cluster` the brokers' registrations do this before any client is served.
+    async fn make_commit_durable(&self) -> Result<(), ProposeError> {
+        if self.id() == GroupId::CLUSTER || self.is_only_voter() {
+            return Ok(());
+        }
+        let raft = &self.group.inner.raft;
+        for _ in 0..2 {
+            let written = unless_ended(raft, Box::pin(raft.write_blank())).await;
+            written.and_then(Result::ok).ok_or(ProposeError::Indeterminate)?;
+        }
+        Ok(())
     }
 }
 

@@ -200,6 +200,7 @@ impl NodeInner {
             queue_permits: Arc::new(Semaphore::new(PROPOSED_KIB)),
             unreadable,
             failure: OnceLock::new(),
+            first_commit: tokio::sync::OnceCell::new(),
             is_shut_down: AtomicBool::new(false),
         })
     }

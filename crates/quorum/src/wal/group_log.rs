@@ -37,8 +37,6 @@ pub(crate) struct GroupLog {
     pub committed: Option<Position>,
     /// The commit index that is in the file; a newer one is written along with the next entries.
     pub committed_recorded: Option<Position>,
-    /// How often the commit index has moved within its term, in this process.
-    pub commits_in_term: u8,
     pub purged: Option<Position>,
     first: u64,
     slots: VecDeque<Slot>,

@@ -37,9 +37,6 @@ pub(crate) use record::Kind as RecordKind;
 pub(crate) use record::{RawEntry, crc32c};
 pub use recovery::Recovery;
 
-/// The commits of each term that are written at once.
-const EARLY_COMMITS: u8 = 8;
-
 /// Payload bytes of each group that stay in memory after they were written. Reads for followers that keep up, and for
 /// the state machine, need no file.
 const CACHE_BYTES: usize = 2 << 20;
@@ -175,19 +172,13 @@ impl Wal {
         Ok(())
     }
 
-    /// Records the commit index. It is usually written along with the next record, or at the close.
+    /// Records the commit index. Except for schemas, it is written along with the next record, or at the close.
     pub(crate) fn save_committed(&self, group: u8, committed: Option<Position>) -> io::Result<()> {
         let mut state = self.shared.writable()?;
-        let log = state.group(group);
-        let is_same_term = log.committed.map(|it| it.term) == committed.map(|it| it.term);
-        log.commits_in_term = if is_same_term { log.commits_in_term.saturating_add(1) } else { 0 };
-        log.committed = committed;
-        // After a restore, a history differs from the former one in the first entries of a term. If those passed for
-        // never committed after a crash, a member of the former history could replace them.
-        let is_early = log.commits_in_term < EARLY_COMMITS;
+        state.group(group).committed = committed;
         // The next schema may come weeks later. After a restore the last one would pass for never committed, and its
         // id would be given out again.
-        if is_early || group == GroupId::SCHEMAS.0 {
+        if group == GroupId::SCHEMAS.0 {
             state.record_committed(&self.shared, group);
             self.shared.wake.notify_one();
         }
