@@ -218,7 +218,7 @@ bugs! {
     ReadByLease;
     /// An entry counts as written before it is on disk (d-engine#446).
     AckEntryBeforeSync;
-    /// A vote is given before it is on disk.
+    /// A vote is given before it is on disk, or by a voter that has just lost its disk.
     VoteBeforeSync;
     /// The quorum's log is not flushed.
     SkipRaftLogSync;

@@ -2,6 +2,7 @@
 
 mod members;
 mod proposer;
+mod readmission;
 mod verify;
 
 pub use proposer::{Applied, Proposer, Submitted};

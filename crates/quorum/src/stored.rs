@@ -139,6 +139,10 @@ impl StoredLog {
         })
     }
 
+    /// A file in the data directory. It says that the log was emptied, and that the node has yet to ask for
+    /// [`crate::GroupHandle::readmit`].
+    pub const EMPTIED: &'static str = "raft/emptied";
+
     /// Writes the first record of an empty log. The node then asks a running cluster for all entries, and founds none.
     pub fn begin_empty(&self, node: NodeId) -> Result<(), OpenError> {
         self.durably(|done| {

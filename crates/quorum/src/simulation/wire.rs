@@ -87,6 +87,14 @@ impl Sent {
         matches!(&self.packet, Packet::Answered { answer: Ok(Answer::Vote(vote)), .. } if vote.granted)
     }
 
+    /// The term in which the sender gives its vote to the receiver.
+    pub fn term_of_vote(&self) -> Option<u64> {
+        match &self.packet {
+            Packet::Answered { answer: Ok(Answer::Vote(it)), .. } if it.granted => Some(it.vote?.term),
+            _ => None,
+        }
+    }
+
     /// Whether a follower has installed a snapshot.
     pub fn took_snapshot(&self) -> bool {
         matches!(&self.packet, Packet::Answered { answer: Ok(Answer::Snapshot(_)), .. })
