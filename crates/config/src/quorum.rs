@@ -69,11 +69,17 @@ impl Quorum {
             (None, None) => None,
         };
         let inter_broker = listeners.advertised_for(&listeners.inter_broker);
-        let has_own_listener = listeners.controller.is_empty() && quorum.listen.is_some();
+        // Containers often advertise `localhost` to clients, and reach each other's controller listener by host name.
+        let is_usable =
+            |host: &String| !host.is_empty() && (listeners.controller.is_empty() || !is_loopback(host));
         quorum.host =
-            inter_broker.filter(|it| has_own_listener && !it.host.is_empty()).map(|it| it.host.clone());
+            inter_broker.filter(|_| quorum.listen.is_some()).map(|it| it.host.clone()).filter(is_usable);
         Ok(quorum)
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
 fn parse_voters(list: &[String]) -> Result<Vec<Voter>, Invalid> {

@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
-use milena_config::quorum::Quorum;
+use milena_config::quorum::{Quorum, join_address, split_address};
+use milena_listeners::sockets::machine_name;
 use milena_log::fs::RealFs;
 use milena_log::{read_summed, replace_summed};
 use milena_quorum::NodeId;
@@ -133,7 +134,15 @@ async fn ask_one(own: &JoinService, address: &str) -> Result<Vec<String>, String
 /// Bootstrap servers may be other names of the same nodes, so they alone contradict nothing.
 fn has_moved(configured: &Quorum, (me, address): (NodeId, &str), stored: &BTreeMap<NodeId, String>) -> bool {
     let knows_a_voter = configured.voters.iter().any(|it| stored.contains_key(&NodeId(it.id as u64)));
-    let is_elsewhere = stored.get(&me).is_some_and(|it| it != address);
+    // Up to release 0.10.0, a node with a controller listener gave its machine's name in place of the advertised host.
+    let is_renamed = |stored: &str| {
+        split_address(address).is_some_and(|(host, port)| {
+            configured.advertised.is_none()
+                && configured.host == Some(host)
+                && stored == join_address(&machine_name(), port)
+        })
+    };
+    let is_elsewhere = stored.get(&me).is_some_and(|it| it != address && !is_renamed(it));
     (knows_a_voter || is_elsewhere) && !stored.values().any(|it| names(configured, it))
 }
 
