@@ -5,7 +5,7 @@ use crate::generated::control::control_server::{Control, ControlServer};
 use crate::generated::control::{
     ChangeMembersRequest, ChangeMembersResponse, FormerAddressesRequest, FormerAddressesResponse,
     HelloRequest, HelloResponse, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
-    StatusRequest, StatusResponse,
+    ReadmitRequest, ReadmitResponse, StatusRequest, StatusResponse, StopRequest, StopResponse,
 };
 use crate::identity::Identity;
 use std::sync::{Arc, OnceLock};
@@ -29,9 +29,19 @@ pub trait Controlled: Send + Sync + 'static {
     /// Changes the members of a group.
     async fn change_members(&self, request: ChangeMembersRequest) -> ChangeMembersResponse;
 
+    /// Says whether a voter that has lost its log may take part again in a group that this node leads.
+    async fn readmit(&self, _request: ReadmitRequest) -> ReadmitResponse {
+        ReadmitResponse::default()
+    }
+
     /// Returns the addresses that the cluster had before it was copied or moved, to any caller. `None` while the node
     /// does not know them yet.
     fn former_addresses(&self) -> Option<FormerAddressesResponse> {
+        None
+    }
+
+    /// Decides whether another node may stop. `None` unless this node is the controller.
+    fn request_stop(&self, _: StopRequest) -> Option<StopResponse> {
         None
     }
 }
@@ -76,6 +86,14 @@ impl Control for Service {
             .ok_or_else(|| Status::unavailable("this node is starting"))
     }
 
+    async fn request_stop(&self, request: Request<StopRequest>) -> Result<Response<StopResponse>, Status> {
+        self.check(&request)?;
+        let answer = self.node.request_stop(request.into_inner());
+        answer
+            .map(Response::new)
+            .ok_or_else(|| Status::failed_precondition("this node is not the controller"))
+    }
+
     async fn propose(&self, request: Request<ProposeRequest>) -> Result<Response<ProposeResponse>, Status> {
         self.check(&request)?;
         Ok(Response::new(self.node.propose(request.into_inner()).await))
@@ -87,6 +105,11 @@ impl Control for Service {
     ) -> Result<Response<ReadIndexResponse>, Status> {
         self.check(&request)?;
         Ok(Response::new(self.node.read_index(request.into_inner()).await))
+    }
+
+    async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
+        self.check(&request)?;
+        Ok(Response::new(self.node.readmit(request.into_inner()).await))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

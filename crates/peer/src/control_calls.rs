@@ -5,7 +5,7 @@ use crate::generated::control::control_client::ControlClient;
 use crate::generated::control::{
     ChangeMembersRequest, ChangeMembersResponse, FormerAddressesRequest, FormerAddressesResponse,
     HelloRequest, HelloResponse, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
-    StatusRequest, StatusResponse,
+    ReadmitRequest, ReadmitResponse, StatusRequest, StatusResponse, StopRequest, StopResponse,
 };
 use crate::line::reason;
 use crate::network::{Call, Peers, Purpose};
@@ -106,6 +106,46 @@ impl Peers {
             let call = self.call(to, Purpose::Control);
             let request = call.request(request);
             call.within(max_wait, client(&call)?.status(request)).await
+        })
+    }
+
+    /// Asks the controller whether this node may stop. `None` if its release does not know the call.
+    pub fn request_stop(
+        &self,
+        to: NodeId,
+        request: StopRequest,
+        max_wait: Duration,
+    ) -> BoxFuture<'_, Result<Option<StopResponse>, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let mut client = client(&call)?;
+            let answer = async {
+                match client.request_stop(call.request(request)).await {
+                    Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
+                    answer => answer.map(|it| it.map(Some)),
+                }
+            };
+            call.within(max_wait, answer).await
+        })
+    }
+
+    /// Asks the leader of a group to readmit a voter that has lost its log. `None` if its release cannot.
+    pub fn readmit(
+        &self,
+        to: NodeId,
+        request: ReadmitRequest,
+        max_wait: Duration,
+    ) -> BoxFuture<'_, Result<Option<ReadmitResponse>, Unreachable>> {
+        Box::pin(async move {
+            let call = self.call(to, Purpose::Control);
+            let (mut client, request) = (client(&call)?, call.request(request));
+            let answer = async move {
+                match client.readmit(request).await {
+                    Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Response::new(None)),
+                    answer => answer.map(|it| it.map(Some)),
+                }
+            };
+            call.within(max_wait, answer).await
         })
     }
 

@@ -31,6 +31,7 @@ pub mod security;
 mod service;
 pub mod share;
 pub mod transactions;
+mod zone;
 
 /// Code generated from `proto/`, with one module per file.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
@@ -67,6 +68,11 @@ mod generated {
         include!("generated/milena.control.rs");
     }
 
+    /// `proto/zone.proto`.
+    pub(crate) mod zone {
+        include!("generated/milena.zone.rs");
+    }
+
     /// `proto/share.proto`.
     pub(crate) mod share {
         include!("generated/milena.share.rs");
@@ -83,8 +89,9 @@ pub mod message {
     pub use crate::generated::control::{
         Applied, ChangeMembersRequest, ChangeMembersResponse, FormerAddressesResponse, HelloRequest,
         HelloResponse, MemberStatus, NotLeader, Peer, ProposeRequest, ProposeResponse, ReadIndexRequest,
-        ReadIndexResponse, Stage, StatusRequest, StatusResponse, change_members_request,
-        change_members_response, propose_response, read_index_response,
+        ReadIndexResponse, ReadmitRequest, ReadmitResponse, Stage, StatusRequest, StatusResponse,
+        StopRequest, StopResponse, change_members_request, change_members_response, propose_response,
+        read_index_response,
     };
 }
 

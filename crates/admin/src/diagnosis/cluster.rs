@@ -268,8 +268,7 @@ fn differences(found: &Examination, out: &mut Diagnosis) {
 fn histories(found: &Examination, out: &mut Diagnosis) {
     let damage = found.hosts.values().flat_map(|it| &it.report.scrub).flat_map(|it| &it.damage);
     for problem in BTreeSet::from_iter(damage.filter(|it| it.starts_with(STATES_DIFFER))) {
-        let fix = "stop the node that differs from most others; then milena cluster remove-voter N, milena cluster \
-                   recover --rejoin DIR, start it, milena cluster add-voter N";
+        let fix = "stop the node that differs from most others; run milena cluster recover --rejoin DIR, and start it";
         out.add(Cluster, "states-differ", problem.clone(), fix);
     }
     for event in found.events.iter().filter(|it| it.kind == "rollback") {

@@ -172,6 +172,7 @@ impl Quorum {
                 coordination: quorum.coordination.clone(),
                 later: [quorum.shares.raft.handle(), quorum.schemas.raft.handle()],
                 committed: quorum.committed.clone(),
+                coordinated: quorum.coordinated.clone(),
                 peers: quorum.peers.clone(),
             });
         }

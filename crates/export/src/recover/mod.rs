@@ -86,10 +86,12 @@ impl RecoverArgs {
         if self.rejoin {
             self.confirm(&[
                 format!("node {node} forgets its metadata, and takes that of the running cluster"),
-                "it must not be a voter there: milena cluster remove-voter takes it out first".to_owned(),
+                "if its settings name no other node, it must not be a voter: see milena cluster remove-voter"
+                    .to_owned(),
                 "its replicas lose the records that their leaders lack; other logs are set aside".to_owned(),
             ])?;
             raft.begin_empty(node).map_err(failure)?;
+            fs::write(new.join(StoredLog::EMPTIED), "").map_err(cannot("write to", &new))?;
         } else {
             let plan = Plan::of(&raft, BrokerId(meta.node_id), directory)?;
             self.confirm(&plan.effects)?;

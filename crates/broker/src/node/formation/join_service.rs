@@ -6,19 +6,22 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use milena_cluster::{Committed, answer_of, members, raft_status, releases};
-use milena_coordinators::groups::is_import;
+use milena_coordinators::groups::{CoordinationState, is_import};
+use milena_group::ShareQuorum;
 use milena_metadata::{BrokerId, Command};
 use milena_peer::message::change_members_request::Change;
 use milena_peer::message::{
     Applied, ChangeMembersRequest, ChangeMembersResponse, FormerAddressesResponse, HelloRequest,
     HelloResponse, NotLeader, Peer, ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
-    Stage, StatusRequest, StatusResponse, change_members_response, propose_response, read_index_response,
+    ReadmitRequest, ReadmitResponse, Stage, StatusRequest, StatusResponse, StopRequest, StopResponse,
+    change_members_response, propose_response, read_index_response,
 };
 use milena_peer::{Addresses, Controlled, PeerSecurity, Peers, async_trait};
-use milena_quorum::{GroupHandle, NodeId, ProposeError, Proposer, ReadError};
+use milena_quorum::{GroupHandle, GroupId, NodeId, ProposeError, Proposer, ReadError};
 use milena_wire::Uuid;
 
 use super::{NewNode, Refusal, duplicate_node};
+use crate::node::stop_grants::StopGrants;
 
 /// Longest wait for a Raft group on behalf of another node, which then asks again.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,6 +48,7 @@ pub(crate) struct Groups {
     /// Those that are formed at their first use.
     pub(crate) later: [GroupHandle; 2],
     pub(crate) committed: Committed,
+    pub(crate) coordinated: CoordinationState,
     pub(crate) peers: Option<Peers>,
 }
 
@@ -65,6 +69,8 @@ pub(crate) struct JoinService {
     pub(crate) former_addresses: OnceLock<BTreeSet<String>>,
     /// When this start had joined the cluster and finished any rollback. The reported uptime counts from then.
     pub(crate) up_since: OnceLock<Instant>,
+    /// Set when the node exchanges heartbeats.
+    pub(crate) stop_grants: OnceLock<StopGrants>,
     state: Mutex<StartState>,
     groups: OnceLock<Groups>,
 }
@@ -89,6 +95,7 @@ impl JoinService {
             security,
             former_addresses: OnceLock::new(),
             up_since: OnceLock::new(),
+            stop_grants: OnceLock::new(),
             state,
             groups,
         }
@@ -174,6 +181,36 @@ impl JoinService {
         (response.node == node.0 && response.cluster_id == self.cluster_id()).then_some(response.incarnation)
     }
 
+    /// Readmits a voter to a group that this node leads. Returns the group that exists by the state of that one.
+    async fn readmit_to_group(&self, request: &ReadmitRequest) -> Result<Option<GroupId>, String> {
+        let (groups, group) =
+            self.groups.get().zip(self.group(request.group)).ok_or("its leader is starting")?;
+        let node = NodeId(request.node);
+        self.relocate(node, &request.address).await.map_err(|it| it.to_string())?;
+        let readmitted = tokio::time::timeout(TIMEOUT, group.readmit(node)).await;
+        readmitted.map_err(|_| "no majority of its voters answers")?.map_err(|it| it.to_string())?;
+        let has_schemas = !groups.committed.image().registry().founders.is_empty();
+        let has_shares = groups.coordinated.groups.read().unwrap().share_quorum() != ShareQuorum::Unneeded;
+        Ok(match group.id() {
+            GroupId::CLUSTER if has_schemas => Some(GroupId::SCHEMAS),
+            GroupId::COORDINATION if has_shares => Some(GroupId::SHARE),
+            _ => None,
+        })
+    }
+
+    /// A node of the cluster that this one reaches, but that gets no answer at this node's address.
+    pub(crate) async fn failed_callback(&self) -> Option<NodeId> {
+        let request = HelloRequest { address: String::new(), is_returning: true, ..self.introduction() };
+        let own = Peer { node: self.node.0, address: self.address.clone() };
+        for (node, address) in self.addresses.all() {
+            let response = self.security.hello(&address, request.clone(), TIMEOUT).await;
+            if response.is_ok_and(|it| it.incumbent.is_empty() && it.peers.contains(&own)) {
+                return Some(node);
+            }
+        }
+        None
+    }
+
     /// Adds the information that only a member of a running cluster has.
     async fn formed(&self, groups: &Groups, request: &HelloRequest, answer: &mut HelloResponse) {
         if groups.committed.image().cluster_id().is_none() {
@@ -188,7 +225,7 @@ impl JoinService {
             leads && tokio::time::timeout(CONFIRMATION_TIMEOUT, confirmed).await.unwrap_or_default();
         let image = groups.committed.image();
         answer.set_stage(Stage::Formed);
-        // A voter of any group must not return without its log.
+        // A voter of any group must be readmitted if it has lost its log.
         let mut voters = groups.cluster.status().voters;
         voters.extend(groups.coordination.status().voters);
         voters.extend(groups.later.iter().flat_map(|it| it.status().voters));
@@ -258,6 +295,9 @@ impl Controlled for JoinService {
                 answer.voters = voters.clone();
             }
         }
+        if let Some(grants) = self.stop_grants.get().filter(|_| !request.directory.is_empty()) {
+            grants.starting(NodeId(request.node));
+        }
         if request.is_returning {
             answer.incumbent = self.incumbent(NodeId(request.node)).await.unwrap_or_default();
         } else if let Some(groups) = self.groups.get().filter(|_| !request.address.is_empty()) {
@@ -269,6 +309,10 @@ impl Controlled for JoinService {
     fn former_addresses(&self) -> Option<FormerAddressesResponse> {
         let addresses = self.former_addresses.get()?.iter().cloned().collect();
         Some(FormerAddressesResponse { cluster_id: self.cluster_id(), addresses })
+    }
+
+    fn request_stop(&self, request: StopRequest) -> Option<StopResponse> {
+        self.stop_grants.get()?.answer(NodeId(request.node))
     }
 
     async fn propose(&self, request: ProposeRequest) -> ProposeResponse {
@@ -311,6 +355,17 @@ impl Controlled for JoinService {
             },
         };
         ReadIndexResponse { outcome: Some(outcome) }
+    }
+
+    async fn readmit(&self, request: ReadmitRequest) -> ReadmitResponse {
+        match self.readmit_to_group(&request).await {
+            Ok(further) => ReadmitResponse {
+                is_readmitted: true,
+                further_groups: further.into_iter().map(|it| it.0.into()).collect(),
+                ..Default::default()
+            },
+            Err(obstacle) => ReadmitResponse { obstacle, ..Default::default() },
+        }
     }
 
     async fn status(&self, request: StatusRequest) -> StatusResponse {

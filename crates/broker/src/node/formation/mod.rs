@@ -8,6 +8,7 @@ pub(crate) mod former_addresses;
 pub(crate) mod join_service;
 mod own_port;
 mod peering;
+mod readmission;
 mod verdict;
 #[cfg(test)]
 mod verdict_tests;
@@ -23,11 +24,15 @@ use milena_levels::Level;
 use milena_log::MetaProperties;
 use milena_operations::http::progress::Progress;
 use milena_peer::message::{Peer, Stage};
+use milena_quorum::StoredLog;
 use milena_replica_manager::data_dir::DataDir;
+use milena_wire::Uuid;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub(crate) use join_service::{JoinService, StartState};
 pub(crate) use peering::Peering;
+use readmission::Obstacle;
 pub use verdict::Refusal;
 pub(crate) use verdict::{Answer, NewNode, Verdict, judge, list};
 
@@ -37,6 +42,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ASKED: usize = 64;
 /// Pause between two rounds of requests.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
+/// Pause after a refused readmission. Each attempt may add an entry to the Raft logs.
+const READMISSION_PAUSE: Duration = Duration::from_millis(500);
 /// Interval between log lines that say what the node is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -104,21 +111,21 @@ pub(crate) async fn with_peers(
     if let Some(meta) = before.clone().filter(|_| data_dir.has_raft_log()) {
         let membership = settled(meta, Vec::new(), peering);
         duplicate_node::check(config, &peering.join_service).await?;
+        let emptied = data_dir.root().join(StoredLog::EMPTIED);
+        if emptied.exists() {
+            if config.quorum().names_others(config.node_id()) {
+                let me = new_node(config, Some(membership.meta.cluster_id.clone()), peering);
+                ask_until_decided(&me, config, peering, progress).await?;
+            }
+            if let Err(error) = std::fs::remove_file(&emptied) {
+                warn!(%error, file = %emptied.display(), "not removed; the next start waits for a leader again");
+            }
+        }
         return Ok(membership);
     }
     let node_id = config.node_id();
     let wanted = before.as_ref().map(|meta| meta.cluster_id.clone()).or(cluster_id.map(str::to_owned));
-    let voters = config.quorum().voters.iter();
-    let voters = voters.map(|voter| Peer { node: voter.id as u64, address: voter.address.clone() }).collect();
-    let me = NewNode {
-        node: node_id as u64,
-        incarnation: peering.join_service.incarnation,
-        wanted,
-        proposal: milena_random::uuid().to_string(),
-        voters,
-        address: peering.join_service.address.clone(),
-        may_vote: config.roles().controller,
-    };
+    let me = new_node(config, wanted, peering);
     let verdict = if config.quorum().names_others(node_id) {
         peering.join_service.set_state(StartState::New(me.clone()));
         ask_until_decided(&me, config, peering, progress).await?
@@ -129,7 +136,7 @@ pub(crate) async fn with_peers(
     let directory_id = peering.join_service.directory.to_string();
     let (cluster_id, founders) = match verdict {
         Verdict::Found { cluster_id, voters } => (cluster_id, voters),
-        Verdict::Join { cluster_id, peers } => {
+        Verdict::Join { cluster_id, peers } | Verdict::Rejoin { cluster_id, peers, .. } => {
             peering.join_service.learn(&peers);
             (cluster_id, Vec::new())
         }
@@ -147,6 +154,20 @@ pub(crate) async fn with_peers(
         None => format(data_dir, &cluster_id, node_id, &directory_id)?,
     };
     Ok(settled(meta, founders, peering))
+}
+
+fn new_node(config: &BrokerConfig, wanted: Option<String>, peering: &Peering) -> NewNode {
+    let voters = config.quorum().voters.iter();
+    let voters = voters.map(|voter| Peer { node: voter.id as u64, address: voter.address.clone() }).collect();
+    NewNode {
+        node: config.node_id() as u64,
+        incarnation: peering.join_service.incarnation,
+        wanted,
+        proposal: milena_random::uuid().to_string(),
+        voters,
+        address: peering.join_service.address.clone(),
+        may_vote: config.roles().controller,
+    }
 }
 
 /// Answers other nodes as a member of a cluster from now on.
@@ -168,7 +189,10 @@ async fn ask_until_decided(
     let mut addresses: Vec<String> = others.map(|voter| voter.address.clone()).collect();
     addresses.extend(quorum.bootstrap_servers.iter().cloned());
     addresses.dedup();
-    let mut logged: Option<tokio::time::Instant> = None;
+    let founding_wait = Duration::from_millis(config.founding_wait_ms() as u64);
+    let (mut logged, mut could_found): (Option<Instant>, Option<Instant>) = (None, None);
+    // Only a node that has no cluster, and has seen none, may found one.
+    let mut may_found = peering.join_service.cluster_id().is_empty();
     loop {
         let asked = addresses.iter().map(|address| async {
             let request = peering.join_service.introduction();
@@ -178,20 +202,52 @@ async fn ask_until_decided(
         let mut answers = join_all(asked).await;
         learn_of_others(me, &answers, &mut addresses);
         answers.extend(duplicate_node::incumbent(me, &answers, &peering.join_service.security).await);
-        match judge(me, &answers)? {
-            Verdict::Wait(missing) => {
-                if logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
-                    logged = Some(tokio::time::Instant::now());
-                    info!(node = me.node, "waiting for {missing}");
-                }
-                progress.enter(format!("waiting for {missing}"));
+        may_found &=
+            !answers.iter().any(|it| it.response.as_ref().is_ok_and(|it| it.stage() == Stage::Formed));
+        let (verdict, unheard) = (judge(me, &answers)?, verdict::unheard(me, &answers));
+        let missing = match &verdict {
+            Verdict::Wait(missing) => Some(missing.clone()),
+            Verdict::Found { .. } if !may_found => Some("the voters that have the cluster's data".to_owned()),
+            Verdict::Found { .. } => {
+                let waits = !unheard.is_empty()
+                    && could_found.get_or_insert_with(Instant::now).elapsed() < founding_wait;
+                waits.then(|| {
+                    format!("{}, which may have a cluster already (milena.founding.wait.ms)", list(&unheard))
+                })
             }
-            verdict => {
-                log(&verdict);
-                return Ok(verdict);
+            Verdict::Join { .. } => None,
+            Verdict::Rejoin { cluster_id, peers, registered } => {
+                peering.join_service.learn(peers);
+                missing_to_rejoin(peering, cluster_id, *registered).await?
             }
+        };
+        let Some(missing) = missing else {
+            log(&verdict);
+            return Ok(verdict);
+        };
+        if logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
+            logged = Some(Instant::now());
+            info!(node = me.node, "waiting for {missing}");
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
+        progress.enter(format!("waiting for {missing}"));
+        let rejoins = matches!(verdict, Verdict::Rejoin { .. });
+        tokio::time::sleep(if rejoins { READMISSION_PAUSE } else { ROUND_PAUSE }).await;
+    }
+}
+
+/// Asks for this voter's readmission; `None` if it is granted.
+async fn missing_to_rejoin(
+    peering: &Peering,
+    cluster_id: &str,
+    registered: Uuid,
+) -> Result<Option<String>, Refusal> {
+    let own = &peering.join_service;
+    let refusal = || Refusal::LostLog { node: own.node.0, cluster_id: cluster_id.to_owned(), registered };
+    let peers = peering.belong_to(cluster_id).ok_or_else(refusal)?;
+    match readmission::ask(own, &peers).await {
+        Ok(()) => Ok(None),
+        Err(Obstacle::Wait(missing)) => Ok(Some(missing)),
+        Err(Obstacle::EarlierRelease) => Err(refusal()),
     }
 }
 
@@ -213,6 +269,12 @@ fn log(verdict: &Verdict) {
             info!(cluster_id, voters = list(voters), "forming a new cluster")
         }
         Verdict::Join { cluster_id, .. } => info!(cluster_id, "joining a running cluster"),
+        Verdict::Rejoin { cluster_id, registered, .. } => warn!(
+            cluster_id,
+            lost_directory = %registered,
+            event = "quorum",
+            "this voter has lost its metadata log, and rejoins; if its volume is only not mounted, stop it and mount that"
+        ),
         Verdict::Wait(_) => {}
     }
 }

@@ -46,6 +46,8 @@ pub(crate) enum Verdict {
     Found { cluster_id: String, voters: Vec<Peer> },
     /// Join a running cluster.
     Join { cluster_id: String, peers: Vec<Peer> },
+    /// Join it as a voter that has lost its `registered` directory, once the leaders have readmitted it.
+    Rejoin { cluster_id: String, peers: Vec<Peer>, registered: Uuid },
 }
 
 /// Why a node must not start. Waiting cannot solve any of these.
@@ -78,9 +80,9 @@ pub enum Refusal {
     WrongNode { address: String, expected: u64, found: u64 },
     #[error(
         "node {node} is a voter of cluster {cluster_id} and was registered with data directory {registered}, but its \
-         directory here is empty: a voter without its log could vote twice and lose what was committed. Give it back \
-         its directory; or, if that is lost, take it out first (milena cluster remove-voter {node}) and start it again; \
-         a controller is then to be added (milena cluster add-voter {node})"
+         directory here is empty: a voter without its log could vote twice and lose what was committed, and the \
+         leader's release cannot readmit it. Give it back its directory; or, if that is lost, take it out first (milena \
+         cluster remove-voter {node}) and start it again; a controller is then to be added (milena cluster add-voter {node})"
     )]
     LostLog { node: u64, cluster_id: String, registered: Uuid },
 }
@@ -121,10 +123,13 @@ pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal
     let at = |stage: Stage| others.iter().filter(move |(_, response)| response.stage() == stage);
     if at(Stage::Formed).next().is_some() {
         let leader = at(Stage::Formed).find(|(_, response)| response.is_leader);
-        return match leader {
+        return Ok(match leader {
             Some((_, leader)) => join(me, leader),
-            None => Ok(Verdict::Wait(format!("the leader of cluster {}", cluster_id.unwrap_or_default()))),
-        };
+            None => Verdict::Wait(format!(
+                "the leader of cluster {}: a majority of its voters must run with their data",
+                cluster_id.unwrap_or_default()
+            )),
+        });
     }
     if let Some((address, founder)) = at(Stage::Forming).next() {
         same_voters(me, address, founder)?;
@@ -134,6 +139,15 @@ pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal
         return Ok(if is_voter { founding } else { Verdict::Wait("the voters to found the cluster".into()) });
     }
     found(me, cluster_id, answers, &others)
+}
+
+/// The configured voters that do not answer, and so may have a cluster. Empty once another node has begun to found one.
+pub(crate) fn unheard(me: &NewNode, answers: &[Answer]) -> Vec<Peer> {
+    let responses = || answers.iter().filter_map(|answer| answer.response.as_ref().ok());
+    let is_unheard = |voter: &&Peer| {
+        voter.node != me.node && responses().all(|it| it.node != voter.node && it.stage() == Stage::New)
+    };
+    me.voters.iter().filter(is_unheard).cloned().collect()
 }
 
 /// The cluster id of the nodes that already have one. All of them must have the same.
@@ -160,13 +174,13 @@ fn agreed_id(me: &NewNode, others: &[(&str, &HelloResponse)]) -> Result<Option<S
     Ok(agreed.map(str::to_owned).or_else(|| me.wanted.clone()))
 }
 
-fn join(me: &NewNode, leader: &HelloResponse) -> Result<Verdict, Refusal> {
+fn join(me: &NewNode, leader: &HelloResponse) -> Verdict {
     let is_voter = leader.voters.iter().any(|voter| voter.node == me.node);
-    if let (true, Ok(registered)) = (is_voter, <[u8; 16]>::try_from(&leader.registered_directory[..])) {
-        let (node, cluster_id) = (me.node, leader.cluster_id.clone());
-        return Err(Refusal::LostLog { node, cluster_id, registered: Uuid(registered) });
+    let (cluster_id, peers) = (leader.cluster_id.clone(), leader.peers.clone());
+    match <[u8; 16]>::try_from(&leader.registered_directory[..]) {
+        Ok(registered) if is_voter => Verdict::Rejoin { cluster_id, peers, registered: Uuid(registered) },
+        _ => Verdict::Join { cluster_id, peers },
     }
-    Ok(Verdict::Join { cluster_id: leader.cluster_id.clone(), peers: leader.peers.clone() })
 }
 
 fn same_voters(me: &NewNode, address: &str, other: &HelloResponse) -> Result<(), Refusal> {

@@ -136,7 +136,10 @@ fn node_without_the_role_controller_founds_nothing() {
 fn running_cluster_is_joined_on_its_leaders_word_alone() {
     let four = new_node(4, &[1, 2, 3]);
     let follower = response(2, Stage::Formed, "c", &[1, 2, 3]);
-    assert_eq!(judge(&four, &[silence(1), answer(follower.clone())]), wait("the leader of cluster c"));
+    assert_eq!(
+        judge(&four, &[silence(1), answer(follower.clone())]),
+        wait("the leader of cluster c: a majority of its voters must run with their data")
+    );
     let known = HelloResponse { peers: peers(&[1, 2, 3]), ..leader(1, "c", &[1, 2, 3]) };
     let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1, 2, 3]) };
     assert_eq!(judge(&four, &[answer(known.clone()), answer(follower)]), Ok(join.clone()));
@@ -144,15 +147,15 @@ fn running_cluster_is_joined_on_its_leaders_word_alone() {
     assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known)]), Ok(join));
 }
 #[test]
-fn voter_whose_directory_is_gone_is_refused() {
+fn voter_whose_directory_is_gone_must_be_readmitted() {
     let registered = Uuid([7; 16]);
     let known = |voters: &[u64]| HelloResponse {
         registered_directory: registered.0.to_vec().into(),
         peers: peers(&[1]),
         ..leader(1, "c", voters)
     };
-    let refusal = Refusal::LostLog { node: 3, cluster_id: "c".to_owned(), registered };
-    assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2, 3]))]), Err(refusal));
+    let rejoin = Verdict::Rejoin { cluster_id: "c".to_owned(), peers: peers(&[1]), registered };
+    assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2, 3]))]), Ok(rejoin));
     // A node that is not a voter may return with an empty directory.
     let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1]) };
     assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2]))]), Ok(join));
