@@ -172,13 +172,24 @@ impl DataDirs {
     /// The replicas that may have been in a missing directory: the metadata assigns them to this broker, and no
     /// directory has them.
     pub fn absent(&self, image: &Image, id: BrokerId) -> BTreeSet<(Uuid, i32)> {
+        self.find_absent(image, id, true)
+    }
+
+    /// The same for a voter that has rejoined by itself. Its volume may only not be mounted, so no partition begins
+    /// empty.
+    pub fn absent_after_rejoin(&self, image: &Image, id: BrokerId) -> BTreeSet<(Uuid, i32)> {
+        self.find_absent(image, id, false)
+    }
+
+    fn find_absent(&self, image: &Image, id: BrokerId, may_begin_anew: bool) -> BTreeSet<(Uuid, i32)> {
         // A broker that was unregistered returns with all its partitions.
         let registered = image.broker(id);
         let is_one_gone = registered.is_none_or(|it| !self.are_complete(it));
         // An operator who replaces the only directory by an empty one wants partitions without another replica to begin
         // empty.
         let has_only_one = self.dirs.len() == 1 && registered.is_none_or(|it| it.log_dirs.len() <= 1);
-        let begins_anew = |partition: &Partition| has_only_one && partition.replicas == [id];
+        let begins_anew =
+            |partition: &Partition| may_begin_anew && has_only_one && partition.replicas == [id];
         let all = image.stored_topics().flat_map(|topic| topic.iter().map(move |it| (topic, it)));
         let own = all.filter(|(_, (_, partition))| partition.replicas.contains(&id));
         // Otherwise the broker crashed before it created the partition's directory.

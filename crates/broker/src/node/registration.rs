@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use milena_cluster::liveness::Liveness;
-use milena_cluster::{ChangeError, Controller, Explained, Members};
+use milena_cluster::{ChangeError, Controller, Explained, Members, raft_status};
 use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::{LastShutdown, MetaProperties};
@@ -70,6 +70,14 @@ impl<'a> BrokerRegistration<'a> {
         self.meta.directory_id.parse().ok()
     }
 
+    fn has_other_directory(&self, image: &Image) -> bool {
+        image.directory_of(self.id()).is_some_and(|registered| Some(registered) != self.directory())
+    }
+
+    fn is_voter(&self) -> bool {
+        self.members.groups.iter().any(|group| group.status().voters.contains(&group.node_id()))
+    }
+
     /// Brokers whose processes ended together with this one's predecessor, before a controller could fence them.
     async fn gone(&self, image: &Image) -> Vec<(BrokerId, Uuid)> {
         let was_fenced = image.broker(self.id()).is_none_or(|before| before.fenced);
@@ -105,7 +113,10 @@ impl<'a> BrokerRegistration<'a> {
             endpoints: self.endpoints.to_vec(),
             rack: self.config.rack().map(str::to_owned),
             log_dirs: self.data_dirs.ids(),
-            absent: self.data_dirs.absent(image, self.id()),
+            absent: match self.has_other_directory(image) && self.is_voter() {
+                true => self.data_dirs.absent_after_rejoin(image, self.id()),
+                false => self.data_dirs.absent(image, self.id()),
+            },
             peer_address: self.join_service.map(|it| it.address.clone()).unwrap_or_default(),
             broker_only: !self.config.roles().controller,
         }
@@ -150,6 +161,13 @@ impl<'a> BrokerRegistration<'a> {
             let why =
                 "the other nodes are importing an Apache Kafka, and this node's directories are not imported";
             return Err(ChangeError::Unknown(why.to_owned()));
+        }
+        // Only then does this node know whether it votes there.
+        if self.has_other_directory(&controller.image()) {
+            let catching_up = raft_status::catch_up(&self.members.groups[1], self.members.peers.as_ref());
+            if !tokio::time::timeout_at(deadline, catching_up).await.unwrap_or_default() {
+                return Err(ChangeError::Unknown("the Raft group coordination is not read yet".to_owned()));
+            }
         }
         let checked = controller.image();
         if let Some(own) = self.join_service
