@@ -9,10 +9,11 @@ use serde::Serialize;
 
 use crate::cluster::{self, Members, Quorum, UnhealthyPartitions};
 use crate::conditions::{self, Fenced};
+use crate::configs::Entry;
 use crate::diagnosis::Examination;
 use crate::failure::Outcome;
 use crate::tiers::TierStatus;
-use crate::{counted, reports, topics, undo};
+use crate::{counted, missing_nodes, reports, topics, undo, zones};
 
 /// From this number of live brokers on, a single replica is reported, because new topics get three.
 const REPLICATED: usize = 3;
@@ -65,6 +66,8 @@ impl Health {
         let reached: Vec<_> = reached.map(|it| it.id).collect();
         let fenced = Fenced::of(client, &members, &reached).await;
         let judged = Self::judge(&members, &fenced, quorum.as_ref(), unhealthy, wanted.unwrap_or(1) as usize);
+        let settings = missing_nodes::settings(client, quorum.as_ref(), &reached).await;
+        let judged = judged.with_missing_nodes(&members, quorum.as_ref(), &settings);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
         let answers = reports::ask::<HostAnswer>(client, &reached, &ReportQuery::Host).await;
         let judged = judged
@@ -75,11 +78,26 @@ impl Health {
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_open_node_ports(hosts.values().flatten());
         let answering = Vec::from_iter(hosts.iter().filter(|(_, it)| it.is_ok()).map(|(id, _)| *id));
+        // Without a controller nothing works anyway, and each question would wait for an election.
+        if judged.controller.is_some() {
+            judged = judged.with_raft_groups(&zones::ask(client, &answering).await);
+        }
         if let Ok(kept) = undo::topics(client, &answering).await {
             judged.deleted_topics = Some(kept.topics.iter().filter(|it| !it.brokers.is_empty()).count());
             judged.deleted_bytes = Some(kept.topics.iter().map(|it| it.bytes).sum());
         }
         Ok(judged.with_misadvertised(misadvertised).with_tiers(&TierStatus::of(client, &answering).await))
+    }
+
+    /// Adds the Raft groups that have no leader.
+    pub fn with_raft_groups(mut self, answer: &zones::Answer) -> Self {
+        let unknown =
+            answer.as_ref().err().map(|why| format!("the leaders of the Raft groups are unknown: {why}"));
+        for reason in zones::leaderless(answer).into_iter().chain(unknown) {
+            self.healthy = false;
+            self.reasons.push(reason);
+        }
+        self
     }
 
     /// Adds what fails in tiered storage, and how long the disks last then.
@@ -91,12 +109,20 @@ impl Health {
 
     /// The same from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
+        let settings = found.broker_settings.values().next().map(Vec::as_slice).unwrap_or_default();
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
+            .with_missing_nodes(&found.members, found.quorum.as_ref(), settings)
             .with_write_faults(found.hosts.iter().map(|(id, it)| (*id, &it.storage)))
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))
             .with_misadvertised(found.misadvertised.clone())
+    }
+
+    fn with_missing_nodes(mut self, members: &Members, quorum: Option<&Quorum>, settings: &[Entry]) -> Self {
+        self.reasons.extend(quorum.into_iter().flat_map(|it| missing_nodes::reasons(members, it, settings)));
+        self.healthy &= self.reasons.is_empty();
+        self
     }
 
     /// Names them as a cause. Once other directories have the replicas, only the doctor reports them.

@@ -18,6 +18,7 @@ pub mod incidents;
 pub mod lag;
 pub mod log_dirs;
 pub mod mirrors;
+mod missing_nodes;
 pub mod offset_spec;
 pub mod offsets;
 pub mod partitions;
@@ -35,6 +36,7 @@ pub mod undo;
 pub mod upgrade;
 pub mod users;
 pub mod voters;
+pub mod zones;
 
 use std::collections::HashMap;
 use std::fmt;

@@ -15,11 +15,11 @@ use milena_replica_manager::data_dir::DataDir;
 use milena_server_common::{clock, task};
 use milena_wire::Uuid;
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::node::formation::{self, Peering};
+use crate::node::formation::{self, JoinService, Peering};
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, check_meta, check_raft_log, restore_meta};
 
@@ -30,6 +30,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause before it tries again, since other nodes may be added at the same time.
 const JOIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Longest time in which the cluster cannot call a new node. DNS may give a former address for half a minute.
+const CALLBACK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval at which the node checks and logs that.
+const CALLBACK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Interval at which a member has its membership confirmed.
 const CONFIRMATION_INTERVAL: Duration = Duration::from_secs(10);
@@ -129,7 +134,10 @@ impl Joined {
                 let request = MembershipRequest::new(members.clone(), peering);
                 // The founders of a cluster are its members.
                 if membership.founders.is_empty() {
-                    request.gain(config, peering, control).await?;
+                    request.gain(config, peering, control, startup).await?;
+                }
+                if config.quorum().voter(config.node_id()).is_some() && config.quorum().voters.len() > 2 {
+                    startup.expect_vote(quorum.cluster.handle());
                 }
                 control.spawn(task::critical("quorum membership", request.keep(peering.closing.clone())));
             }
@@ -160,6 +168,7 @@ impl MembershipRequest {
         config: &BrokerConfig,
         peering: &Peering,
         control: &Handle,
+        startup: &Startup,
     ) -> Result<(), StartError> {
         let announced = formation::announce(config.clone(), Arc::clone(&peering.join_service));
         if self.members.is_member() {
@@ -168,11 +177,39 @@ impl MembershipRequest {
         }
         info!(node = %peering.join_service.node, "asking to be a member of the quorum");
         announced.await;
+        let asking = async { Ok::<_, StartError>(self.ask().await) };
+        match tokio::try_join!(asking, self.await_call(&peering.join_service, startup))?.0 {
+            // The call has come after the request's time-out.
+            Err(_) if self.members.groups[0].is_formed() => Ok(self.ask().await?),
+            added => Ok(added?),
+        }
+    }
+
+    /// Waits while the cluster cannot call this node back, and says so.
+    async fn await_call(&self, own: &JoinService, startup: &Startup) -> Result<(), StartError> {
+        let (deadline, mut leader) = (Instant::now() + CALLBACK_TIMEOUT, self.members.groups[0].leader());
+        while timeout(CALLBACK_INTERVAL, leader.wait_for(|it| it.leader.is_some())).await.is_err() {
+            let Some(node) = own.failed_callback().await else { break };
+            let reason = format!(
+                "node {node} cannot call this node back at {}; make that address reachable for the other nodes, or \
+                 give another one in advertised.listeners or controller.quorum.voters",
+                own.address
+            );
+            if Instant::now() > deadline {
+                return Err(StartError::Registration(reason));
+            }
+            warn!("{reason}");
+            startup.enter(reason);
+        }
+        Ok(())
+    }
+
+    async fn ask(&self) -> Result<(), MembersError> {
         let deadline = Instant::now() + JOIN_TIMEOUT;
         while let Err(refused) = self.members.change(&self.change).await {
             // Members are added one at a time, and all brokers of a new cluster may arrive together.
             if Instant::now() > deadline {
-                return Err(refused.into());
+                return Err(refused);
             }
             debug!(%refused, "not a member yet");
             tokio::time::sleep(JOIN_RETRY_PAUSE).await;

@@ -6,6 +6,7 @@
 use std::sync::{Arc, OnceLock};
 
 use milena_cluster::Committed;
+use milena_quorum::GroupHandle;
 use milena_security::Acl;
 use milena_server_common::events::timeline::Timeline;
 
@@ -20,6 +21,8 @@ pub struct Startup {
     /// The current step of the start.
     pub progress: Progress,
     node: OnceLock<Arc<dyn Probed>>,
+    /// See [`Self::expect_vote`].
+    voter_of: OnceLock<GroupHandle>,
 }
 
 impl Default for Startup {
@@ -31,7 +34,11 @@ impl Default for Startup {
 impl Startup {
     /// A node at the first step of its start.
     pub fn new() -> Self {
-        Self { progress: Progress::new("opening data directories"), node: OnceLock::new() }
+        Self {
+            progress: Progress::new("opening data directories"),
+            node: OnceLock::new(),
+            voter_of: OnceLock::new(),
+        }
     }
 
     /// Reports the next step of the start.
@@ -45,6 +52,19 @@ impl Startup {
         self.committed().is_none_or(|it| it.image().acls().iter().any(applies))
     }
 
+    /// Notes that the settings name this node as one of at least three voters of `group`. It is then not ready while
+    /// only two others vote, so that an orchestrator evicts neither of them.
+    pub fn expect_vote(&self, group: GroupHandle) {
+        self.voter_of.get_or_init(|| group);
+    }
+
+    fn missing_vote(&self) -> Option<String> {
+        let group = self.voter_of.get()?;
+        let (me, voters) = (group.node_id(), group.status().voters);
+        (voters.len() == 2 && !voters.contains(&me))
+            .then(|| format!("does not vote, and only 2 voters are left: milena cluster add-voter {me}"))
+    }
+
     /// Passes further requests to the started node.
     pub fn end(&self, node: Arc<dyn Probed>) {
         let _ = self.node.set(node);
@@ -54,7 +74,11 @@ impl Startup {
 impl Probed for Startup {
     fn readiness(&self) -> Readiness {
         match self.node.get() {
-            Some(node) => node.readiness(),
+            Some(node) => {
+                let mut readiness = node.readiness();
+                readiness.reasons.extend(self.missing_vote());
+                readiness
+            }
             None => {
                 let reason = format!("starting: {}", self.progress.step());
                 Readiness { reasons: vec![reason], ..Readiness::default() }

@@ -44,6 +44,11 @@ async fn unregister(cluster: &Cluster, id: BrokerId) -> Result<(), Explained> {
             "Broker {id} is a voter of the metadata quorum; remove it from the voters first."
         ));
     }
+    // A node that the cluster could never call has no registration.
+    let is_registered = cluster.committed.image().directory_of(id).is_some();
+    if id.0 >= 0 && !is_registered && cluster.cluster_raft.status().learners.contains(&node) {
+        return Ok(cluster.members.change(&Change::Remove(node.0)).await?);
+    }
     let settings = cluster.settings().clone();
     cluster.change(TIMEOUT_MS, |image| brokers::unregister(image, &settings, id)).await?;
     // The quorum no longer has to keep log entries for it.
