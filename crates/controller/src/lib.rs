@@ -14,6 +14,7 @@ mod links;
 pub mod peer_addresses;
 pub mod peer_mode;
 mod preferred_leaders;
+pub mod stops;
 mod tasks;
 
 pub use tasks::ControllerTasks;

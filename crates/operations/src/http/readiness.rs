@@ -8,6 +8,7 @@ use std::fmt;
 
 use milena_cluster::liveness::{Liveness, broker};
 use milena_cluster::raft_leadership::is_followed;
+use milena_controller::stops::has_too_few;
 use milena_metadata::{BrokerId, Image, Partition};
 use milena_quorum::GroupHandle;
 use milena_reports::StopReport;
@@ -74,7 +75,7 @@ impl Readiness {
                     behind.push(name());
                 } else if needs_all(partition) {
                     found.always_at_risk.push(name());
-                } else if is_at_risk_without(partition) {
+                } else if has_too_few(partition, |id| id != me) {
                     found.at_risk.push(name());
                 }
             }
@@ -157,11 +158,6 @@ fn needs_all(partition: &Partition) -> bool {
     partition.effective_min_isr().max(1) >= partition.replicas.len()
 }
 
-/// Whether the partition would have too few in-sync replicas without one of them.
-fn is_at_risk_without(partition: &Partition) -> bool {
-    partition.isr.len() <= partition.effective_min_isr().max(1)
-}
-
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_ready() { "ready\n" } else { "not ready\n" })?;
@@ -201,7 +197,7 @@ mod tests {
             (&[1], &[1], 1, false),
         ] {
             let partition = partition(replicas, isr, min);
-            let is_at_risk = !needs_all(&partition) && is_at_risk_without(&partition);
+            let is_at_risk = !needs_all(&partition) && has_too_few(&partition, |id| id != ME);
             assert_eq!(is_at_risk, at_risk, "{replicas:?} {isr:?} {min}");
         }
     }
