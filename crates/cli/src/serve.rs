@@ -208,11 +208,16 @@ fn serve(loaded: Loaded) -> ExitCode {
         console::add_to(&running, config.clone());
         rest::add_to(&mut running, &config);
         announce(&running);
-        let code = tokio::select! {
-            name = stop => {
-                info!(signal = name, event = "node", "stopping");
-                ExitCode::SUCCESS
+        let granted = async {
+            let name = stop.await;
+            info!(signal = name, event = "node", "stopping");
+            tokio::select! {
+                () = running.request_stop() => {}
+                name = stop_signal() => warn!(signal = name, event = "node", "the node stops without a grant"),
             }
+        };
+        let code = tokio::select! {
+            () = granted => ExitCode::SUCCESS,
             reason = running.failed() => {
                 error!(reason, event = "node", "the node has failed and stops");
                 failure(reason)

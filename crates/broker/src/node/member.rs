@@ -22,6 +22,7 @@ use milena_server_common::events::timeline::Timeline;
 use milena_server_common::settings::Settings;
 use milena_server_common::task;
 use milena_server_common::view::View;
+use milena_server_common::zones::ZoneRanges;
 use milena_share_manager::ShareQuorumTask;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -32,6 +33,7 @@ use crate::node::formation::Peering;
 use crate::node::joined::Joined;
 use crate::node::quorum::Quorum;
 use crate::node::start::{StartError, open_data_dirs};
+use crate::node::stop_grants::StopGrants;
 use crate::node::{expired_copies, import, other_history, restart};
 
 /// A node that belongs to a cluster.
@@ -67,6 +69,7 @@ impl Member {
     /// nodes. The node registers only afterwards: the controller fences a registered broker without heartbeats.
     pub(crate) async fn join(loaded: &Loaded, control: &Handle) -> Result<Self, StartError> {
         let config = loaded.broker.clone();
+        ZoneRanges::of(&config).map_err(milena_config::StartError::Invalid)?;
         let (startup, shutdown) = (Arc::new(Startup::new()), CancellationToken::new());
         let mut tasks = JoinSet::new();
         let http = http::open(&config, &startup, &mut tasks, &shutdown)?;
@@ -79,7 +82,12 @@ impl Member {
         let liveness = match &peering {
             Some(peering) => {
                 let liveness = start_liveness(peering, &quorum, &config, &view, &shutdown, control);
-                Some(liveness.map_err(StartError::Liveness)?)
+                let liveness = liveness.map_err(StartError::Liveness)?;
+                peering
+                    .join_service
+                    .stop_grants
+                    .get_or_init(|| StopGrants::new(members.clone(), liveness.clone()));
+                Some(liveness)
             }
             None => None,
         };
@@ -94,6 +102,7 @@ impl Member {
         if let Some(peering) = &peering
             && let Some(identity) = peering.identity()
         {
+            peering.routes.add_zone(identity.clone(), config.rack().map(str::to_owned));
             peering.routes.add_balance(identity, balancer.clone());
             tasks.spawn(task::critical_until("balancer", &shutdown, Arc::clone(&balancer).run()));
         }
@@ -193,12 +202,7 @@ impl Member {
         control.spawn(task::critical("controller", tasks.run(shutdown.clone())));
         control.spawn(task::critical(
             "coordination voters",
-            coordination_voters::maintain_voters(
-                quorum.coordination.handle(),
-                quorum.cluster.handle(),
-                quorum.committed.clone(),
-                shutdown.clone(),
-            ),
+            coordination_voters::maintain(self.members.clone(), shutdown.clone()),
         ));
         space.follow(liveness, shutdown, control);
         let stall = DiskStall::watch(data_dirs.all().iter().map(|dir| &**dir), config);

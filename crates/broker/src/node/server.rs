@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use milena_config::HttpApi;
@@ -175,6 +175,16 @@ impl Server {
             reason = self.member.failed() => space.failure().unwrap_or(reason),
             reason = registration::taken_and_free(&self.member), if self.is_broker() => restart::because(&reason, &self.member.timeline).await,
             reason = disks => reason,
+        }
+    }
+
+    /// Waits until the controller grants this node's stop, at most for `milena.stop.wait.ms`. [`Server::stop`] must follow.
+    pub fn request_stop(&self) -> BoxFuture<'_, ()> {
+        let max_wait = Duration::from_millis(self.member.config.stop_wait_ms() as u64);
+        let grants = self.member.peering.as_ref().and_then(|it| it.join_service.stop_grants.get());
+        match grants.filter(|_| !max_wait.is_zero()) {
+            Some(grants) => Box::pin(grants.wait(max_wait)),
+            None => Box::pin(std::future::ready(())),
         }
     }
 

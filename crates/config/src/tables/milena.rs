@@ -30,6 +30,12 @@ settings! { BrokerConfig part 9 MILENA:
     undo_ms: "milena.undo.ms", Long = 86_400_000, AtLeast(0), ClusterWide, Now;
     /// Most deleted topics that are kept, with ten times as many partitions in all. The oldest are erased first.
     undo_max_topics: "milena.undo.max.topics", Int = 1_000, AtLeast(1), ClusterWide, Now;
+    /// Longest time for which a node keeps serving after SIGTERM, while a quorum or the `min.insync.replicas` of a
+    /// partition needs it. A second signal ends the wait. 0: the node stops at once.
+    stop_wait_ms: "milena.stop.wait.ms", Long = 0, AtLeast(0), ReadOnly, Now;
+    /// Time after an orderly stop before which a restarted broker stays fenced, unless a partition needs it. Set 35000
+    /// where a restart changes the IP address: Java's clients cache the old one for 30 s.
+    restart_delay_ms: "milena.restart.delay.ms", Long = 0, AtLeast(0), ReadOnly, Now;
     /// Longest that the disk may finish no write and no flush before other brokers take over, if their disks work: the
     /// broker hands over its leaderships and is fenced until the disk works again. Shorter standstills only delay answers;
     /// disks of healthy machines have them for seconds.
@@ -124,6 +130,9 @@ settings! { BrokerConfig part 9 MILENA:
     console_schema_registry_url: "milena.console.schema.registry.url", MaybeText = null, Any, ReadOnly, Now;
     /// Login at that registry, as name:password.
     console_schema_registry_user: "milena.console.schema.registry.user", Password = null, Any, ReadOnly, Now;
+    /// The addresses of each zone, as `a@10.0.0.0/20,10.1.0.0/20<>b@10.0.16.0/20`. A consumer without `client.rack` then
+    /// reads from a replica whose `broker.rack` is the zone of its address.
+    zone_cidr_blocks: "milena.zone.cidr.blocks", Text = "", Any, ReadOnly, Now;
     /// A request that takes longer becomes an event, with the parts of its time. The time that Fetch waits for records,
     /// and JoinGroup and SyncGroup for other members, does not count.
     slow_request_ms: "milena.slow.request.ms", Long = 500, AtLeast(0), ReadOnly, Now;
