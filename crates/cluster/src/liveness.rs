@@ -38,11 +38,13 @@ impl Liveness {
         Self { peers, me, incarnation }
     }
 
-    /// Asks to be unfenced from now on. The broker is registered with `epoch` and ready.
+    /// Asks to be unfenced from now on, unless it is shutting down. The broker is registered with `epoch` and ready.
     pub fn request_unfencing(&self, epoch: BrokerEpoch) {
         self.peers.update_heartbeat(|body| {
             body.broker_epoch = epoch.0;
-            body.wants = Wants::Unfenced;
+            if body.wants != Wants::Shutdown {
+                body.wants = Wants::Unfenced;
+            }
         });
     }
 

@@ -47,6 +47,7 @@ pub struct DataDir {
     health: Arc<Health>,
     flusher: Arc<Flusher>,
     last_run: LastRun,
+    stopped_at: Option<std::time::SystemTime>,
     /// Logs left by the last run, until their partitions are opened.
     existing: Mutex<ExistingLogs>,
     /// Partitions in this directory, open or not.
@@ -82,6 +83,7 @@ impl DataDir {
             offset: None,
             source,
         })?;
+        let stopped_at = root.stopped_at();
         let last_run = root.begin()?;
         let existing = ExistingLogs::read(&root, last_run.shutdown)?;
         Ok(Self {
@@ -89,6 +91,7 @@ impl DataDir {
             health,
             flusher: Arc::default(),
             last_run,
+            stopped_at,
             partitions: AtomicI64::new(existing.count()),
             is_new: AtomicBool::new(false),
             existing: Mutex::new(existing),
@@ -104,6 +107,11 @@ impl DataDir {
     /// The path of the directory.
     pub fn root(&self) -> &Path {
         self.root.root()
+    }
+
+    /// When the last run ended, if it did so cleanly.
+    pub fn stopped_at(&self) -> Option<std::time::SystemTime> {
+        self.stopped_at
     }
 
     /// Unfinished operations and errors of its disk.

@@ -25,6 +25,7 @@ use crate::node::import;
 use crate::node::member::{DiskWatches, Member};
 use crate::node::registration::{self, BrokerRegistration};
 use crate::node::replicas::{self, Replicas};
+use crate::node::restart_delay;
 use crate::node::services;
 use crate::node::start::StartError;
 use crate::node::unfit_leader::resign_while_fenced;
@@ -177,8 +178,8 @@ async fn register(member: &Member, endpoints: &[Endpoint]) -> Result<BrokerEpoch
     }
 }
 
-/// Asks to be unfenced and waits for it. Returns how far the other brokers have applied the metadata from now on, and the
-/// index of the metadata in which this broker is unfenced.
+/// Asks to be unfenced, and waits for it unless that is delayed. Returns how far the other brokers have applied the metadata
+/// from now on, and the index of the metadata that clients must see.
 async fn unfence(
     member: &Member,
     epoch: BrokerEpoch,
@@ -186,13 +187,23 @@ async fn unfence(
 ) -> Result<(Arc<AppliedEverywhere>, u64), StartError> {
     let everywhere = Arc::new(AppliedEverywhere::default());
     if let Some(liveness) = &member.liveness {
-        liveness.request_unfencing(epoch);
         let reporting = failure_detection::report_applied(
             liveness.clone(),
             Arc::clone(&everywhere),
             member.shutdown.clone(),
         );
         control.spawn(task::critical("metadata progress of brokers", reporting));
+        let (committed, id) = (member.quorum.committed.clone(), member.broker());
+        let delay = restart_delay::remaining(&member.config, member.data_dirs.first().stopped_at());
+        if let Some(delay) = delay.filter(|_| !restart_delay::is_needed(&committed.image(), id)) {
+            let (liveness, index) = (liveness.clone(), committed.image().index());
+            control.spawn(task::critical_until("restart delay", &member.shutdown, async move {
+                restart_delay::wait(&committed, id, delay).await;
+                liveness.request_unfencing(epoch);
+            }));
+            return Ok((everywhere, index));
+        }
+        liveness.request_unfencing(epoch);
     }
     member.startup.enter("waiting to be unfenced");
     let index = registration::unfence(&member.controller, &member.config, (member.broker(), epoch)).await?;

@@ -60,6 +60,11 @@ impl LogDir {
         Ok(last)
     }
 
+    /// When the last run ended, if it did so cleanly. [`LogDir::begin`] forgets it.
+    pub fn stopped_at(&self) -> Option<std::time::SystemTime> {
+        std::fs::metadata(self.root.join(CLEAN_SHUTDOWN)).ok()?.modified().ok()
+    }
+
     /// How the last run ended, for a reader that changes nothing.
     pub fn last_run(&self) -> Result<LastRun, Error> {
         if let Some(text) = self.mark(CLEAN_SHUTDOWN)? {
