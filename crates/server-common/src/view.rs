@@ -29,8 +29,8 @@ const NAMED_AFTER_FENCING: Duration = Duration::from_secs(9);
 pub struct View {
     image: ArcSwap<Image>,
     index: watch::Sender<u64>,
-    /// When brokers that are now fenced were fenced.
-    fenced_since: Mutex<BTreeMap<BrokerId, Instant>>,
+    /// When brokers that are now fenced were fenced, and whether that was in a controlled shutdown.
+    fenced_since: Mutex<BTreeMap<BrokerId, (Instant, bool)>>,
 }
 
 /// Summary of a topic for request handlers.
@@ -71,16 +71,23 @@ impl View {
         fenced_since.retain(|id, _| image.broker(*id).is_some_and(|broker| broker.fenced));
         for broker in image.brokers().filter(|broker| broker.fenced) {
             if before.broker(broker.id).is_some_and(|before| !before.fenced) {
-                fenced_since.insert(broker.id, Instant::now());
+                fenced_since.insert(broker.id, (Instant::now(), broker.in_controlled_shutdown));
             }
         }
     }
 
     /// Whether Metadata responses name a broker: it is not fenced, or was fenced only recently.
     pub fn names(&self, broker: &Broker) -> bool {
-        let fenced_since =
-            || self.fenced_since.lock().expect("no panic while the lock is held").get(&broker.id).copied();
-        !broker.fenced || fenced_since().is_some_and(|since| since.elapsed() < NAMED_AFTER_FENCING)
+        !broker.fenced || self.fencing(broker).is_some_and(|(since, _)| since.elapsed() < NAMED_AFTER_FENCING)
+    }
+
+    /// Whether a broker has been fenced since its controlled shutdown.
+    pub fn has_shut_down(&self, broker: &Broker) -> bool {
+        broker.fenced && self.fencing(broker).is_some_and(|(_, is_shutdown)| is_shutdown)
+    }
+
+    fn fencing(&self, broker: &Broker) -> Option<(Instant, bool)> {
+        self.fenced_since.lock().expect("no panic while the lock is held").get(&broker.id).copied()
     }
 
     /// Reports the index of each new image.

@@ -14,6 +14,7 @@ use milena_share_manager::ShareConnection;
 use milena_wire::{ApiKey, Text, Uuid};
 
 use crate::api::groups::offset_changes::CommitHistory;
+use crate::api::records::client_zone::ClientZone;
 use crate::api::response::Responder;
 use crate::api::services::{Part, Services};
 use crate::quotas::mutations::MutationQuota;
@@ -28,6 +29,8 @@ pub struct Session {
     pub(crate) listener: Arc<str>,
     /// The client's address.
     pub(crate) peer: SocketAddr,
+    /// Its zone.
+    pub(crate) zone: ClientZone,
     /// The client's principal and address.
     pub client: Client,
     /// Whether it has logged in by a delegation token.
@@ -38,6 +41,8 @@ pub struct Session {
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Its traffic; known from its first request after ApiVersions.
     pub(crate) counters: OnceLock<Arc<ClientCounters>>,
+    /// Whether it is Apache Kafka's Java client; known from ApiVersions.
+    pub(crate) is_java: OnceLock<bool>,
     /// Ends the share sessions that it has opened.
     pub(crate) shares: OnceLock<ShareConnection>,
     /// From when on fetch sessions of other clients may be evicted for it, by the monotonic clock.
@@ -59,11 +64,13 @@ impl Session {
         Self {
             listener,
             peer,
+            zone: ClientZone::new(services.cluster.settings.zones.zone_of(peer.ip())),
             client: Client { principal, host: peer.ip() },
             has_token: false,
             access: Arc::clone(&services.access),
             quotas: Arc::clone(&services.quotas),
             counters: OnceLock::new(),
+            is_java: OnceLock::new(),
             shares: OnceLock::new(),
             may_evict_at_ms: AtomicI64::new(i64::MIN),
             fetch_session: AtomicI32::new(0),

@@ -162,7 +162,10 @@ fn describe(
             topics.iter().map(|asked| one(&image, caller, asked, refused, tells_operations)).collect()
         }
     };
-    let named = image.brokers().filter(|broker| cluster.view.names(broker));
+    // Java's listings ask every broker that is named, and wait for one that has stopped.
+    let is_java = caller.session.is_java.get() == Some(&true);
+    let named =
+        image.brokers().filter(|it| cluster.view.names(it) && !(is_java && cluster.view.has_shut_down(it)));
     let brokers = named.filter_map(|broker| {
         let endpoint = broker.endpoint(&caller.session.listener)?;
         Some(MetadataResponseBroker {

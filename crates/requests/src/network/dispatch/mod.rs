@@ -69,7 +69,8 @@ impl Dispatcher {
     }
 
     /// Switches to the logged-in user's session. The request meter keeps the client's id and software name.
-    pub(crate) fn with_login(self, session: Session, login: Arc<SessionLogin>) -> Self {
+    pub(crate) fn with_login(self, mut session: Session, login: Arc<SessionLogin>) -> Self {
+        session.is_java.clone_from(&self.session.is_java);
         Self { session: Arc::new(session), login: Some(login), ..self }
     }
 

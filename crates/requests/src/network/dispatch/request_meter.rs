@@ -21,7 +21,8 @@ pub(crate) struct RequestMeter {
     slow: Duration,
     /// That of the first request. A copy, because the id in a request keeps its whole frame in memory.
     client_id: OnceLock<String>,
-    software: OnceLock<SoftwareUse>,
+    /// With whether it is Milena's own client.
+    software: OnceLock<(SoftwareUse, bool)>,
 }
 
 impl RequestMeter {
@@ -36,6 +37,10 @@ impl RequestMeter {
         // ApiVersions may come before the login.
         if !matches!(request, AnyRequest::ApiVersions(_)) {
             session.counters.get_or_init(|| {
+                // Mirrors and tools follow no other replica, and take a response without records for a gap.
+                if self.software.get().is_some_and(|(_, is_own)| *is_own) {
+                    session.zone.keep_at_leaders();
+                }
                 let (user, host) = (session.client.principal.name(), session.client.host.to_canonical());
                 self.services.client_traffic.of([id.clone(), user.to_owned(), host.to_string()])
             });
@@ -44,7 +49,10 @@ impl RequestMeter {
             && !it.client_software_name.is_empty()
         {
             let labels = [&*session.listener, &*it.client_software_name, &*it.client_software_version];
-            self.software.get_or_init(|| self.services.meters.uses_software(labels));
+            self.software.get_or_init(|| {
+                (self.services.meters.uses_software(labels), &*it.client_software_name == "milena")
+            });
+            session.is_java.get_or_init(|| &*it.client_software_name == "apache-kafka-java");
         }
     }
 
