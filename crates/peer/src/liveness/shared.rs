@@ -140,6 +140,9 @@ fn log(VerdictChange { node, was, now }: &VerdictChange, (silence, session): (Du
         Verdict::Dead(_) if was_leaving => {
             tracing::info!(broker = %node, event = "fencing", "broker has stopped as planned");
         }
+        Verdict::Dead(cause) if *was != Verdict::Alive => {
+            tracing::info!(broker = %node, %cause, event = "fencing", "broker is not reached yet");
+        }
         Verdict::Dead(cause) => {
             tracing::warn!(%node, %cause, silent_ms, session_ms, event = "fencing", "broker found dead");
         }
