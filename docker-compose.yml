@@ -15,6 +15,7 @@ x-broker: &broker
   # One service builds the image: builds of one name at the same time can fail. The others must not pull it meanwhile.
   pull_policy: never
   restart: unless-stopped
+  stop_grace_period: 50s
 
 x-environment: &environment
   CLUSTER_ID: 5L6g3nShT-eMCtK--X86sw
@@ -26,6 +27,8 @@ x-environment: &environment
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  # Brokers that are restarted together take turns.
+  KAFKA_MILENA_STOP_WAIT_MS: 20000
   # A container cannot tell its owner's browser from others, so every browser that reaches port 9644 may read records
   # and make changes. Remove this line before you publish that port on another address than 127.0.0.1.
   KAFKA_MILENA_CONSOLE_TRUST: all
