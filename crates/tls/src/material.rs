@@ -42,7 +42,13 @@ impl Settings {
         match (self.get(KEYSTORE), inline) {
             (Some(_), (Some(_), _)) => Err(self.error(KEYSTORE_KEY, Problem::Excludes(KEYSTORE))),
             (Some(_), (_, Some(_))) => Err(self.error(KEYSTORE_CHAIN, Problem::Excludes(KEYSTORE))),
-            (Some(file), _) => Ok(Some((KEYSTORE, self.read(KEYSTORE, file, &passwords)?))),
+            (Some(file), _) => {
+                let mut material = self.read(KEYSTORE, file, &passwords)?;
+                if let Some(file) = self.key_file().filter(|it| material.keys.is_empty() && it.exists()) {
+                    material.keys = self.read(KEYSTORE, file, &passwords)?.keys;
+                }
+                Ok(Some((KEYSTORE, material)))
+            }
             (None, (Some(_), None)) => Err(self.error(KEYSTORE_KEY, Problem::Needs(KEYSTORE_CHAIN))),
             (None, (None, Some(_))) => Err(self.error(KEYSTORE_CHAIN, Problem::Needs(KEYSTORE_KEY))),
             (None, (Some(key), Some(chain))) => {
@@ -79,8 +85,8 @@ impl Settings {
         Ok(Some((key, trusted)))
     }
 
-    fn read(&self, key: &str, file: &str, passwords: &Passwords<'_>) -> Result<Material, Error> {
-        let file = Path::new(file);
+    fn read(&self, key: &str, file: impl AsRef<Path>, passwords: &Passwords<'_>) -> Result<Material, Error> {
+        let file = file.as_ref();
         let read = || parse(&std::fs::read(file)?, passwords);
         read().map_err(|problem| self.file_error(key, file, problem))
     }

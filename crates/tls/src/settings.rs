@@ -89,9 +89,15 @@ impl Settings {
         [TRUSTSTORE, TRUSTSTORE_CERTIFICATES].into_iter().any(|key| self.get(key).is_some())
     }
 
-    /// The files that the settings name.
+    /// The files that the settings name, and the one that may have the keystore's key.
     pub fn files(&self) -> Vec<PathBuf> {
-        [KEYSTORE, TRUSTSTORE].into_iter().filter_map(|key| self.get(key)).map(PathBuf::from).collect()
+        let named = [KEYSTORE, TRUSTSTORE].into_iter().filter_map(|key| self.get(key));
+        named.map(PathBuf::from).chain(self.key_file()).collect()
+    }
+
+    /// `NAME.key` for the keystore `NAME.crt`: Kubernetes keeps a certificate and its key in two files.
+    pub(crate) fn key_file(&self) -> Option<PathBuf> {
+        Some(format!("{}.key", self.get(KEYSTORE)?.strip_suffix(".crt")?).into())
     }
 
     /// A value, if it is set and not empty.

@@ -51,6 +51,21 @@ fn pem_keys_of_every_form_are_read_before_and_after_their_certificate() {
 }
 
 #[test]
+fn key_beside_a_certificate_is_read_and_watched() {
+    let directory = tempfile::tempdir().unwrap();
+    let files = ["tls.crt", "tls.key"].map(|name| directory.path().join(name));
+    let given = [("ssl.keystore.location", files[0].to_str().unwrap())];
+    for (kind, form) in [("ec", "pkcs8"), ("ec", "sec1"), ("rsa", "pkcs1")] {
+        std::fs::write(&files[0], text(&format!("{kind}.certificate.pem"))).unwrap();
+        std::fs::write(&files[1], text(&format!("{kind}.{form}.pem"))).unwrap();
+        assert_eq!(read(&given), SUBJECT, "{form}");
+    }
+    assert_eq!(settings(&given).files(), files);
+    std::fs::remove_file(&files[1]).unwrap();
+    assert!(read(&given).contains("tls.crt: contains no private key"), "{}", read(&given));
+}
+
+#[test]
 fn errors_name_the_setting_and_the_file_and_say_what_to_do() {
     let store = |name: &str| file(name);
     let (key, rsa, chain) = (text("ec.pkcs8.pem"), text("rsa.pkcs1.pem"), text("ec.certificate.pem"));
