@@ -8,6 +8,7 @@ use super::finding::Finding;
 use super::node::Node;
 use super::ports::{AnonymousAccess, Port, has_authorizer, is_anonymous_super};
 use super::{certificates, passwords};
+use crate::console;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
@@ -26,6 +27,7 @@ pub fn findings(node: &Node<'_>) -> Vec<Finding> {
     found.extend(any_audience(node.config));
     found.extend(certificates::findings(node));
     found.extend(metrics(node.config, &ports));
+    found.extend(ports.iter().filter_map(|port| http_passwords_in_clear(node.config, port)));
     // Stable: within a level the order above stays.
     found.sort_by_key(|finding| finding.level);
     found
@@ -110,15 +112,39 @@ fn logins_in_clear(config: &BrokerConfig) -> Vec<Finding> {
         let name = &listener.name;
         let problem = format!("logins and data of listener {name} can be read on the way");
         let finding = Finding::warning(problem).add(format!("listener.security.protocol.map={map}"));
-        let has_key = |key| config.of_listener(name, key).is_some();
-        match has_key("ssl.keystore.location") || has_key("ssl.keystore.key") {
-            true => finding,
-            false => finding
-                .add("ssl.keystore.location=tls/broker.pem")
-                .hint("`milena security init` makes that file"),
-        }
+        with_keystore(finding, config, name)
     };
     in_clear.iter().copied().map(finding).collect()
+}
+
+/// Reports an HTTP port that takes passwords from other machines without encryption.
+fn http_passwords_in_clear(config: &BrokerConfig, port: &Port) -> Option<Finding> {
+    if port.local || port.encrypted {
+        return None;
+    }
+    let has_console_logins = config.console() != "off"
+        && config.listeners().bind.iter().any(|it| !console::mechanisms(config, it).is_empty());
+    let service = match port.name.as_str() {
+        "http" if config.http_auth() == Some("basic") => "metrics",
+        "http" if has_console_logins => "the console",
+        "registry" if config.needs_login() => "the schema registry",
+        "rest" if config.needs_login() => "records over HTTP",
+        _ => return None,
+    };
+    let problem = format!("passwords for {service} at {} can be read on the way", port.address);
+    let finding = Finding::warning(problem).add(format!("milena.{}.security=SSL", port.name));
+    Some(with_keystore(finding, config, &port.name))
+}
+
+/// Adds the line for a key, if the listener has none.
+fn with_keystore(finding: Finding, config: &BrokerConfig, listener: &str) -> Finding {
+    let has_key = |key| config.of_listener(listener, key).is_some();
+    match has_key("ssl.keystore.location") || has_key("ssl.keystore.key") {
+        true => finding,
+        false => {
+            finding.add("ssl.keystore.location=tls/broker.pem").hint("`milena security init` makes that file")
+        }
+    }
 }
 
 /// Listeners whose keys for tokens can be replaced in transit.
@@ -142,7 +168,7 @@ fn any_audience(config: &BrokerConfig) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Reports metrics that are public, or whose passwords are not encrypted.
+/// Reports metrics that are public.
 fn metrics(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
     let port = ports.iter().find(|port| port.name == "http" && !port.local)?;
     let address = &port.address;
@@ -165,9 +191,5 @@ fn metrics(config: &BrokerConfig, ports: &[Port]) -> Option<Finding> {
             }
         });
     }
-    let has_passwords = config.http_auth() == Some("basic") && !port.encrypted;
-    has_passwords.then(|| {
-        Finding::warning(format!("passwords for metrics at {address} can be read on the way"))
-            .add("milena.http.security=SSL")
-    })
+    None
 }

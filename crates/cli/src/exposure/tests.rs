@@ -172,7 +172,7 @@ fn findings_name_the_line_to_add() {
         (&[public], vec![format!("{metrics} + milena.http.listener=127.0.0.1:9644")]),
         (&[public, AUTHORIZER], vec![]),
         (
-            &[public, AUTHORIZER, sasl, LOGINS, KEY, "milena.http.auth=none"],
+            &[public, AUTHORIZER, sasl, LOGINS, KEY, "milena.http.auth=none", "milena.http.security=SSL"],
             vec![format!("{metrics} + milena.http.auth=basic")],
         ),
         (
@@ -317,5 +317,25 @@ fn a_console_that_trusts_all_is_open_unless_it_needs_logins() {
         let loaded = load(&["milena.http.listener=0.0.0.0:9644", "milena.console.trust=all", setting]);
         let is_open = |it: &String| it.starts_with("open") && it.ends_with("milena.console.trust=loopback");
         assert_eq!(found(&node(&loaded)).iter().any(is_open), want, "{setting}");
+    }
+}
+
+#[test]
+fn each_http_port_that_takes_passwords_in_clear_is_named() {
+    let protected = ["listeners=SASL_SSL://:9092", LOGINS, KEY, AUTHORIZER];
+    let (http, apis, tls) =
+        ("milena.http.listener=:9644", "milena.api.host=0.0.0.0", "milena.http.security=SSL");
+    let named = |what: &str, port: &str| {
+        format!("warning: passwords for {what} can be read on the way + milena.{port}.security=SSL")
+    };
+    let rest = named("records over HTTP at *:8082", "rest");
+    for (settings, want) in [
+        (&[http][..], vec![named("the console at *:9644", "http")]),
+        (&[http, "milena.console=off"], vec![]),
+        (&[apis], vec![named("the schema registry at *:8081", "registry"), rest.clone()]),
+        (&[http, apis, tls], vec![]),
+        (&[http, apis, tls, "milena.rest.security=PLAINTEXT"], vec![rest]),
+    ] {
+        assert_eq!(found(&node(&load(&[&protected[..], settings].concat()))), want, "{settings:?}");
     }
 }

@@ -41,6 +41,9 @@ ssl.keystore.location={dir}/broker.pem
 sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 
+# The console, the schema registry and records over HTTP take passwords too.
+milena.http.security=SSL
+
 # The administrator of a new cluster. Once the cluster has users, this line has no effect and can be removed.
 milena.bootstrap.user={first_user}
 
