@@ -188,5 +188,14 @@ fn connection_lost(client_id: &str, bootstrap: &str, error: &Error) -> String {
 
 /// Encryption and login, as the properties of Kafka's clients describe them.
 pub fn security(properties: &std::collections::BTreeMap<String, String>) -> Result<Security, Exception> {
-    milena_tool_common::security::from_properties(properties).map_err(Exception::config)
+    let mut properties = properties.clone();
+    // A file that is mounted into a container has the paths of the machine on which it was made.
+    if let Some(truststore) = properties.get_mut("ssl.truststore.location")
+        && !truststore.trim().is_empty()
+        && !std::path::Path::new(truststore.trim()).exists()
+        && let Ok(authority) = std::env::var("MILENA_CA_FILE")
+    {
+        *truststore = authority;
+    }
+    milena_tool_common::security::from_properties(&properties).map_err(Exception::config)
 }
