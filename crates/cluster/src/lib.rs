@@ -18,6 +18,7 @@ pub mod raft_leadership;
 pub mod raft_status;
 pub mod releases;
 pub mod uptime;
+pub mod zones;
 
 pub use applied_everywhere::AppliedEverywhere;
 pub use cluster::Cluster;

@@ -10,6 +10,8 @@ use milena_quorum::{GroupHandle, GroupId, GroupStatus, NodeId, ReplicaStatus};
 
 /// Longest wait for the leader's response.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest silence of a healthy member. A learner gets a heartbeat every second.
+const LONGEST_SILENCE: Duration = Duration::from_secs(2);
 
 /// The leader's information about a group, or this node's if the leader is unknown or does not answer. A leader that
 /// does not answer is reported as none: learners do not take part in elections, and would otherwise keep naming a
@@ -27,6 +29,12 @@ pub async fn of_leader(group: &GroupHandle, peers: Option<&Peers>) -> GroupStatu
         return from_message(group.id(), reported);
     }
     without_others(own, group.node_id())
+}
+
+/// Whether a member leads or has answered lately, by the leader's `status`.
+pub fn answers_leader(status: &GroupStatus, member: NodeId) -> bool {
+    let silent_for = status.replicas.get(&member).and_then(|it| it.silent_for);
+    status.leader == Some(member) || silent_for.is_some_and(|it| it <= LONGEST_SILENCE)
 }
 
 fn without_others(own: GroupStatus, me: NodeId) -> GroupStatus {

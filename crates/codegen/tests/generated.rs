@@ -17,6 +17,7 @@ const SERVICES: &[&str] = &[
     "share.proto",
     "mirror.proto",
     "registry.proto",
+    "zone.proto",
 ];
 
 #[test]
