@@ -9,6 +9,7 @@ use milena_levels::Ability;
 use milena_wire::Uuid;
 
 use crate::decide::broker_lists::BrokerList;
+use crate::decide::successors::Successors;
 use crate::decide::{Decision, directories};
 use crate::election::PartitionChange;
 use crate::records::{
@@ -261,7 +262,7 @@ pub(super) fn changes(
     change: impl Fn(&mut PartitionChange<'_>),
     is_active: &dyn Fn(BrokerId) -> bool,
 ) -> Vec<Record> {
-    let mut records = Vec::new();
+    let (mut records, mut successors) = (Vec::new(), Successors::default());
     for topic in image.topics.values() {
         let mut election = None;
         for (index, partition) in
@@ -271,6 +272,9 @@ pub(super) fn changes(
             wanted.election =
                 *election.get_or_insert_with(|| crate::decide::elect::allowed(image, config, &topic.name));
             change(&mut wanted);
+            let successor = successors.choose(image, &wanted);
+            let may_lead = |id| successor.map_or_else(|| is_active(id), |successor| successor == id);
+            let wanted = PartitionChange { is_active: &may_lead, ..wanted };
             if let Some(partition) = wanted.build_or_compare(image) {
                 records.push(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }));
             }

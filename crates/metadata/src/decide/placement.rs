@@ -1,10 +1,10 @@
 //! Which brokers hold a new partition: spread over racks, leaderships spread over brokers.
 //!
 //! Racks are visited round-robin, and so are the brokers of each. The first replica of partition n is in the n-th rack
-//! after a random start, so leaders alternate between racks; the further replicas come from the racks that follow, so
-//! that no rack holds two while another holds none. Fenced brokers take replicas only when the others do not suffice,
-//! and never lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless the others are too
-//! few.
+//! after a random start, so leaders alternate between racks; the further replicas come from the other racks, so that no
+//! rack holds two while another holds none. The order of those racks and the choice of their brokers vary, so that many
+//! brokers share the load of a lost one. Fenced brokers take replicas only when the others do not suffice, and never
+//! lead. The idea is Kafka's `StripedReplicaPlacer`. Drained brokers are left out unless the others are too few.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,8 +86,11 @@ impl Racks {
             .expect("at least one broker is not fenced");
         let mut taken = vec![0; racks];
         for step in 0.. {
-            let rack = (first + step) % racks;
-            if let Some(broker) = self.nth(rack, turn, taken[rack]) {
+            let (rack, shift) = match step % racks {
+                0 => (first, 0),
+                follower => self.follower_rack(first, follower - 1, turn),
+            };
+            if let Some(broker) = self.nth(rack, turn + shift, taken[rack]) {
                 taken[rack] += 1;
                 replicas.push(broker);
             }
@@ -98,6 +101,17 @@ impl Racks {
         self.round += 1;
         self.start = (self.start + 1) % racks;
         replicas
+    }
+
+    /// The rack of the `n`-th follower of a leader in the rack `first`, and how far its position there is shifted. Both
+    /// change only after each broker has had its turn, so the brokers of a rack get equally many replicas.
+    fn follower_rack(&self, first: usize, n: usize, turn: usize) -> (usize, usize) {
+        let racks = self.racks.len();
+        let largest = self.racks.iter().map(|(unfenced, _)| unfenced.len()).max().unwrap_or(1);
+        let rack = (first + 1 + (n + turn / largest) % (racks - 1)) % racks;
+        let brokers = self.racks[rack].0.len().max(1);
+        // The shifts of the followers count up like the digits of a number, which gives all combinations.
+        (rack, (first + turn / brokers) / brokers.saturating_pow(n as u32))
     }
 
     /// The `n`-th broker of a rack, counted from position `turn`. Fenced brokers come last.

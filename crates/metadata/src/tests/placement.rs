@@ -46,6 +46,36 @@ fn fenced_brokers_take_replicas_only_in_need_and_never_lead() {
     assert!(three.iter().all(|replicas| replicas[0] != BrokerId(2) && replicas.len() == 3), "{three:?}");
 }
 
+fn six_in_three_racks() -> Lab {
+    Lab::with_racks(&Vec::from_iter((1..).zip(["a", "a", "b", "b", "c", "c"].map(Some))))
+}
+
+fn counts<T: Ord>(items: impl Iterator<Item = T>) -> Vec<usize> {
+    let mut counts = BTreeMap::new();
+    items.for_each(|it| *counts.entry(it).or_default() += 1);
+    counts.into_values().collect()
+}
+
+#[test]
+fn topic_uses_all_sets_of_brokers_and_both_orders_of_racks() {
+    let layout = place(six_in_three_racks().image(), 60, 3, &mut || 0).unwrap();
+    assert_eq!(counts(layout.iter().map(std::collections::BTreeSet::from_iter)).len(), 8);
+    assert_eq!(counts(layout.iter().flatten()), [30; 6]);
+    assert_eq!(counts(layout.iter().map(|it| it[0])), [10; 6]);
+    assert_eq!(counts(layout.iter().map(|it| [it[0], it[1]].map(|id| (id.0 - 1) / 2))), [10; 6]);
+}
+
+#[test]
+fn leaderships_of_a_lost_rack_spread_evenly_and_without_racks_the_list_decides() {
+    let lists: [&[i32]; 6] = [&[1, 3, 5], &[3, 5, 1], &[5, 1, 3], &[2, 4, 6], &[4, 6, 2], &[6, 2, 4]];
+    for (mut lab, want) in [(six_in_three_racks(), [15; 4]), (Lab::of(6), [20, 20, 10, 10])] {
+        lab.assign("t", &lists.repeat(10));
+        lab.fence(1);
+        lab.fence(2);
+        assert_eq!(counts((0..60).map(|index| lab.partition("t", index).leader)), want);
+    }
+}
+
 proptest! {
     /// No broker twice; no rack holds two replicas more than another, if the racks have enough brokers; leaders are
     /// even.
