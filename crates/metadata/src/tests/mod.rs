@@ -3,6 +3,7 @@
 mod broker_life;
 mod configs;
 mod controllers;
+mod coordination;
 mod delegation_tokens;
 mod deletions;
 mod deltas;
