@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use milena_metadata::MoveCause;
 
+use super::racks::SAME_RACK;
 use super::{MAX_MOVES, Planner, TOPIC_WEIGHT};
 use crate::Wait;
 use crate::layout::{BrokerState, COUNT, SIZE, TRAFFIC, Weight};
@@ -46,7 +47,7 @@ impl Planner<'_> {
                 continue;
             };
             let (cause, why) = match separates_racks {
-                true => (MoveCause::Rack, "two replicas are in one rack".to_owned()),
+                true => (MoveCause::Rack, SAME_RACK.to_owned()),
                 false => (MoveCause::Fill, format!("{}, {}", self.holdings(from), self.holdings(to))),
             };
             if self.start_copy(at, (from, to), cause, why) {

@@ -83,7 +83,7 @@ impl Planner<'_> {
     }
 
     /// The best broker for a replica. It may be down: racks are not given up because of a restart.
-    fn receiver(&self, partition: &PlannedPartition<'_>, from: usize) -> Result<usize, Obstacle> {
+    pub(super) fn receiver(&self, partition: &PlannedPartition<'_>, from: usize) -> Result<usize, Obstacle> {
         let (layout, record) = (&self.layout, partition.record);
         if record.leader.is_none() {
             return Err(Obstacle::NoLeader);

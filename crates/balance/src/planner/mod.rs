@@ -4,6 +4,7 @@ mod disks;
 mod fill;
 mod leaders;
 mod leaving;
+mod racks;
 mod running;
 
 use milena_levels::Ability;
@@ -71,11 +72,15 @@ impl<'a> Planner<'a> {
         self.relieve_disks();
         let has_filling = self.layout.brokers.iter().any(|it| it.now.state == BrokerState::Filling);
         let has_busy = self.has_busy_broker();
-        if is_emptying || !(has_filling || has_busy) || !self.is_calm() {
+        let crowded = self.crowded_partitions();
+        if is_emptying || !(has_filling || has_busy || !crowded.is_empty()) || !self.is_calm() {
             return self.plan;
         }
         if has_filling {
             self.fill_brokers();
+        }
+        if !has_filling || self.is_at_rest() {
+            self.separate_racks(&crowded);
         }
         if has_busy && self.is_at_rest() {
             self.even_out_traffic();

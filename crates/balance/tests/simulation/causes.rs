@@ -108,6 +108,22 @@ fn dead_broker_that_returns_keeps_its_replicas_and_restores_the_racks() {
 }
 
 #[test]
+fn racks_that_are_set_later_separate_replicas_with_the_fewest_moves() {
+    let mut cluster = SimulatedCluster::new(6, 1, 1).with_partitions(200);
+    cluster.racks = 3;
+    let missing = |replicas: &[BrokerId]| 3 - BTreeSet::from_iter(replicas.iter().map(|id| id.0 % 3)).len();
+    let needed: usize = cluster.partitions().map(|(_, it)| missing(&it.replicas)).sum();
+    assert!(needed > 50, "{needed}");
+    for id in 1..=6 {
+        cluster.start(id);
+        cluster.run(1);
+    }
+    cluster.settle();
+    let causes = Vec::from_iter(cluster.steps(MoveStep::Replica).iter().map(|it| it.cause));
+    assert_eq!((fewest_racks(&cluster), causes), (3, vec![MoveCause::Rack; needed]));
+}
+
+#[test]
 fn full_disk_is_relieved_to_the_aim_and_no_further() {
     let mut cluster = SimulatedCluster::new(6, 1, 1).with_partitions(200);
     let Comparison { scores: [ours, ..], bytes_needed, .. } = compare(&mut cluster, Scenario::FullDisk);

@@ -38,7 +38,7 @@ pub struct SimulatedCluster {
     pub full: BTreeSet<BrokerId>,
     pub config: BrokerConfig,
     copied: BTreeMap<(PartitionId, BrokerId), f64>,
-    racks: i32,
+    pub racks: i32,
     index: u64,
     seed: u64,
 }
