@@ -1,10 +1,13 @@
 //! Settings that name a Java class which decides who is let in, or under which name. Such a class is not loaded, so the
-//! broker may accept a client that the class would refuse.
+//! broker may accept a client that the class would refuse. The class that selects replicas is not loaded either.
 
 use crate::{BrokerConfig, Layer};
 
 /// The package of Kafka's own classes, whose work the broker does itself.
 const OF_KAFKA: &str = "org.apache.kafka.";
+
+/// Kafka's only `replica.selector.class`, without its package.
+const RACK_AWARE: &str = "RackAwareReplicaSelector";
 
 /// The settings, and what counts in place of their classes.
 const DECIDING: [(&str, &str); 4] = [
@@ -23,6 +26,23 @@ const DECIDING: [(&str, &str); 4] = [
 ];
 
 impl BrokerConfig {
+    /// Whether consumers are sent to a replica in their own rack (KIP-392).
+    pub fn selects_replicas_by_rack(&self) -> bool {
+        self.replica_selector_class().is_some_and(|it| it.ends_with(RACK_AWARE))
+            || !self.zone_cidr_blocks().is_empty()
+    }
+
+    /// A warning if `replica.selector.class` is not Kafka's own.
+    pub(crate) fn foreign_selector(&self) -> Option<String> {
+        let own = format!("{OF_KAFKA}common.replica.{RACK_AWARE}");
+        let class = self.replica_selector_class().filter(|it| !it.is_empty() && *it != own)?;
+        let instead = match self.selects_replicas_by_rack() {
+            true => "consumers read from a replica in their own rack".to_owned(),
+            false => format!("consumers read from leaders; {own} lets them read in their own rack"),
+        };
+        Some(format!("the class {class} of replica.selector.class is not loaded: {instead}"))
+    }
+
     /// A sentence for each class that would decide about clients in Kafka and is not one of Kafka's own.
     pub fn foreign_classes(&self) -> Vec<String> {
         let sentence = |(name, class): (&String, &String)| {
@@ -50,6 +70,8 @@ mod tests {
                 false,
             ),
             (handler, "", false),
+            ("replica.selector.class", "com.example.Nearest", true),
+            ("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector", false),
             ("principal.builder.class", "com.example.Builder", true),
             ("sasl.oauthbearer.jwt.validator.class", "com.example.Validator", true),
             ("ssl.engine.factory.class", "com.example.Factory", true),

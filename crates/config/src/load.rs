@@ -129,6 +129,7 @@ impl Sources {
         let broker = BrokerConfig::for_purpose(settings, purpose)?.with_java_properties(java);
         warnings.extend(of_listener::never_read(&broker));
         warnings.extend(broker.foreign_classes());
+        warnings.extend(broker.foreign_selector());
         Ok(Loaded { broker, warnings, cluster_id, create_topics, first_user, other_users })
     }
 }

@@ -15,6 +15,7 @@ use milena_server_common::latencies::RequestLatency;
 use milena_server_common::memory_budget::MemoryBudget;
 use milena_server_common::meters::{Changes, Traffic};
 use milena_server_common::view::View;
+use milena_server_common::zones::{ZoneBytes, ZoneTraffic};
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
 
@@ -54,6 +55,8 @@ pub struct Partitions {
     retried: Mutex<VecDeque<RetriedBatch>>,
     /// Bytes and records of all partitions since the start, including removed ones.
     pub traffic: Traffic,
+    /// Their bytes by the zone of the other end.
+    pub zone_traffic: ZoneTraffic,
     pub(crate) has_schema_rules: std::sync::OnceLock<()>,
     /// Counts leader elections of partitions that this broker leads.
     pub changes: Changes,
@@ -121,12 +124,18 @@ impl Partitions {
             lease,
             retried: Mutex::default(),
             traffic: Traffic::default(),
+            zone_traffic: ZoneTraffic::default(),
             has_schema_rules: Default::default(),
             changes: Changes::default(),
             copies: CopyQuotas::default(),
             follower_latency: RequestLatency::default(),
             findings: Findings::default(),
         }
+    }
+
+    /// The counters for a client or follower in `zone`. A broker without a rack counts nothing.
+    pub fn zone_bytes(&self, zone: Option<&str>) -> Option<Arc<ZoneBytes>> {
+        self.view.rack(self.broker).map(|_| self.zone_traffic.of(zone))
     }
 
     /// Whether this broker may act as a leader now: append, acknowledge, report the latest offset. After a pause or a

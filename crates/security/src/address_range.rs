@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// The addresses of one family that begin with the same bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct AddressRange {
+pub struct AddressRange {
     /// Its bits after the prefix do not count, as in Kafka.
     address: IpAddr,
     prefix_bits: u8,
@@ -42,8 +42,18 @@ impl FromStr for AddressRange {
 }
 
 impl AddressRange {
+    /// The length of the prefix.
+    pub fn prefix_bits(self) -> u8 {
+        self.prefix_bits
+    }
+
+    /// Whether both have the same addresses.
+    pub fn is_same(self, other: Self) -> bool {
+        self.prefix_bits == other.prefix_bits && self.contains(other.address)
+    }
+
     /// Whether the client is in the range. An IPv4 address in the form of IPv6 counts as IPv4.
-    pub(crate) fn contains(self, client: IpAddr) -> bool {
+    pub fn contains(self, client: IpAddr) -> bool {
         let common_bits = match (self.address, client.to_canonical()) {
             (IpAddr::V4(own), IpAddr::V4(client)) => (own.to_bits() ^ client.to_bits()).leading_zeros(),
             (IpAddr::V6(own), IpAddr::V6(client)) => (own.to_bits() ^ client.to_bits()).leading_zeros(),

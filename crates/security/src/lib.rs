@@ -30,7 +30,7 @@ mod tests;
 
 pub use acl::{Acl, AclFields, CLUSTER_NAME, Host, InvalidAcl, InvalidHost, ResourcePattern, WILDCARD};
 pub use acls::Acls;
-pub use address_range::InvalidRange;
+pub use address_range::{AddressRange, InvalidRange};
 pub use authorizer::{Authorizer, Client, Rule};
 pub use certificate::{InvalidRule, MappingRules};
 pub use client::{ClientLogin, ServerFault};

@@ -19,3 +19,4 @@ pub mod task;
 #[doc(hidden)]
 pub mod testing;
 pub mod view;
+pub mod zones;

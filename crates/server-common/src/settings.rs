@@ -5,15 +5,19 @@ use milena_config::BrokerConfig;
 use milena_metadata::{BrokerId, Image, Resource};
 use std::sync::Arc;
 
+use crate::zones::ZoneRanges;
+
 /// Settings that may change while the broker runs.
 pub struct Settings {
     broker: ArcSwap<BrokerConfig>,
+    /// The zones of clients. A node does not start if they cannot be read.
+    pub zones: ZoneRanges,
 }
 
 impl Settings {
     /// The settings of the start, without dynamic ones.
     pub fn new(start: BrokerConfig) -> Self {
-        Self { broker: ArcSwap::from_pointee(start) }
+        Self { zones: ZoneRanges::of(&start).unwrap_or_default(), broker: ArcSwap::from_pointee(start) }
     }
 
     /// The current settings.

@@ -15,6 +15,7 @@ use milena_quorum::NodeId;
 use milena_replica::{Follower, FollowerRead, Position, PositionResult, Response};
 use milena_server_common::latencies::RequestTimes;
 use milena_server_common::task;
+use milena_server_common::zones::ZoneBytes;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;
@@ -64,6 +65,7 @@ impl Leader for Feeder {
         let stream = FollowerStream {
             follower: BrokerId(i32::try_from(follower.0).unwrap_or(-1)),
             broker_epoch: -1,
+            zone: (0, None),
             partitions: Arc::clone(&self.partitions),
             isr: Arc::clone(&self.isr),
             quota: Arc::clone(&self.quota),
@@ -113,6 +115,8 @@ struct FollowerStream {
     follower: BrokerId,
     /// Broker epoch of the follower; it comes with the first message.
     broker_epoch: i64,
+    /// The index of the metadata in which its rack was looked up, and the counters of that rack.
+    zone: (u64, Option<Arc<ZoneBytes>>),
     partitions: Arc<Partitions>,
     isr: Arc<IsrQueue>,
     quota: Arc<ReplicationQuota>,
@@ -331,7 +335,20 @@ impl FollowerStream {
                 partitions.extend(self.notice(at));
             }
         }
+        if let Some(counters) = self.zone_bytes() {
+            counters.replicated.add(partitions.iter().map(|it| it.records.len() as u64).sum());
+        }
         Batches { partitions }
+    }
+
+    fn zone_bytes(&mut self) -> Option<&ZoneBytes> {
+        // The follower's rack is final once this broker has applied its registration, whose index is its epoch.
+        if self.broker_epoch > self.zone.0 as i64 {
+            let view = self.partitions.view();
+            self.zone =
+                (view.image().index(), self.partitions.zone_bytes(view.rack(self.follower).as_deref()));
+        }
+        self.zone.1.as_deref()
     }
 
     /// The response for a partition's follower, if it waits for one and there is something to send.

@@ -250,6 +250,9 @@ impl Fetch {
         if let Some(counters) = self.reader.session.counters.get() {
             counters.fetched_bytes.add(sum);
         }
+        if let Some(zone) = self.reader.session.zone.bytes(&self.reader.partitions, "") {
+            zone.fetched.add(sum);
+        }
         let respond = match &self.quota {
             Some(quota) if sum > 0 => self.respond.throttled(quota.spend(sum as f64)),
             // A mirror takes an empty response without a throttle time for a gap that compaction has left.

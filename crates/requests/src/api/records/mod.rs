@@ -1,5 +1,6 @@
 //! APIs for records: produce, fetch, list offsets, delete.
 
+pub(crate) mod client_zone;
 pub(crate) mod delete_records;
 pub(crate) mod describe_producers;
 pub(crate) mod fetch;

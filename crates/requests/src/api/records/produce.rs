@@ -359,6 +359,9 @@ impl Appender<'_> {
         let counted = outcome.as_ref().ok().map(|it| (it.records(), bytes));
         self.partitions.traffic.produced(counted);
         replica.traffic.produced(counted);
+        if let Some(zone) = self.caller.session.zone.bytes(self.partitions, "") {
+            zone.produced.add(bytes);
+        }
         let appended = match outcome {
             Ok(appended) => appended,
             Err(refusal) => return refused(index, &replica, refusal),

@@ -9,6 +9,7 @@ use milena_partition::EpochRefusal;
 use milena_replica::{FetchFrom, FetchRefusal, Fetched};
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::Replica;
+use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use milena_wire::fetch::{
     AbortedTransaction, EpochEndOffset, FetchRequest, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
@@ -17,9 +18,6 @@ use milena_wire::fetch::{
 use milena_wire::{ErrorCode, Records, Text, Uuid};
 
 use crate::api::context::{Caller, Session};
-
-/// The only supported `replica.selector.class` besides Kafka's default, without its package.
-const RACK_AWARE: &str = "RackAwareReplicaSelector";
 
 /// A topic as a request gives it: by name, or from version 13 on by id.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -53,11 +51,13 @@ pub(super) struct ReadOptions {
     /// False before version 6. Such a client does not know KAFKA_STORAGE_ERROR; after NOT_LEADER_OR_FOLLOWER it looks
     /// for another leader.
     knows_storage_errors: bool,
-    /// Only for clients with a rack. Others would keep reading from a former leader, and get records later than from
-    /// the new one.
+    /// Only for clients that send a rack, or whose address is in this broker's zone. Others would keep reading from a
+    /// former leader, and get records later than from the new one.
     from_follower: bool,
     /// Brokers in the client's rack, if the client may read from followers (KIP-392).
     nearby: Vec<i32>,
+    /// Whether the request names a rack.
+    has_rack: bool,
 }
 
 /// Reads for one request.
@@ -78,18 +78,25 @@ impl Reader {
         settings: &Settings,
         request: &FetchRequest,
     ) -> Self {
+        let (config, zone, has_rack) = (settings.broker(), &caller.session.zone, !request.rack_id.is_empty());
+        // Chooses the counters while the request's rack is at hand.
+        zone.bytes(partitions, &request.rack_id);
+        let rack = zone.rack(&request.rack_id).filter(|_| caller.version >= 11);
         let options = ReadOptions {
             read_committed: request.isolation_level == 1,
             knows_zstd: caller.version >= 10,
             knows_storage_errors: caller.version >= 6,
-            from_follower: caller.version >= 11 && !request.rack_id.is_empty(),
-            nearby: nearby(partitions, settings, request),
+            from_follower: rack.is_some() && (has_rack || rack == config.rack()),
+            nearby: rack
+                .filter(|_| config.selects_replicas_by_rack())
+                .map_or_else(Vec::new, |it| nearby(partitions, it)),
+            has_rack,
         };
         Self {
             options,
             partitions: Arc::clone(partitions),
             session: Arc::clone(&caller.session),
-            remote_wait: Duration::from_millis(settings.broker().remote_fetch_max_wait_ms() as u64),
+            remote_wait: Duration::from_millis(config.remote_fetch_max_wait_ms() as u64),
             is_downloading: AtomicBool::new(false),
         }
     }
@@ -154,6 +161,8 @@ impl Reader {
         };
         if !self.options.nearby.is_empty()
             && let Some(nearest) = replica.preferred_read_replica(&self.options.nearby, from.offset)
+            && (self.options.has_rack
+                || self.session.zone.may_redirect(&replica.topic, plan.index, clock::monotonic_ms()))
         {
             // No records: the client shall read them from the other replica.
             let from = FetchFrom { max_bytes: 0, ..from };
@@ -249,13 +258,9 @@ fn refused(index: i32, refusal: &FetchRefusal) -> PartitionData {
     data
 }
 
-/// Live brokers in the client's rack, if the rack-aware replica selector is configured.
-fn nearby(partitions: &Partitions, settings: &Settings, request: &FetchRequest) -> Vec<i32> {
-    let selects = settings.broker().replica_selector_class().is_some_and(|it| it.ends_with(RACK_AWARE));
-    if !selects || request.rack_id.is_empty() {
-        return Vec::new();
-    }
+/// The live brokers in a rack.
+fn nearby(partitions: &Partitions, rack: &str) -> Vec<i32> {
     let image = partitions.view().image();
-    let near = image.live_brokers().filter(|it| it.rack.as_deref() == Some(&*request.rack_id));
+    let near = image.live_brokers().filter(|it| it.rack.as_deref() == Some(rack));
     near.map(|broker| broker.id.0).collect()
 }

@@ -229,6 +229,9 @@ impl Acquiring {
         if let Some(counters) = member.context.session.counters.get() {
             counters.fetched_bytes.add(self.budget.bytes as u64);
         }
+        if let Some(zone) = member.context.session.zone.bytes(&member.shares().partitions, "") {
+            zone.fetched.add(self.budget.bytes as u64);
+        }
         let quota = self.quota.as_ref().filter(|_| self.budget.bytes > 0);
         quota.map_or(Duration::ZERO, |quota| quota.spend(self.budget.bytes as f64))
     }
