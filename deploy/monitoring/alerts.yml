@@ -39,6 +39,15 @@ groups:
         annotations:
           summary: "The cluster has no controller, or the controller does not answer the scraper."
           action: "Start a majority of the voters. `milena cluster health` names the silent ones."
+      # It is silent while a node of an earlier release runs, which may lead without reporting it.
+      - alert: MilenaNoRaftLeader
+        expr: max by (kafka_cluster, group) (milena_raft_group_leader{group!="cluster"}) == 0
+          unless on (kafka_cluster) (milena_build_info unless on (kafka_cluster, instance) milena_raft_group_leader)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The Raft group {{ $labels.group }} has no leader, or its leader does not answer the scraper."
+          action: "Start a majority of its voters. `milena cluster describe` lists them."
       - alert: MilenaOfflinePartitions
         expr: sum by (kafka_cluster) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 10s

@@ -10,3 +10,4 @@ mod reporting;
 mod tiers;
 pub mod traffic;
 mod undo;
+mod zones;

@@ -25,7 +25,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, mirrors, quorum_check, tiers, traffic, undo};
+use super::{host, mirrors, quorum_check, tiers, traffic, undo, zones};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -41,6 +41,8 @@ enum Query {
     Upgrade,
     /// The tagged field `report_query`.
     Report(ReportQuery),
+    /// That field with [`milena_reports::zones::QUERY`].
+    Zones,
 }
 
 /// What a client needs for a query.
@@ -63,6 +65,7 @@ impl Query {
         match &request.report_query {
             _ if request.include_balance => Some(Self::Balance),
             query if query.is_empty() => Some(Self::Upgrade),
+            query if query[..] == *milena_reports::zones::QUERY => Some(Self::Zones),
             query
                 if query.len()
                     > if query.starts_with(br#"{"registry":"#) {
@@ -83,8 +86,8 @@ impl Query {
             Traffic, Undo, Verify,
         };
         match self {
-            // Like ListPartitionReassignments, which names the same partitions.
-            Self::Balance => Permission::Cluster("this needs DESCRIBE on the cluster"),
+            // Like ListPartitionReassignments and DescribeQuorum, which name the same partitions and nodes.
+            Self::Balance | Self::Zones => Permission::Cluster("this needs DESCRIBE on the cluster"),
             Self::Upgrade => Permission::ClusterOrIgnored,
             // It reads every disk at full speed.
             Self::Report(Verify(_)) => Permission::AlterCluster,
@@ -148,6 +151,13 @@ async fn answer(
     match query {
         Query::Balance => balance(monitor, context, request).await,
         Query::Upgrade => describe_cluster::with_upgrade(context.with(services), request).await,
+        Query::Zones => {
+            let report = serde_json::to_vec(&zones::report(&services.cluster.members).await);
+            DescribeClusterResponse {
+                report: report.expect("numbers can be keys").into(),
+                ..Default::default()
+            }
+        }
         Query::Report(query) => match report(monitor, &context, query).await {
             Ok(report) => DescribeClusterResponse { report: report.into(), ..Default::default() },
             Err(error) => refused(error.code, &error.message),

@@ -12,6 +12,7 @@ pub mod transfer;
 pub mod undo;
 pub mod verification;
 pub mod words;
+pub mod zones;
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,7 @@ mod connections;
 mod partitions;
 pub(super) mod quorum;
 mod schemas;
+pub(super) mod zones;
 
 use std::time::Instant;
 
@@ -62,6 +63,8 @@ pub(crate) fn render(monitor: &BrokerMonitor, scrape: Scrape) -> String {
     cleaner(&mut page, services);
     let cluster = &services.cluster;
     quorum::render(&mut page, &cluster.cluster_raft, &cluster.controller.latency, &services.meters.rates);
+    zones::raft_groups(&mut page, &cluster.members);
+    zones::traffic(&mut page, services);
     peers::render(&mut page, &services.cluster.members);
     process(&mut page);
     page.into_text()

@@ -81,6 +81,7 @@ impl Probed for ControllerProbe {
             Some(&self.liveness),
         );
         metrics::quorum::render(&mut page, &self.members.groups[0], &self.changes, &self.rates);
+        metrics::zones::raft_groups(&mut page, &self.members);
         metrics::process(&mut page);
         page.into_text()
     }
