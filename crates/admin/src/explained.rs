@@ -88,6 +88,11 @@ impl Facts {
 
     /// What the loss of a broker would do.
     pub fn loss(&self, lost: i32) -> LossEffect {
+        self.loss_of_all(&[lost])
+    }
+
+    /// What the loss of several brokers at once would do.
+    pub(crate) fn loss_of_all(&self, lost: &[i32]) -> LossEffect {
         match self.left_without(lost) {
             (None, _) => LossEffect::Offline,
             (_, in_sync) if in_sync < self.needed() => LossEffect::RefusesWrites,
@@ -97,13 +102,13 @@ impl Facts {
     }
 
     /// The leader and the number of in-sync replicas after that loss.
-    fn left_without(&self, lost: i32) -> (Option<i32>, usize) {
-        let left: Vec<i32> = self.isr.iter().copied().filter(|&id| id != lost).collect();
-        let is_alive = |id: &i32| *id != lost && self.live.contains(id);
+    fn left_without(&self, lost: &[i32]) -> (Option<i32>, usize) {
+        let left: Vec<i32> = self.isr.iter().copied().filter(|id| !lost.contains(id)).collect();
+        let is_alive = |id: &i32| !lost.contains(id) && self.live.contains(id);
         let in_order =
             |holders: &[i32]| self.replicas.iter().copied().find(|id| holders.contains(id) && is_alive(id));
         let successor = match self.leader {
-            Some(leader) if leader != lost => Some(leader),
+            Some(leader) if !lost.contains(&leader) => Some(leader),
             _ => in_order(&left).or_else(|| in_order(&self.elr)),
         };
         // The leader is always in sync, even if it was elected from the ELR.
@@ -257,7 +262,7 @@ impl Facts {
         if !self.has_majority_without(Some(lost)) {
             return format!("broker {lost}: {NO_MAJORITY}");
         }
-        let (successor, in_sync) = self.left_without(lost);
+        let (successor, in_sync) = self.left_without(&[lost]);
         let leads = match (self.leader, successor) {
             (_, None) => match self.isr.iter().chain(&self.elr).copied().collect::<Vec<_>>().as_slice() {
                 [] => "no replica could lead".to_owned(),

@@ -15,6 +15,8 @@ use super::{check, live_brokers};
 
 /// The longest wait for one broker. Reports are needed most while one hangs.
 pub const TIMEOUT: Duration = Duration::from_secs(8);
+/// The error for a broker that does not know a query.
+pub(crate) const UNKNOWN_QUERY: &str = "it runs an earlier release of Milena, or another Kafka";
 
 /// The report of each of `brokers`, or why there is none.
 pub async fn ask<T: DeserializeOwned>(
@@ -97,7 +99,7 @@ async fn ask_all(client: &Client, brokers: &[i32], query: &ReportQuery) -> Vec<(
     asked.join_all().await
 }
 
-async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<Bytes, String> {
+pub(crate) async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<Bytes, String> {
     let request = DescribeClusterRequest { report_query, ..Default::default() };
     let answer =
         tokio::time::timeout(TIMEOUT, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
@@ -106,7 +108,7 @@ async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<By
         check(|| "ask for its report".to_owned(), answer.error_code, answer.error_message.as_deref());
     checked.map_err(|error| error.to_string())?;
     match answer.report.is_empty() {
-        true => Err("it runs an earlier release of Milena, or another Kafka".to_owned()),
+        true => Err(UNKNOWN_QUERY.to_owned()),
         false => Ok(answer.report),
     }
 }

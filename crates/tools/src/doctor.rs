@@ -25,6 +25,7 @@ impl DoctorArgs {
         let mut diagnosis = diagnosis::of(&found);
         diagnosis.check_mirrors(&mirrors);
         diagnosis.check_tiers(&found.tiers(&client).await);
+        diagnosis.check_zones(&found, &found.zones(&client).await);
         output::print(self.format, &diagnosis, tables)?;
         if diagnosis.findings.is_empty() && diagnosis.unchecked.is_empty() {
             Ok(())

@@ -1,4 +1,6 @@
-//! `milena explain`: why a partition is in its state, and what the loss of a broker would do to it.
+//! `milena explain`: why a partition is in its state, and what the loss of a broker or a zone would do.
+
+mod zone;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -18,6 +20,27 @@ use crate::candidates;
 
 /// Partitions asked for at once.
 const PAGE: i32 = 2000;
+
+/// Why something is as it is: partition, zone.
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum ExplainSubject {
+    #[command(flatten)]
+    #[allow(missing_docs, reason = "clap allows no text here")]
+    Partition(ExplainCommand),
+    /// Say what the loss of a zone would stop: Raft groups, partitions, writes with acks=all.
+    Zone(zone::ZoneArgs),
+}
+
+impl ExplainSubject {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        match self {
+            Self::Partition(it) => it.run().await,
+            Self::Zone(it) => it.run().await,
+        }
+    }
+}
 
 /// Why something is as it is: partition.
 #[derive(Debug, Subcommand)]
@@ -110,6 +133,12 @@ impl PartitionArgs {
             .extend(conditions::broken_links(hosts.values().flatten().map(|it| &it.host), |[_, to]| {
                 facts.replicas.contains(to)
             }));
+        if partition.isr.len() > 2
+            && members.brokers.iter().any(|it| Some(it.id) == partition.leader && it.rack.is_some())
+        {
+            let rule = "with racks, another in-sync replica takes over instead if it leads fewer partitions";
+            explained.what_if.push(rule.to_owned());
+        }
         let report = Report {
             start_offset: offset(&client, &partition, &at, offsets::at::EARLIEST).await,
             end_offset: offset(&client, &partition, &at, offsets::at::LATEST).await,

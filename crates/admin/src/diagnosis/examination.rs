@@ -16,6 +16,7 @@ use crate::reports;
 use crate::tiers::TierStatus;
 use crate::time;
 use crate::topics::{self, Moves, TopicDescription};
+use crate::zones;
 
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 const HOUR_MS: i64 = 3_600_000;
@@ -82,7 +83,12 @@ impl Examination {
         TierStatus::of(client, &Vec::from_iter(self.hosts.keys().copied())).await
     }
 
-    pub(super) fn min_isr(&self, topic: &TopicDescription) -> usize {
+    /// The Raft groups, for [`Diagnosis::check_zones`](super::Diagnosis::check_zones).
+    pub async fn zones(&self, client: &Client) -> zones::Answer {
+        zones::ask(client, &Vec::from_iter(self.hosts.keys().copied())).await
+    }
+
+    pub(crate) fn min_isr(&self, topic: &TopicDescription) -> usize {
         value_of(self.topic_settings.get(&topic.name), MIN_ISR).and_then(|it| it.parse().ok()).unwrap_or(1)
     }
 

@@ -10,6 +10,7 @@ mod set_aside;
 #[cfg(test)]
 mod tests;
 mod tiers;
+mod zones;
 
 pub use examination::Examination;
 pub use findings::{Area, Diagnosis};

@@ -1,3 +1,4 @@
+use milena_reports::zones::{RaftGroup, ZoneReport};
 use milena_reports::{DISK_FULL_EVENT, DirReport, HostReport, TimelineEvent};
 use milena_wire::Uuid;
 
@@ -130,5 +131,33 @@ fn each_fault_has_its_finding_and_no_other() {
         damage(&mut found);
         let checks: Vec<_> = super::of(&found).findings.iter().map(|it| it.check).collect();
         assert_eq!(checks.join(","), *want, "case {at}");
+    }
+}
+
+#[test]
+fn loss_of_each_zone_is_judged_and_unknown_zones_are_named() {
+    let stops = |zone: char, voters: &str| {
+        format!(
+            "without zone {zone}, all writes and elections stop: the Raft group cluster keeps only 1 of its voters {voters}"
+        )
+    };
+    let unknown = |text: &str| vec![format!("the zone of node {text}")];
+    for (voters, silent, want) in [
+        ([1, 2, 3], None, vec![]),
+        ([1, 2, 4], None, vec![stops('a', "1, 2, 4")]),
+        ([1, 2, 3], Some(3), vec![stops('a', "1, 2, 3"), stops('b', "1, 2, 3")]),
+        ([1, 2, 5], None, unknown("5: set its broker.rack")),
+        ([1, 2, 6], None, unknown("6: it does not answer, or runs an earlier release")),
+    ] {
+        let (mut found, mut report) = (healthy(), ZoneReport::default());
+        racks(&mut found, "abc");
+        report.controller_racks = [(4, Some("a".to_owned())), (5, None)].into();
+        report.groups.push(RaftGroup::new("cluster".into(), Some(1), voters.into(), Vec::from_iter(silent)));
+        let mut diagnosis = super::of(&found);
+        diagnosis.check_zones(&found, &Ok(Some(report)));
+        assert_eq!(
+            Vec::from_iter(diagnosis.findings.into_iter().map(|it| it.problem).chain(diagnosis.unchecked)),
+            want
+        );
     }
 }

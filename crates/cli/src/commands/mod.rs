@@ -56,7 +56,7 @@ pub enum Milena {
     #[command(subcommand)]
     Security(security::SecurityCommand),
     #[command(subcommand)]
-    Explain(explain::ExplainCommand),
+    Explain(explain::ExplainSubject),
     Console(console::ConsoleArgs),
     Health(health::HealthArgs),
     Doctor(doctor::DoctorArgs),

@@ -28,14 +28,18 @@ pub(crate) async fn page(visit: &Visit<'_>) -> PageResult<Screen> {
     let (found, lags, recent) = tokio::join!(examine(visit), lags::all(visit, None), recent);
     let mut found = found?;
     let mirrors = found.mirrors(visit.client).await;
-    let tiers = found.tiers(visit.client).await;
+    let (tiers, zones) = tokio::join!(found.tiers(visit.client), found.zones(visit.client));
     // If the controller gets no heartbeats from a broker either, the broker is down and its address is not at fault.
     let silent = found.quorum.as_ref().map(Quorum::silent_voters).unwrap_or_default();
     found.misadvertised.retain(|id, _| !silent.contains(id));
-    let (mut health, mut diagnosis, no_lags) =
-        (Health::of_examined(&found).with_tiers(&tiers), diagnosis::of(&found), Lags::new());
+    let (mut health, mut diagnosis, no_lags) = (
+        Health::of_examined(&found).with_tiers(&tiers).with_raft_groups(&zones),
+        diagnosis::of(&found),
+        Lags::new(),
+    );
     diagnosis.check_mirrors(&mirrors);
     diagnosis.check_tiers(&tiers);
+    diagnosis.check_zones(&found, &zones);
     health.healthy &= visit.silent().is_empty();
     diagnosis.findings.sort_by_key(|it| it.area != Area::Cluster);
     let known_lags = lags.as_ref().unwrap_or(&no_lags);

@@ -11,8 +11,9 @@ mod verify;
 use clap::{Args, Subcommand};
 use milena_admin::cluster::{self, Members, Quorum, QuorumMember, UnhealthyPartitions};
 use milena_admin::failure::Outcome;
-use milena_admin::time;
 use milena_admin::topics::{self, PartitionDescription, TopicDescription};
+use milena_admin::{time, zones};
+use milena_reports::zones::RaftGroup;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Align, Format, Table};
 use serde::Serialize;
@@ -103,6 +104,9 @@ struct Cluster {
     leader_skew_percent: usize,
     brokers: Vec<Broker>,
     quorum: Option<QuorumReport>,
+    /// Empty for a single node, and if no broker tells.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    raft_groups: Vec<RaftGroup>,
 }
 
 #[derive(Debug, Serialize)]
@@ -151,7 +155,11 @@ impl DescribeArgs {
         // leader.
         members.controller = quorum.as_ref().map_or(members.controller, Quorum::controller);
         let unhealthy = UnhealthyPartitions::of(&topics, &min_isr, &topics::reassignments(&client).await?);
-        let report = Cluster::new(members, &topics, &unhealthy, quorum);
+        let mut report = Cluster::new(members, &topics, &unhealthy, quorum);
+        if report.quorum.as_ref().is_some_and(|it| it.members.len() > 1) {
+            let live = Vec::from_iter(report.brokers.iter().filter(|it| !it.fenced).map(|it| it.id));
+            report.raft_groups = zones::ask(&client, &live).await.ok().flatten().unwrap_or_default().groups;
+        }
         output::print(self.format, &report, tables)
     }
 }
@@ -195,6 +203,7 @@ impl Cluster {
             leader_skew_percent: skew_percent(&leaders),
             brokers,
             quorum: quorum.map(|it| QuorumReport::new(&it, time::now_ms())),
+            raft_groups: Vec::new(),
         }
     }
 }
@@ -266,7 +275,17 @@ fn tables(cluster: &Cluster) -> Vec<Table> {
     summary.row([id, controller].into_iter().chain(counts.map(|count| count.to_string())).chain([skew]));
     let mut tables = vec![summary, brokers(cluster)];
     tables.extend(cluster.quorum.as_ref().map(quorum));
+    tables.extend((!cluster.raft_groups.is_empty()).then(|| raft_groups(&cluster.raft_groups)));
     tables
+}
+
+fn raft_groups(groups: &[RaftGroup]) -> Table {
+    let mut table = Table::new(["RAFT-GROUP", "LEADER", "VOTERS", "SILENT"].map(|name| (name, Align::Left)));
+    let list = |ids: &[i32]| Vec::from_iter(ids.iter().map(i32::to_string)).join(",");
+    for it in groups {
+        table.row([it.name.clone(), list(it.leader.as_slice()), list(&it.voters), list(&it.silent)]);
+    }
+    table
 }
 
 fn brokers(cluster: &Cluster) -> Table {
