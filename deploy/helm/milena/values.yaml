@@ -1,4 +1,4 @@
-# Brokers. The first three vote on metadata. Drain a broker before you lower this number: docs/kubernetes.md.
+# Brokers: 3 or more, of which the first three vote on metadata. Or 1, for development; it cannot grow.
 replicas: 3
 
 image:
@@ -8,7 +8,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Settings of every broker, under Kafka's names.
+# Settings of every broker, under Kafka's names. With one broker, these two are always 1.
 settings:
   default.replication.factor: 3
   min.insync.replicas: 2
@@ -18,6 +18,13 @@ env: []
 
 # A secret with the files of `milena security init`: clients then need TLS and a login. Empty: everyone is let in.
 securitySecret: ""
+# A secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. It replaces the certificates of securitySecret.
+tlsSecret: ""
+
+# PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Empty: SASL_SSL with securitySecret, and PLAINTEXT without.
+listeners:
+  inside: {protocol: ""}
+  outside: {protocol: ""}
 
 storage:
   size: 20Gi
@@ -39,7 +46,7 @@ external:
   firstNodePort: 31090
   annotations: {}
 
-# Lets only these brokers reach the port for other nodes.
+# Lets only these brokers reach the port for other nodes. All other ports stay open.
 networkPolicy: true
 
 # Needs the Prometheus operator.
@@ -58,10 +65,26 @@ console:
   tlsSecret: ""
   annotations: {}
 
-# `helm upgrade` begins only in a healthy cluster. `--no-hooks` skips the check once.
-upgradeCheck: true
+# When `replicas` falls, jobs drain the brokers that go, and unregister them afterwards. With false, you must do that.
+drainJobs: true
 # Longest time for which a pod that is deleted keeps running while partitions or the quorum need it.
 stopWaitSeconds: 600
+
+# The brokers' account, for example for their identity at a bucket. They need no rights in Kubernetes.
+serviceAccount:
+  create: false
+  # Empty: RELEASE-kafka with `create`, and else the namespace's default.
+  name: ""
+  annotations: {}
+
+# Fields of the pods' security context. On OpenShift, set these two to null.
+podSecurityContext:
+  runAsUser: 1000
+  fsGroup: 1000
+
+# Further volumes of the brokers, as in a pod.
+extraVolumes: []
+extraVolumeMounts: []
 
 podAnnotations: {}
 podLabels: {}

@@ -19,28 +19,16 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{- define "milena.metadata" -}}
+namespace: {{ quote .Release.Namespace }}
+labels: {{- include "milena.labels" . | nindent 2 }}
+{{- end }}
+
 {{- define "milena.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{/* HTTP or HTTPS: what the port for probes, metrics and console speaks. A variable in `env` wins over `settings`. */}}
-{{- define "milena.httpScheme" -}}
-{{- $security := get (.Values.settings | default dict) "milena.http.security" }}
-{{- range .Values.env }}
-{{- if eq .name "KAFKA_MILENA_HTTP_SECURITY" }}
-{{- $security = required "set milena.http.security in settings: the probes depend on its value" .value }}
-{{- end }}
-{{- end }}
-{{- eq ($security | toString | trim | upper) "SSL" | ternary "HTTPS" "HTTP" }}
-{{- end }}
-
-{{/* What lets `milena` commands in a pod act as the administrator. */}}
-{{- define "milena.commandVariables" -}}
-- {name: MILENA_COMMAND_CONFIG, value: /mnt/shared/config/client.properties}
-- {name: MILENA_CA_FILE, value: /mnt/shared/config/ca.pem}
-{{- end }}
-
-{{/* The fields that the pods of the brokers share with that of the upgrade check. */}}
+{{/* The fields that the pods of the brokers share with those of the jobs. */}}
 {{- define "milena.pod" -}}
 # A service named kafka would set KAFKA_PORT, which the broker reads as a setting.
 enableServiceLinks: false
@@ -48,17 +36,13 @@ automountServiceAccountToken: false
 imagePullSecrets: {{- toYaml .Values.image.pullSecrets | nindent 2 }}
 nodeSelector: {{- toYaml .Values.nodeSelector | nindent 2 }}
 tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  fsGroup: 1000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-{{- with .Values.securitySecret }}
-volumes:
-  - name: security
-    secret: {secretName: {{ quote . }}, defaultMode: 0440}
+{{- $context := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- /* `--reuse-values` gives no value that an earlier chart lacked, and keeps a null. */}}
+{{- range $key, $value := hasKey .Values "podSecurityContext" | ternary .Values.podSecurityContext (dict "runAsUser" 1000 "fsGroup" 1000) }}
+{{- $_ := set $context $key $value }}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $context $key }}{{ end }}
 {{- end }}
+securityContext: {{- toYaml $context | nindent 2 }}
 {{- end }}
 
 {{- define "milena.container" -}}

@@ -11,7 +11,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-console
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   # The console is needed most while its broker is not ready.
   publishNotReadyAddresses: true
@@ -24,7 +24,7 @@ apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
   name: {{ $name }}-console
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
   annotations: {{- toYaml ($console.annotations | default dict) | nindent 4 }}
 spec:
   {{- with $console.ingressClassName }}

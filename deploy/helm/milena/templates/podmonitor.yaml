@@ -3,7 +3,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ include "milena.name" . }}
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   selector:
     matchLabels: {{- include "milena.selector" . | nindent 6 }}

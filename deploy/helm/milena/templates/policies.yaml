@@ -2,7 +2,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "milena.name" . }}
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
@@ -13,13 +13,13 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "milena.name" . }}
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "milena.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    - ports: [{port: inside}, {port: outside}, {port: http}]
+    - ports: [{port: inside}, {port: outside}, {port: http}, {port: registry}, {port: rest}{{ if include "milena.adminPort" . }}, {port: admin}{{ end }}]
     - ports: [{port: peer}]
       from:
         - podSelector:

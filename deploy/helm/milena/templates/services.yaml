@@ -4,7 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   # Under overload every broker lags in some partition and is not ready, while the cluster serves.
   publishNotReadyAddresses: true
@@ -13,13 +13,16 @@ spec:
     - {name: inside, port: 9092}
     - {name: registry, port: 8081}
     - {name: rest, port: 8082}
+    {{- with include "milena.adminPort" . }}
+    - {name: admin, port: {{ . }}}
+    {{- end }}
 ---
 # The addresses of single brokers. They must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-brokers
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -34,7 +37,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-{{ $n }}-outside
-  labels: {{- include "milena.labels" $ | nindent 4 }}
+  {{- include "milena.metadata" $ | nindent 2 }}
   annotations: {{- toJson $.Values.external.annotations | replace "{ordinal}" (toString $n) | nindent 4 }}
 spec:
   type: {{ $.Values.external.type }}

@@ -2,12 +2,15 @@
 {{- $domain := include "milena.domain" . }}
 {{- $external := .Values.external }}
 {{- $protocol := empty .Values.securitySecret | ternary "PLAINTEXT" "SASL_SSL" }}
-{{- /* `--reuse-values` gives no value that an earlier chart lacked. */}}
-{{- $stopWait := hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 600 | int }}
-{{- $settings := deepCopy (.Values.settings | default dict) }}
-{{- $_ := set $settings "milena.api.hosts" (list (get $settings "milena.api.hosts") (print $name "." .Release.Namespace) | compact | join ",") }}
-{{- with (.Values.console | default dict).host }}
-{{- $_ := set $settings "milena.console.hosts" (list (get $settings "milena.console.hosts") . | compact | join ",") }}
+{{- $inside := include "milena.protocol" (list .Values "inside") | default $protocol }}
+{{- $outside := include "milena.protocol" (list .Values "outside") | default $protocol }}
+{{- $admin := include "milena.adminPort" . }}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- if eq (int .Values.replicas) 2 }}
+{{- fail "replicas must be 1, or 3 and more: two voters cannot lose one" }}
+{{- end }}
+{{- if and (not .Values.securitySecret) (or .Values.tlsSecret (ne $inside "PLAINTEXT") (ne $outside "PLAINTEXT")) }}
+{{- fail "tlsSecret and protected listeners need securitySecret: it has the first user and the secret of the nodes" }}
 {{- end }}
 {{- if and (eq $external.type "LoadBalancer") (not (contains "{ordinal}" $external.host)) }}
 {{- fail "external.host must contain {ordinal}, as in kafka-{ordinal}.example.org: each broker needs a name of its own" }}
@@ -16,7 +19,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- include "milena.metadata" . | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-brokers
@@ -30,7 +33,11 @@ spec:
       annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: {{ add $stopWait 60 }}
+      {{- if or $account.name $account.create }}
+      serviceAccountName: {{ $account.name | default $name | quote }}
+      {{- end }}
+      # After SIGTERM a broker serves until the controller grants its stop.
+      terminationGracePeriodSeconds: {{ include "milena.stopWaitSeconds" . | add 60 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -72,26 +79,23 @@ spec:
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: KAFKA_CONTROLLER_QUORUM_VOTERS
-              value: "{{ range $n := until 3 }}{{ if $n }},{{ end }}{{ $n }}@{{ $name }}-{{ $n }}.{{ $domain }}:9093{{ end }}"
+              value: "{{ range $n := until (min 3 .Values.replicas | int) }}{{ if $n }},{{ end }}{{ $n }}@{{ $name }}-{{ $n }}.{{ $domain }}:9093{{ end }}"
             - name: KAFKA_ADVERTISED_LISTENERS
-              value: INSIDE://$(POD_NAME).{{ $domain }}:9092
+              value: INSIDE://$(POD_NAME).{{ $domain }}:9092{{ with $admin }},ADMIN://$(POD_NAME).{{ $domain }}:{{ . }}{{ end }}
             - name: KAFKA_LISTENERS
-              value: INSIDE://:9092,CONTROLLER://:9093{{ if $external.type }},OUTSIDE://:9094{{ end }}
+              value: INSIDE://:9092,CONTROLLER://:9093{{ if $external.type }},OUTSIDE://:9094{{ end }}{{ with $admin }},ADMIN://:{{ . }}{{ end }}
             - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
-              value: INSIDE:{{ $protocol }},OUTSIDE:{{ $protocol }},CONTROLLER:{{ trimPrefix "SASL_" $protocol }}
+              value: INSIDE:{{ $inside }},OUTSIDE:{{ $outside }},CONTROLLER:{{ trimPrefix "SASL_" $protocol }}{{ if $admin }},ADMIN:SASL_SSL{{ end }}
             - {name: KAFKA_INTER_BROKER_LISTENER_NAME, value: INSIDE}
             - {name: KAFKA_CONTROLLER_LISTENER_NAMES, value: CONTROLLER}
             {{- if .Values.securitySecret }}
-            - {name: KAFKA_SSL_KEYSTORE_LOCATION, value: /mnt/shared/config/broker.pem}
             {{- include "milena.commandVariables" . | nindent 12 }}
             {{- end }}
-            {{- range $key, $value := $settings }}
-            - name: {{ $key | replace "_" "__" | replace "-" "___" | replace "." "_" | upper | print "KAFKA_" | quote }}
-              {{- /* The broker reads backslashes in Kafka's settings as in a properties file. */}}
-              {{- $backslash := hasPrefix "milena." $key | ternary `\` `\\` }}
-              {{- /* Helm prints large numbers as 6.048e+08, and Kubernetes expands $(NAME). */}}
-              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace `\` $backslash | replace "$" "$$" | quote }}
+            {{- if or $admin .Values.tlsSecret }}
+            # Many issuers sign no certificate for localhost.
+            - {name: MILENA_BOOTSTRAP_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:{{ $admin | default 9092 }}"}
             {{- end }}
+            {{- include "milena.settings" . | trim | nindent 12 }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -100,35 +104,41 @@ spec:
             - {name: peer, containerPort: 9093}
             - {name: outside, containerPort: 9094}
             - {name: http, containerPort: 9644}
+            - {name: registry, containerPort: 8081}
+            - {name: rest, containerPort: 8082}
+            {{- with $admin }}
+            - {name: admin, containerPort: {{ . }}}
+            {{- end }}
           # Ready means in sync, so that neither an update nor an eviction takes the next broker too early.
           readinessProbe:
-            httpGet: {path: /readyz, port: http, scheme: {{ include "milena.httpScheme" . }}}
+            {{- include "milena.probe" (list . "/readyz") | nindent 12 }}
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe:
-            httpGet: {path: /livez, port: http, scheme: {{ include "milena.httpScheme" . }}}
+            {{- include "milena.probe" (list . "/livez") | nindent 12 }}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A broker that hangs cannot ask for its stop.
+            terminationGracePeriodSeconds: 10
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          # Kubernetes replaces a pod even while one with a lower number is down. So the pod itself waits.
-          lifecycle:
-            preStop:
-              exec:
-                command:
-                  - /bin/bash
-                  - -c
-                  - |
-                    while ((SECONDS < {{ $stopWait }})) && exec 3<>/dev/tcp/127.0.0.1/9644; do
-                      printf 'GET /safe-to-stop?ignore=readiness HTTP/1.0\r\n\r\n' >&3
-                      read -r -t 10 _ code _ <&3 && [ "$code" = 200 ] && break
-                      sleep 1
-                    done
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             {{- if .Values.securitySecret }}
-            - {name: security, mountPath: /mnt/shared/config, readOnly: true}
+            {{- include "milena.secretMounts" . | nindent 12 }}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.securitySecret .Values.extraVolumes }}
+      volumes:
+        {{- if .Values.securitySecret }}
+        {{- include "milena.secretVolumes" (dict "Values" .Values "optional" false) | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
