@@ -1,0 +1,63 @@
+{{- $name := include "milena.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- /* Empty under `helm template` and Argo CD. The jobs then run at every update, and ask the brokers. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $shrinks := gt (dig "spec" "replicas" 0 $running | int) $replicas }}
+{{- if and $running (eq (eq $replicas 1) (toJson $running.spec | contains (print ",1@" $name))) }}
+{{- fail "replicas cannot change from or to 1: install another release, and mirror the topics" }}
+{{- end }}
+{{- if ne (toString .Values.drainJobs) "false" }}
+{{- range $step, $when := dict "drain" "pre" "unregister" "post" }}
+{{- with $ }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ $step }}
+  {{- include "milena.metadata" . | nindent 2 }}
+  annotations:
+    helm.sh/hook: {{ $when }}-rollback{{ if or $shrinks (not $running) }},{{ $when }}-upgrade{{ end }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  # Helm does not remove a failed hook.
+  ttlSecondsAfterFinished: 86400
+  template:
+    # Without the labels of the brokers, so that no service sends clients here.
+    spec:
+      {{- include "milena.pod" . | nindent 6 }}
+      {{- /* An account or a secret of the same release does not exist before the first sync. */}}
+      {{- $account := .Values.serviceAccount | default dict }}
+      {{- if and $account.name (not $account.create) $running }}
+      serviceAccountName: {{ quote $account.name }}
+      {{- end }}
+      restartPolicy: Never
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: {{ $step }}
+          {{- include "milena.container" . | nindent 10 }}
+          command:
+            - /bin/bash
+            - -c
+            - |
+              {{- .Files.Get "resize.sh" | trim | nindent 14 }}
+            - resize.sh
+            - {{ $step }}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          env:
+            - {name: NAME, value: {{ quote $name }}}
+            - {name: DOMAIN, value: {{ include "milena.domain" . | quote }}}
+            - {name: REPLICAS, value: {{ quote $replicas }}}
+            - {name: SHRINKS, value: {{ quote $shrinks }}}
+            - {name: MILENA_BOOTSTRAP_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:{{ include "milena.adminPort" . | default 9092 }}"}
+          {{- if .Values.securitySecret }}
+            {{- include "milena.commandVariables" . | nindent 12 }}
+          volumeMounts: {{- include "milena.secretMounts" . | nindent 12 }}
+      volumes: {{- include "milena.secretVolumes" (dict "Values" .Values "optional" true) | nindent 8 }}
+          {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
