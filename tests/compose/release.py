@@ -8,10 +8,10 @@ import sys
 import tempfile
 import tomllib
 
-import chart
 from client import round_trip
 from engine import CACHE, REPO, sh
-from harness import for_tests
+from harness import chart, for_tests
+from single import healthy
 
 # Not within the repository: cargo would read both `.cargo` folders, double the flags, and compile everything again.
 OUTSIDE = tempfile.TemporaryDirectory(prefix="milena-release-")
@@ -66,19 +66,18 @@ def the_release_is_recorded_and_the_next_version_begins(_):
         assert refused.returncode == 2 and reason in refused.stderr
 
 
-def the_release_s_chart_runs_the_release_s_image(engine):
+def the_release_s_chart_names_its_image_which_runs(engine):
     archive, image = made() / f"milena-{VERSION}-image.tar", f"{IMAGE}:{VERSION}"
     engine.docker("rmi", image)
     engine.docker("load", "--input", archive)
     assert engine.inspect(image, ".Config.Labels")["org.opencontainers.image.revision"] == git("rev-parse", "HEAD")
-    values = "--set=external.type=NodePort,external.firstNodePort=10090"
-    text = sh(chart.HELM, "template", "shop", made() / f"milena-{VERSION}.tgz", "--namespace=prod", values).stdout
-    objects = chart.by_name(text)
-    assert chart.container_of(objects)["image"] == image
-    with engine.network() as network:
-        pods = chart.start_pods(engine, network, objects, image=image)
-        engine.docker("exec", pods[0], "milena", "topic", "create", "orders", "--replication-factor", "3")
-        round_trip("127.0.0.1:10090", "orders")
+    assert chart.container_of(chart.render(made() / f"milena-{VERSION}.tgz"))["image"] == image
+    name = engine.docker("run", "-d", "-p", "127.0.0.1:9092:9092", image)
+    try:
+        healthy(engine, name)
+        round_trip("localhost:9092", "orders")
+    finally:
+        engine.docker("rm", "-f", "-v", name)
     engine.docker("rmi", image)
 
 
@@ -99,6 +98,6 @@ def the_release_s_wheel_npm_package_and_jar_start_brokers(_):
 
 TESTS = [
     the_release_is_recorded_and_the_next_version_begins,
-    the_release_s_chart_runs_the_release_s_image,
+    the_release_s_chart_names_its_image_which_runs,
     the_release_s_wheel_npm_package_and_jar_start_brokers,
 ]

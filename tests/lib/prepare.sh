@@ -220,12 +220,32 @@ prepare_namespaces() {
         { echo "namespaces need root, and a kernel with bridges, veth and iptables"; return 3; }
 }
 
-# What builds the packages and renders the chart. Helm is no package of Debian.
+# What builds the packages and renders the chart.
 prepare_packaging() {
     command -v dpkg-deb >/dev/null && command -v rpmbuild >/dev/null || return 2
+    prepare_helm
+}
+
+# Helm is no package of Debian.
+prepare_helm() {
     command -v helm >/dev/null || from_conda helm kubernetes-helm && return 0
     command -v go >/dev/null || return 2
     GOBIN=$cache/helm/bin fetched helm go install helm.sh/helm/v3/cmd/helm@v3.19.0
+}
+
+# What tests/kubernetes/run needs. Returns 3 where its own cluster cannot run.
+prepare_kubernetes() {
+    [ "$(id -u)" = 0 ] && hash dpkg || { echo "the images for Kubernetes need root and Debian"; return 3; }
+    [ -d /usr/share/doc/busybox-static ] && hash openssl strip ||
+        { echo "busybox-static, openssl or binutils is not installed"; return 2; }
+    if [ -n "${MILENA_TEST_KUBECONFIG:-}" ]; then
+        hash kubectl helm || { echo "kubectl or helm is not installed"; return 2; }
+        return 0
+    fi
+    [ -d /sys/fs/cgroup/memory ] && unshare --net --mount --pid --cgroup --fork true ||
+        { echo "its own cluster needs namespaces and cgroup v1: name another (tests/kubernetes/README.md)"; return 3; }
+    hash ip nft || { echo "iproute2 or nftables is not installed"; return 2; }
+    fetched kubernetes "$repo/tests/kubernetes/install.sh" "$cache/kubernetes"
 }
 
 archive_classes() { "$cache/$clients_venv/bin/python" "$repo/tests/lib/archive_classes.py" "$1"; }
