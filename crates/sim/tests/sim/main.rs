@@ -10,3 +10,4 @@ mod openraft;
 mod seeds;
 mod tiers;
 mod transactions;
+mod zones;
