@@ -33,7 +33,7 @@ def out_of_service(site: Site) -> Iterator[None]:
 
 
 def peers(site: Site, node: Node) -> list[str]:
-    return [it.host for it in site.brokers.values() if it is not node]
+    return [it.host for it in site.nodes.values() if it is not node]
 
 
 @fault()
@@ -163,11 +163,13 @@ def damaged_raft_log(site, node, draw):
 
 
 def join_anew(site: Site, node: Node, prepare: Callable[[], None]) -> None:
-    if node.id in site.voters:
+    # Leaders of release 0.10.0 cannot readmit a voter.
+    is_manual = node.id in site.voters and any(it.binary for it in site.nodes.values())
+    if is_manual:
         site.do("cluster", "remove-voter", node.id)
     prepare()
     node.start()
-    if node.id in site.voters:
+    if is_manual:
         site.do("cluster", "add-voter", node.id)
 
 

@@ -207,6 +207,9 @@ def assign(site: Site, topic: str, replicas: dict[int, list[int]]) -> None:
 @operator(BESIDE_A_FAULT)
 def reassign(world, draw):
     topic, replicas = any_topic(world, draw).name, draw.sample(list(world.site.brokers), 3)
+    if "zones" in world.features and {1, 4} <= set(replicas):
+        # These two share a zone, which could then never be lost.
+        replicas = draw.sample([2, 3, 4], 3)
     insist("an operator's request succeeds", lambda: assign(world.site, topic, {draw.randrange(2): replicas}))
     elect(world, draw)
 
@@ -271,6 +274,32 @@ def lose_power_everywhere(world, draw):
     for node in world.site.brokers.values():
         node.drop_unsynced()
     start(world.site.brokers.values())
+
+
+@operator(ALONE, lambda has: "zones" in has)
+def lose_zone(world, draw):
+    site, zone = world.site, draw.choice("aabc")
+
+    def forecast() -> bool:
+        found = json.loads(site.run("explain", "zone", zone, "--format", "json"))
+        expect(not found["raft_groups"] and not found["unknown"], found)
+        return found["can_be_lost"]
+
+    # A recovery or a restore may have left two replicas in one zone.
+    if not offers("explain zone") or not insist("no zone has a majority of a Raft group", forecast):
+        return SKIPPED
+    print(f"    zone {zone}")
+    site.lost_zone, lost = zone, [it for it in site.nodes.values() if it.zone == zone]
+    for node in lost:
+        node.freeze()
+    time.sleep(draw.choice([0, 3]))
+    for node in lost:
+        node.kill()
+    # What was under way at the loss does not count.
+    time.sleep(2)
+    world.expect_progress("applications get on without a zone")
+    start(lost)
+    site.lost_zone = None
 
 
 @operator(ALONE, lambda has: "balancer" in has)

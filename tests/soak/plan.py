@@ -38,6 +38,15 @@ SEPARATE_FEATURES = {
     "streams": 0.12,
     # Half of the steps remove, restore, move or copy files.
     "handling": 0.5,
+    # The nodes have racks, and the loss of a zone replaces some steps.
+    "zones": 0.15,
+    # The same with a dedicated controller in each zone.
+    "controllers": 0.12,
+}
+# The features and steps that take the brokers for all nodes of the cluster.
+NOT_WITH_CONTROLLERS = {
+    *("backup", "handling", "power", "standby", "upgrade"),
+    *("clone", "recover", "restore", "return_to_snapshot"),
 }
 
 
@@ -55,14 +64,15 @@ class Step(NamedTuple):
 def features(seed: int) -> set[str]:
     draw = random.Random(f"features {seed}")
     own = {name for name, share in SEPARATE_FEATURES.items() if random.Random(f"{name} in {seed}").random() < share}
-    return own | {name for name, share in FEATURES.items() if draw.random() < share}
+    has = own | {name for name, share in FEATURES.items() if draw.random() < share}
+    return (has | {"zones"}) - NOT_WITH_CONTROLLERS if "controllers" in has else has
 
 
 def steps(seed: int) -> Iterator[Step]:
     """Without end. A step is the same whichever others are left out."""
     draw, has = random.Random(f"steps {seed}"), features(seed)
     all_faults, beside, alone = (
-        [name for name, (_, is_possible) in table.items() if is_possible(has - {"power", "handling"})]
+        [name for name, (_, is_possible) in table.items() if is_possible(has - {"power", "handling", "zones"})]
         for table in (faults.ALL, operators.BESIDE_A_FAULT, operators.ALONE)
     )
     power, hands = random.Random(f"losses of power {seed}"), random.Random(f"handling {seed}")
@@ -71,6 +81,7 @@ def steps(seed: int) -> Iterator[Step]:
         for name, (_, is_possible) in (faults.ALL | operators.ALONE).items()
         if is_possible(has) and not is_possible(has - {"handling"})
     ]
+    zones = random.Random(f"lost zones {seed}")
     for number in itertools.count(1):
         if draw.random() < 0.25:
             fault, operator = None, draw.choice(alone)
@@ -83,13 +94,21 @@ def steps(seed: int) -> Iterator[Step]:
             # These two choose among several acts.
             act = hands.choice(acts + ["handled_files", "handle_files_of_stopped_cluster"] * 2)
             fault, operator = (act, operator if fault else None) if act in faults.ALL else (None, act)
+        is_unfit = "controllers" in has and {fault, operator} & NOT_WITH_CONTROLLERS
+        if "zones" in has and (zones.random() < 0.3 or is_unfit):
+            fault, operator = None, "lose_zone"
         yield Step(number, fault, operator, draw.getrandbits(32))
 
 
 def possible_pairs() -> dict[str, list[str]]:
     """By fault and operator's step, the features that a run can have with it."""
     names = [*FEATURES, *SEPARATE_FEATURES]
+
+    def sets(step: str, feature: str) -> list[set[str]]:
+        drawn = ({feature, *others} for others in itertools.product(names, names))
+        return [it for it in drawn if "controllers" not in it or not {step, *it} & NOT_WITH_CONTROLLERS]
+
     return {
-        name: [it for it in names if any(is_possible({it, *others}) for others in itertools.product(names, names))]
+        name: [it for it in names if any(map(is_possible, sets(name, it)))]
         for name, (_, is_possible) in (faults.ALL | operators.BESIDE_A_FAULT | operators.ALONE).items()
     }

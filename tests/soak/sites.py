@@ -82,6 +82,7 @@ class Node(NamespacedBroker):
     def __init__(self, directory: pathlib.Path, id: int, number: int, hub: Namespace, has_image: bool = False) -> None:
         super().__init__(directory)
         self.id, self.number, self.host, self.address = id, number, host(number), f"{host(number)}:9092"
+        self.zone = "cab"[id % 3]
         self.clock = directory / "clock"
         self.data.mkdir()
         if has_image:
@@ -136,20 +137,26 @@ def start(nodes: Iterable[Node]) -> None:
 
 
 class Site(Cluster):
-    """Three voters, and a fourth broker for the balancer. Its hosts are numbered from `first` + 1."""
+    """Three voters, and a fourth broker for the balancer. Its hosts are numbered from `first` + 1.
 
-    voters = (1, 2, 3)
+    With dedicated controllers, these are the voters, and there are four brokers.
+    """
 
     def __init__(self, directory: pathlib.Path, first: int, features: set[str]) -> None:
         self.directory, self.store = directory, directory / "store/objects"
         self.sick: Node | None = None
-        ids = range(1, 5 if "balancer" in features else 4)
+        self.lost_zone: str | None = None
+        ids = range(1, 5 if features & {"balancer", "controllers"} else 4)
         self.brokers = {
             id: Node(directory / f"broker-{id}", id, first + id, Namespace(), "power" in features) for id in ids
         }
+        self.voters = (5, 6, 7) if "controllers" in features else (1, 2, 3)
+        self.nodes = self.brokers | {
+            id: Node(directory / f"controller-{id}", id, first + id, Namespace()) for id in self.voters if id not in ids
+        }
         self.store.parent.mkdir()
         shell("mount", "-t", "tmpfs", "none", self.store.parent)
-        for node in self.brokers.values():
+        for node in self.nodes.values():
             node.settings = self.settings_of(node, features)
             node.binary = LAST_RELEASE if "upgrade" in features else None
             if "clocks" in features:
@@ -160,7 +167,7 @@ class Site(Cluster):
         settings = tiers.EAGER | {
             "node.id": str(node.id),
             "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": ",".join(f"{id}@{self.brokers[id].host}:9093" for id in self.voters),
+            "controller.quorum.voters": ",".join(f"{id}@{self.nodes[id].host}:9093" for id in self.voters),
             "log.dirs": ",".join(str(node.data / it) for it in ("ab" if "directories" in features else "a")),
             "auto.create.topics.enable": "false",
             "group.initial.rebalance.delay.ms": "0",
@@ -197,10 +204,18 @@ class Site(Cluster):
                 "listener.name.sasl_plaintext.plain.sasl.jaas.config": login,
                 "milena.peer.secret": f"the secret of {self.directory.name} in a test",
             }
+        if "zones" in features:
+            settings["broker.rack"] = node.zone
+        if "controllers" in features:
+            if node.id in self.voters:
+                settings["process.roles"], listeners = "controller", f"CONTROLLER://{node.host}:9093"
+            else:
+                settings |= {"process.roles": "broker", "milena.peer.listener": f"{node.host}:9093"}
+            return settings | {"listeners": listeners, "advertised.listeners": listeners}
         return settings | {"listeners": f"{listeners},CONTROLLER://{node.host}:9093", "advertised.listeners": listeners}
 
     def healthy(self) -> Node:
-        return random.choice([it for it in self.brokers.values() if it is not self.sick])
+        return random.choice([it for it in self.brokers.values() if it is not self.sick and it.zone != self.lost_zone])
 
     def ask(self, name: str, version: int, to: int | None = None, **fields: Any) -> Any:
         return super().ask(name, version, to or self.healthy().id, **fields)
@@ -270,7 +285,7 @@ class Site(Cluster):
             hub.ip(f"link delete node{copy.number}")
 
     def wait_healthy(self) -> None:
-        for node in self.brokers.values():
+        for node in self.nodes.values():
             if not node.alive():
                 raise Broken("a broker keeps running", f"{node.directory} has ended with {node.process.returncode}")
         insist("the cluster heals by itself", lambda: self.run("cluster", "health"))

@@ -65,7 +65,13 @@ class World:
         return ["--source", self.site.bootstrap, *(["--acls"] if "acls" in self.features else [])]
 
     def begin(self) -> None:
-        start(node for site in self.sites for node in site.brokers.values())
+        if "controllers" in self.features:
+            start(self.site.nodes[it] for it in self.site.voters)
+            # The first three brokers get the votes of `coordination`.
+            for node in self.draw.sample(list(self.site.brokers.values()), len(self.site.brokers)):
+                node.start()
+        else:
+            start(node for site in self.sites for node in site.brokers.values())
         for site in self.sites:
             site.wait_healthy()
         for ledger in self.ledgers.values():
@@ -139,7 +145,9 @@ class World:
         """After the end of a fault, the sites are healthy and every application gets on."""
         for site in self.sites:
             site.wait_healthy()
+        self.expect_progress("applications get on after a fault")
 
+    def expect_progress(self, rule: str) -> None:
         def progress(name: str) -> int:
             return sum(it.progress for it in self.clients if it.name == name)
 
@@ -150,7 +158,7 @@ class World:
             stuck = {it.name: it.last_error for it in self.clients if progress(it.name) == before[it.name]}
             expect(not stuck, stuck)
 
-        insist("applications get on after a fault", all_get_on)
+        insist(rule, all_get_on)
         self.move_bookmark()
 
     def move_bookmark(self) -> None:
