@@ -89,7 +89,15 @@ public class Load {
         long began = System.nanoTime();
         boolean counts = started;
         try {
-            listing.call();
+            try {
+                listing.call();
+            } catch (ExecutionException error) {
+                // Java 4.4 fails once when it meets a broker that is new to it. The second call counts into the wait.
+                if (!error.getMessage().contains("Unexpected key set")) throw error;
+                System.err.println(LocalTime.now() + " " + kind + " is repeated after " + error);
+                Thread.sleep(500);
+                listing.call();
+            }
         } catch (Exception error) {
             System.err.println(LocalTime.now() + " " + kind + " " + error);
             listingErrors.add(kind);
