@@ -1,9 +1,11 @@
 //! Nodes with the real openraft, and what connects them. The simulation on top supplies faults and requests.
 
+mod lost_disks;
 mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -33,6 +35,8 @@ enum Event {
     Resume { node: usize, life: u32 },
     LosePower { node: usize, life: u32 },
     Restart { node: usize },
+    LoseDisk { node: usize, candidate: usize },
+    Reconnect { from: usize, to: usize },
     GiveUp(Broken),
 }
 
@@ -54,6 +58,8 @@ struct Node<A> {
     life: u32,
     disk: SimDisk,
     dir: PathBuf,
+    /// Once it has lost a disk: whether a leader has readmitted it since the latest loss.
+    readmitted: Option<Arc<AtomicBool>>,
     process: Option<Process<A>>,
     /// When this process started.
     since: Time,
@@ -90,6 +96,8 @@ pub(crate) struct Cluster<A> {
     is_rough: bool,
     /// The node that loses power as soon as it has granted a vote.
     trap: Option<usize>,
+    /// That node loses its disk too.
+    pub(super) loses_disks: bool,
     /// When the last packet from one to another arrives.
     arrives: BTreeMap<(usize, usize), Time>,
     applied: Arc<Mutex<Vec<(usize, u64, Bytes)>>>,
@@ -123,6 +131,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
                 disk: SimDisk::without_threads(),
                 dir,
                 process: None,
+                readmitted: None,
                 since: 0,
                 rate_ppm: *rate_ppm,
                 is_paused: false,
@@ -145,6 +154,7 @@ impl<A: Send + Sync + 'static> Cluster<A> {
             cut: BTreeSet::new(),
             is_rough: false,
             trap: None,
+            loses_disks: false,
             arrives: BTreeMap::new(),
             applied: Arc::default(),
             finished: Arc::default(),
@@ -240,6 +250,8 @@ impl<A: Send + Sync + 'static> Cluster<A> {
             }
             Event::Tick { .. } | Event::Write { .. } | Event::Resume { .. } | Event::LosePower { .. } => {}
             Event::Restart { node } => self.start(node),
+            Event::LoseDisk { node, candidate } => self.lose_disk_after_vote(node, candidate),
+            Event::Reconnect { from, to } => self.connect(from, to, true),
             Event::Deliver(sent) => self.deliver(sent),
             Event::GiveUp(broken) => {
                 for node in self.wire.give_up(&broken) {
@@ -277,7 +289,15 @@ impl<A: Send + Sync + 'static> Cluster<A> {
     fn collect(&mut self, node: usize) {
         for sent in self.wire.take_sent() {
             if sent.gives_vote() && self.trap.take_if(|trap| *trap == node).is_some() {
-                self.queue.push(self.now, Event::LosePower { node, life: self.nodes[node].life });
+                let loss = match self.loses_disks {
+                    true => Event::LoseDisk { node, candidate: sent.to },
+                    false => Event::LosePower { node, life: self.nodes[node].life },
+                };
+                self.queue.push(self.now, loss);
+            }
+            if let Some(term) = sent.term_of_vote() {
+                let judged = self.oracle.votes(sent.from, term, sent.to);
+                self.violated(judged);
             }
             let late = if self.is_rough { 200 } else { 5 };
             let delay = match self.random.per_mille(late) {

@@ -150,9 +150,15 @@ impl World {
             let machine = Machine { node, state: State::default(), views: notes.clone() };
             Box::new(machine) as Box<dyn StateMachine<Answer = Outcome>>
         });
+        // With few voters, the loss of a disk could be that of the majority.
+        let members_change = random.per_mille(500);
+        let loses_disks = !members_change && seed.is_multiple_of(2);
+        let mut cluster =
+            Cluster::new(seed, &rates, if loses_disks { count } else { 3 }, GroupId::CLUSTER, machines);
+        cluster.loses_disks = loses_disks;
         Self {
-            cluster: Cluster::new(seed, &rates, 3, GroupId::CLUSTER, machines),
-            members_change: random.per_mille(500),
+            cluster,
+            members_change,
             random,
             dice: Random::new(seed, 22),
             queue: Queue::default(),
@@ -306,7 +312,7 @@ impl World {
         let other = (node + 1 + self.dice.below(nodes - 1)) % nodes;
         let short = self.dice.range(20_000, 1_500_000);
         let long = self.dice.range(50_000, 5_000_000);
-        let kind = self.dice.below(9);
+        let kind = self.dice.below(if self.cluster.loses_disks { 12 } else { 9 });
         let what = || {
             let words = match kind {
                 0 => "is killed",
@@ -317,6 +323,7 @@ impl World {
                 5 => "has a slow disk",
                 6 => "is to lead after one that is said to be dead, or is cut off",
                 7 => "or the leader votes once more and loses its power",
+                9.. => "loses its disk",
                 _ => "and all others lose their power",
             };
             format!("node {node} {words} (node {other}; {short} or {long} us)")
@@ -357,6 +364,7 @@ impl World {
                 self.stop(voter, false, short / 8);
                 self.cluster.lose_power_after_vote(Some(voter));
             }
+            9.. => self.cluster.lose_disk(node),
             // All at once, as when a rack loses its power.
             _ => {
                 for node in 0..nodes {

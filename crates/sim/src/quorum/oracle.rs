@@ -10,6 +10,8 @@ pub(super) struct Oracle {
     log: BTreeMap<u64, Bytes>,
     /// Leaders by term.
     leaders: BTreeMap<u64, usize>,
+    /// Candidates by voter and term.
+    votes: BTreeMap<(usize, u64), usize>,
     /// The highest index returned to a client.
     answered: u64,
     promised: BTreeMap<u64, Bytes>,
@@ -52,6 +54,14 @@ impl Oracle {
         match *self.leaders.entry(term).or_insert(node) {
             first if first == node => Ok(()),
             first => Err(format!("nodes {first} and {node} lead in term {term}")),
+        }
+    }
+
+    /// A node has one vote in a term, on all the disks that it ever has.
+    pub(super) fn votes(&mut self, node: usize, term: u64, candidate: usize) -> Result<(), String> {
+        match *self.votes.entry((node, term)).or_insert(candidate) {
+            first if first == candidate => Ok(()),
+            first => Err(format!("node {node} votes twice in term {term}: for {first} and {candidate}")),
         }
     }
 

@@ -87,6 +87,18 @@ fn mistakes_of_the_quorum_are_noticed() {
 }
 
 #[test]
+fn a_voter_that_returns_at_once_without_its_disk_votes_twice() {
+    let run = |seed| quorum::run(seed, false, Incidents::default()).violation;
+    let votes_twice = |seed: &u64| {
+        milena_bugs::with(Some(milena_bugs::Bug::VoteBeforeSync), || run(*seed))
+            .is_some_and(|it| it.contains("votes twice"))
+    };
+    // Only even seeds lose disks.
+    let seed = (2..600).step_by(2).find(votes_twice).expect("the mistake is noticed");
+    assert_eq!(run(seed), None, "seed={seed}: {AGAIN} --quorum --seed {seed}");
+}
+
+#[test]
 fn a_read_without_a_quorum_is_noticed() {
     let found = milena_sim::hunt::hunt_in_groups(milena_bugs::Bug::ReadWithoutQuorum, Mode::Openraft, 80);
     assert!(found.as_ref().is_some_and(|(_, what)| what.contains("a read at")), "{found:?}");

@@ -15,11 +15,14 @@ impl<A: Send + Sync + 'static> Cluster<A> {
         if self.nodes[node].process.is_some() {
             return;
         }
+        if self.awaits_readmission(node) {
+            return self.ask_for_readmission(node);
+        }
         let machine = Observed { node, machine: (self.machines)(node), applied: self.applied.clone() };
         let it = &mut self.nodes[node];
         let place = Place {
             node,
-            founders: self.founders,
+            founders: if it.readmitted.is_some() { 0 } else { self.founders },
             group: self.group,
             snapshot_after: self.snapshot_after,
             disk: &it.disk,
