@@ -493,10 +493,8 @@ def test_health_fails_while_a_voter_has_another_state(cluster):
     assert health.returncode == 1
     assert "--rejoin" in milena(first, "doctor", code=None).stdout
     third.stop()
-    milena(first, "cluster", "remove-voter", 3)
     recover(third, "--rejoin")
     third.start()
-    milena(first, "cluster", "add-voter", 3)
     await_one_state(cluster)
 
 

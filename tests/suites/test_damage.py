@@ -192,7 +192,7 @@ def test_damaged_raft_snapshot_is_written_again_for_a_voter_that_needs_it(tmp_pa
 
 def restart_as_documented(cluster, name):
     """The start may fail only if the table says so for the damaged file. Its advice must then help."""
-    sick, healthy, loss = cluster.brokers[SICK], cluster.brokers[3], FILES[name][1]
+    sick, loss = cluster.brokers[SICK], FILES[name][1]
     sick.stop()
     try:
         sick.start()
@@ -202,10 +202,8 @@ def restart_as_documented(cluster, name):
             (sick.data / name).unlink()
             sick.start()
         else:
-            milena(healthy, "cluster", "remove-voter", SICK)
             recover(sick, "--rejoin")
             sick.start()
-            milena(healthy, "cluster", "add-voter", SICK)
     cluster.wait_whole("t")
 
 

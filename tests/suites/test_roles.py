@@ -148,19 +148,15 @@ def test_all_controllers_restart_and_nothing_is_forgotten(cluster):
     commit(cluster, "kept", "kept")
 
 
-def test_controller_without_its_directory_is_turned_away(cluster):
-    """A voter whose log is gone could vote twice (F11)."""
+def test_controller_without_its_directory_votes_again(cluster):
     active = cluster.controller()
-    victim = next(i for i in cluster.controllers if i != active)
-    controller = cluster.controllers[victim]
+    controller = next(it for i, it in cluster.controllers.items() if i != active)
     controller.kill()
-    aside = controller.directory / "aside"
-    controller.data.rename(aside)
-    with pytest.raises(RuntimeError, match="could vote twice"):
-        controller.start()
-    shutil.rmtree(controller.data, ignore_errors=True)
-    aside.rename(controller.data)
+    shutil.rmtree(controller.data)
     controller.start()
+    cluster.controllers[active].stop()
+    cluster.create("after-an-empty-disk")
+    cluster.controllers[active].start()
 
 
 @pytest.mark.full

@@ -3,6 +3,7 @@
 
 import contextlib
 import re
+import shutil
 import time
 
 import pytest
@@ -250,6 +251,21 @@ def test_state_of_a_share_group_follows_the_voters(tmp_path):
         milena(added, "cluster", "remove-voter", leader % 3 + 1)
         # The partition's next leader must read the state, from a majority that needs the new voter.
         cluster.brokers[leader].kill()
+        assert group.take_unfinished() == unfinished
+
+
+@pytest.mark.full
+def test_state_of_a_share_group_outlives_every_disk(tmp_path):
+    with Cluster(tmp_path, SETTINGS) as cluster:
+        cluster.create(TOPIC, 1)
+        cluster.produce(TOPIC, wire.batch([(None, b"a")] * 20))
+        group = ShareGroup(cluster, "queue", TOPIC)
+        unfinished = group.leave_unfinished()
+        for broker in cluster.brokers.values():
+            broker.kill()
+            shutil.rmtree(broker.data)
+            broker.start()
+            cluster.wait_whole(TOPIC)
         assert group.take_unfinished() == unfinished
 
 
