@@ -368,6 +368,11 @@ impl Monitor {
         Some(now.saturating_sub(heard.echoed?))
     }
 
+    /// Whether a peer has confirmed a heartbeat of this process. It does so only once it has reached this node's address.
+    pub fn has_confirmed(&self, node: NodeId) -> bool {
+        self.heard.get(&node).is_some_and(|it| it.echoed.is_some())
+    }
+
     /// Ends of a peer's logs in its latest heartbeat to this node.
     pub fn ends(&self, node: NodeId) -> Vec<LogEnd> {
         self.heard.get(&node).map(|heard| heard.ends.clone()).unwrap_or_default()

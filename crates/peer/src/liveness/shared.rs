@@ -103,7 +103,7 @@ impl SharedState {
         let now = boottime();
         let result = call(&mut monitor, now);
         let changes = monitor.settle(now, || (self.ask)().ends);
-        changes.verdicts.iter().for_each(|change| log(change, monitor.silence(change.node, now)));
+        changes.verdicts.iter().for_each(|change| log(change, &monitor, now));
         if let Some(paces) = changes.paces {
             self.paces.send_replace(paces);
         }
@@ -131,7 +131,8 @@ impl SharedState {
     }
 }
 
-fn log(VerdictChange { node, was, now }: &VerdictChange, (silence, session): (Duration, Duration)) {
+fn log(VerdictChange { node, was, now }: &VerdictChange, monitor: &Monitor, time: Duration) {
+    let (silence, session) = monitor.silence(*node, time);
     let (silent_ms, session_ms) = (silence.as_millis() as u64, session.as_millis() as u64);
     let was_leaving = now.body.wants == Wants::Shutdown;
     match now.verdict {
@@ -140,8 +141,8 @@ fn log(VerdictChange { node, was, now }: &VerdictChange, (silence, session): (Du
         Verdict::Dead(_) if was_leaving => {
             tracing::info!(broker = %node, event = "fencing", "broker has stopped as planned");
         }
-        Verdict::Dead(cause) if *was != Verdict::Alive => {
-            tracing::info!(broker = %node, %cause, event = "fencing", "broker is not reached yet");
+        Verdict::Dead(cause) if was.is_dead() || !monitor.has_confirmed(*node) => {
+            tracing::info!(broker = %node, %cause, event = "fencing", "no contact with a broker");
         }
         Verdict::Dead(cause) => {
             tracing::warn!(%node, %cause, silent_ms, session_ms, event = "fencing", "broker found dead");
