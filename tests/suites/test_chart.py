@@ -95,7 +95,6 @@ def test_the_chart_agrees_with_the_http_port_and_the_alerts():
     assert "kafka_cluster" in (REPO / "deploy/monitoring/alerts.yml").read_text()
     assert {"targetLabel": "kafka_cluster", "replacement": "prod/shop"} in endpoint["relabelings"]
     assert objects["Service", "shop-kafka"]["spec"]["publishNotReadyAddresses"]
-    assert not render(bootstrapReadyOnly=True)["Service", "shop-kafka"]["spec"]["publishNotReadyAddresses"]
     objects = render(console={"host": "b.example"}, settings={"milena.console.hosts": "a.example"})
     assert {"name": "KAFKA_MILENA_CONSOLE_HOSTS", "value": "a.example,b.example"} in container_of(objects)["env"]
 
@@ -146,7 +145,6 @@ def test_values_of_an_earlier_release_give_the_same_objects(tmp_path):
         "tlsSecret",
         "listeners",
         "drainJobs",
-        "bootstrapReadyOnly",
         "serviceAccount",
         "podSecurityContext",
         "extraVolumes",

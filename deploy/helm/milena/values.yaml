@@ -36,9 +36,6 @@ resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}
 
-# With true, the service sends no new client to a pod that is stopping. But while all brokers lag, no new client gets in.
-bootstrapReadyOnly: false
-
 # Clients outside of Kubernetes: a service for each broker.
 external:
   # NodePort or LoadBalancer. Empty: none.

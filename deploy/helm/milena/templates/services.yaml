@@ -7,7 +7,7 @@ metadata:
   {{- include "milena.metadata" . | nindent 2 }}
 spec:
   # Under overload every broker lags in some partition and is not ready, while the cluster serves.
-  publishNotReadyAddresses: {{ not .Values.bootstrapReadyOnly }}
+  publishNotReadyAddresses: true
   selector: {{- include "milena.selector" . | nindent 4 }}
   ports:
     - {name: inside, port: 9092}
