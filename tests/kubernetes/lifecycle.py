@@ -82,7 +82,7 @@ def records_outlive_evictions_a_lost_volume_and_an_uninstall(space):
     cluster_id = space.describe()["cluster_id"]
     with space.load() as outcomes:
         old = space.uids("pods")
-        evict(space, "shop-kafka-1")
+        until(lambda: evict(space, "shop-kafka-1"), "the budget allows one eviction", ignoring=AssertionError, every=2)
         assert "disruption budget" in evict(space, "shop-kafka-2", fails=True)
         await_successors(space, old, "shop-kafka-1")
 
