@@ -76,7 +76,9 @@ impl Stops {
         }
 
         let goes_on = |other| stage(other).map_or(runs(other), |it| it == Stage::Starting);
-        let all_wait = !health.keys().any(|other| *other != id && goes_on(*other));
+        // A whole cluster is stopped with its brokers first, and its dedicated controllers afterwards.
+        let counts = |other| other != id && (image.broker(id).is_none() || image.controller(other).is_none());
+        let all_wait = !health.keys().any(|other| counts(*other) && goes_on(*other));
         let stage = if needed_by.is_empty() { Stage::Granted } else { Stage::Waiting };
         self.stages.insert(id, (stage, now + REQUEST_TIME));
         StopResponse { needed_by, all_wait }
