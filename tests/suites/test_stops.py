@@ -92,6 +92,15 @@ def test_wait_ends_without_a_grant(tmp_path, wait_ms, act, reason):
         assert re.search(f"{NO_GRANT}.*({reason})", second.log.read_text())
 
 
+@pytest.mark.full
+def test_all_brokers_stop_before_their_controllers(tmp_path):
+    with Isolated(tmp_path, SETTINGS) as cluster:
+        cluster.create("t")
+        terminate(*cluster.brokers.values())
+        for broker in cluster.brokers.values():
+            await_end(broker)
+
+
 def named(broker, software):
     with wire.Peer(broker.address) as peer:
         peer.ask("ApiVersions", 3, client_software_name=software, client_software_version="1")
@@ -102,6 +111,7 @@ def test_restarted_broker_is_kept_from_java_until_a_partition_needs_it(tmp_path)
     with Cluster(tmp_path, SETTINGS | {"milena.restart.delay.ms": "600000"}) as cluster:
         first, second, third = cluster.brokers.values()
         cluster.create("t")
+        cluster.create("one-replica", assignment=[[3]], min_insync_replicas=1)
         terminate(third)
         until(lambda: named(first, "apache-kafka-java") == [1, 2])
         assert named(first, "librdkafka") == [1, 2, 3]

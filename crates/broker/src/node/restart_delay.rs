@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use milena_cluster::Committed;
 use milena_config::BrokerConfig;
+use milena_controller::stops::has_too_few;
 use milena_metadata::{BrokerId, Image, Topic};
 use tracing::info;
 
@@ -17,9 +18,10 @@ pub(crate) fn remaining(config: &BrokerConfig, stopped: Option<SystemTime>) -> O
 /// Whether the cluster or one of its partitions cannot do without the fenced broker `id`.
 pub(crate) fn is_needed(image: &Image, id: BrokerId) -> bool {
     image.live_brokers().next().is_none()
-        || image.topics().flat_map(Topic::iter).any(|(_, it)| {
-            it.replicas.contains(&id) && (it.leader.is_none() || it.isr.len() < it.effective_min_isr())
-        })
+        || image
+            .topics()
+            .flat_map(Topic::iter)
+            .any(|(_, it)| it.replicas.contains(&id) && has_too_few(it, |other| image.is_active(other)))
 }
 
 /// Waits for `delay`, or until the broker is needed.
