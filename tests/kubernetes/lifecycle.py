@@ -3,6 +3,7 @@
 import json
 import time
 
+from harness.chart import CHART
 from harness.waiting import until
 
 
@@ -92,6 +93,10 @@ def records_outlive_evictions_a_lost_volume_and_an_uninstall(space):
         logs = [space.kubectl("logs", it) for it in both if it in running]
         assert any("Kafka Server started" in it for it in logs), "two brokers were down at once"
         await_successors(space, old, *both)
+
+        space.kubectl("set", "image", "pod/shop-kafka-0", "kafka=localhost/missing")
+        until(lambda: "waiting" in space.get("pod/shop-kafka-0")["status"]["containerStatuses"][0]["state"], every=1)
+        assert "shop-kafka-0 does not run" in space.helm("upgrade", "shop", CHART, "--reuse-values", fails=True)
 
         old, claims = space.uids("pods"), space.uids("pvc")
         space.kubectl("delete", "pvc", "data-shop-kafka-0", "--wait=false")
