@@ -19,6 +19,8 @@ PLATFORM = {
     "console": {"host": "kafka.example.org", "tlsSecret": "certificate"},
     "serviceAccount": {"create": True},
     "podSecurityContext": {"runAsUser": None, "fsGroup": None},
+    "jobs": {"podLabels": {"mesh": "off"}, "resources": {"limits": {"cpu": "1"}}},
+    "topologySpreadConstraints": [{"topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}],
     "extraVolumes": [{"name": "more", "emptyDir": {}}],
     "extraVolumeMounts": [{"name": "more", "mountPath": "/mnt/more"}],
 }
@@ -135,6 +137,12 @@ def test_a_subchart_takes_the_values_of_a_platform(tmp_path):
     assert {it["metadata"]["namespace"] for it in objects.values()} == {"prod"}
     assert not re.search("runAsUser:|fsGroup:", yaml.safe_dump_all(objects.values()))
     assert ("ServiceAccount", pod_of(objects)["serviceAccountName"]) in objects
+    assert objects["Job", "shop-kafka-drain"]["spec"]["template"]["metadata"]["labels"] == {"mesh": "off"}
+    (spread,) = pod_of(objects)["topologySpreadConstraints"]
+    assert spread["whenUnsatisfiable"] == "DoNotSchedule" and spread["labelSelector"]["matchLabels"]
+    # Helm drops a null in the parent's own values.
+    (tmp_path / "values.yaml").write_text('milena: {podSecurityContext: {runAsUser: "", fsGroup: ""}}')
+    assert not re.search("runAsUser:|fsGroup:", yaml.safe_dump_all(render(tmp_path).values()))
 
 
 def test_values_of_an_earlier_release_give_the_same_objects(tmp_path):
@@ -145,6 +153,8 @@ def test_values_of_an_earlier_release_give_the_same_objects(tmp_path):
         "tlsSecret",
         "listeners",
         "drainJobs",
+        "jobs",
+        "topologySpreadConstraints",
         "serviceAccount",
         "podSecurityContext",
         "extraVolumes",

@@ -67,6 +67,13 @@ console:
 
 # When `replicas` falls, jobs drain the brokers that go, and unregister them afterwards. With false, you must do that.
 drainJobs: true
+# For the pods of these jobs, for example to keep a service mesh's sidecar out of them.
+jobs:
+  podLabels: {}
+  podAnnotations: {}
+  resources: {}
+# `helm upgrade` refuses while a broker's container does not run and one with a higher number is ready.
+upgradeCheck: true
 # Longest time for which a pod that is deleted keeps running while partitions or the quorum need it.
 stopWaitSeconds: 600
 
@@ -77,7 +84,7 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Fields of the pods' security context. On OpenShift, set these two to null.
+# Fields of the pods' security context. On OpenShift, set these two to "".
 podSecurityContext:
   runAsUser: 1000
   fsGroup: 1000
@@ -90,5 +97,8 @@ podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
+# Empty: the voters prefer different zones.
 affinity: {}
+# As in a pod; `labelSelector` is filled in. Empty: the brokers spread over zones and nodes where they can.
+topologySpreadConstraints: []
 priorityClassName: ""

@@ -40,7 +40,7 @@ tolerations: {{- toYaml .Values.tolerations | nindent 2 }}
 {{- /* `--reuse-values` gives no value that an earlier chart lacked, and keeps a null. */}}
 {{- range $key, $value := hasKey .Values "podSecurityContext" | ternary .Values.podSecurityContext (dict "runAsUser" 1000 "fsGroup" 1000) }}
 {{- $_ := set $context $key $value }}
-{{- if kindIs "invalid" $value }}{{ $_ := unset $context $key }}{{ end }}
+{{- if or (kindIs "invalid" $value) (eq (toString $value) "") }}{{ $_ := unset $context $key }}{{ end }}
 {{- end }}
 securityContext: {{- toYaml $context | nindent 2 }}
 {{- end }}

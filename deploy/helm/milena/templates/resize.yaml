@@ -1,4 +1,5 @@
 {{- $name := include "milena.name" . }}
+{{- $jobs := .Values.jobs | default dict }}
 {{- $replicas := int .Values.replicas }}
 {{- /* Empty under `helm template` and Argo CD. The jobs then run at every update, and ask the brokers. */}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
@@ -25,6 +26,9 @@ spec:
   ttlSecondsAfterFinished: 86400
   template:
     # Without the labels of the brokers, so that no service sends clients here.
+    metadata:
+      labels: {{- $jobs.podLabels | default dict | toYaml | nindent 8 }}
+      annotations: {{- $jobs.podAnnotations | default dict | toYaml | nindent 8 }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
       {{- /* An account or a secret of the same release does not exist before the first sync. */}}
@@ -45,8 +49,12 @@ spec:
             - resize.sh
             - {{ $step }}
           resources:
+            {{- with $jobs.resources }}
+            {{- toYaml . | nindent 12 }}
+            {{- else }}
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
+            {{- end }}
           env:
             - {name: NAME, value: {{ quote $name }}}
             - {name: DOMAIN, value: {{ include "milena.domain" . | quote }}}
