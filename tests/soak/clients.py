@@ -122,7 +122,8 @@ class Client(threading.Thread):
             try:
                 self.session()
             except (KafkaException, OSError) as error:
-                self.last_error = error
+                # The exception would keep its producer alive, whose late InitProducerId would fence the next one.
+                self.last_error = str(error)
                 with self.in_callback():
                     judge_client_message(str(error))
                 self.stopped.wait(0.5)
