@@ -303,7 +303,7 @@ fn gravest_findings_come_first() {
     ]);
     let levels: Vec<Severity> = findings(&node(&loaded)).iter().map(|finding| finding.level).collect();
     use Severity::{Open, Warning};
-    assert_eq!(levels, [Open, Open, Open, Warning, Warning]);
+    assert_eq!(levels, [Open, Open, Open, Warning, Warning, Warning]);
 }
 
 #[test]
