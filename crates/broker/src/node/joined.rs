@@ -178,15 +178,16 @@ impl MembershipRequest {
         info!(node = %peering.join_service.node, "asking to be a member of the quorum");
         announced.await;
         let asking = async { Ok::<_, StartError>(self.ask().await) };
-        match tokio::try_join!(asking, self.await_call(&peering.join_service, startup))?.0 {
+        match tokio::try_join!(asking, self.await_call(&peering.join_service, startup))? {
             // The call has come after the request's time-out.
-            Err(_) if self.members.groups[0].is_formed() => Ok(self.ask().await?),
-            added => Ok(added?),
+            (Err(_), true) => Ok(self.ask().await?),
+            (added, _) => Ok(added?),
         }
     }
 
-    /// Waits while the cluster cannot call this node back, and says so.
-    async fn await_call(&self, own: &JoinService, startup: &Startup) -> Result<(), StartError> {
+    /// Waits while the cluster cannot call this node back, and says so. Returns whether it had to.
+    async fn await_call(&self, own: &JoinService, startup: &Startup) -> Result<bool, StartError> {
+        let mut has_waited = false;
         let (deadline, mut leader) = (Instant::now() + CALLBACK_TIMEOUT, self.members.groups[0].leader());
         while timeout(CALLBACK_INTERVAL, leader.wait_for(|it| it.leader.is_some())).await.is_err() {
             let Some(node) = own.failed_callback().await else { break };
@@ -200,8 +201,9 @@ impl MembershipRequest {
             }
             warn!("{reason}");
             startup.enter(reason);
+            has_waited = true;
         }
-        Ok(())
+        Ok(has_waited)
     }
 
     async fn ask(&self) -> Result<(), MembersError> {

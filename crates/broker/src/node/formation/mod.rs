@@ -303,7 +303,7 @@ async fn announce_once(config: &BrokerConfig, join_service: &JoinService) {
     for response in join_all(asked).await.into_iter().flatten() {
         if response.cluster_id == join_service.cluster_id() {
             join_service.learn(&response.peers);
-        } else if *response.incarnation != join_service.incarnation.0 {
+        } else if response.stage() != Stage::New && *response.incarnation != join_service.incarnation.0 {
             let (node, cluster_id) = (response.node, response.cluster_id);
             warn!(node, cluster_id, "a configured address belongs to a node of another cluster");
         }
