@@ -16,14 +16,10 @@ is_absent() {
     [[ $(timeout 20 bash -c ": </dev/tcp/$NAME-$1.$DOMAIN$zone/9092" 2>&1) == *"not known"* ]]
 }
 
-has_state() { milena cluster balance | awk -v id="$1" -v state="$2" '$1 == id && $2 ~ state { n++ } END { exit !n }'; }
-
-begun=()
-
-give_up() {
-    local id
-    for id in "${begun[@]}"; do milena cluster undrain "$id"; done
-    refuse "the cluster cannot shrink to $REPLICAS brokers"
+has_state() {
+    local table
+    table=$(milena cluster balance || milena cluster balance) || refuse "the state of broker $1 is unknown"
+    awk -v id="$1" -v state="$2" '$1 == id && $2 ~ state { n++ } END { exit !n }' <<<"$table"
 }
 
 drain() {

@@ -21,7 +21,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 0
+  backoffLimit: {{ eq $step "drain" | ternary 0 3 }}
   # Helm does not remove a failed hook.
   ttlSecondsAfterFinished: 86400
   template:
@@ -60,7 +60,9 @@ spec:
             - {name: DOMAIN, value: {{ include "milena.domain" . | quote }}}
             - {name: REPLICAS, value: {{ quote $replicas }}}
             - {name: SHRINKS, value: {{ quote $shrinks }}}
-            - {name: MILENA_BOOTSTRAP_SERVERS, value: "{{ $name }}.{{ .Release.Namespace }}.svc:{{ include "milena.adminPort" . | default 9092 }}"}
+            # The service may lead to a pod that hangs, or that is being removed.
+            - name: MILENA_BOOTSTRAP_SERVERS
+              value: "{{ range $n := until 3 }}{{ if $n }},{{ end }}{{ $name }}-{{ $n }}.{{ include "milena.domain" $ }}:{{ include "milena.adminPort" $ | default 9092 }}{{ end }}"
           {{- if .Values.securitySecret }}
             {{- include "milena.commandVariables" . | nindent 12 }}
           volumeMounts: {{- include "milena.secretMounts" . | nindent 12 }}
