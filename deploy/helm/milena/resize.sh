@@ -22,6 +22,14 @@ has_state() {
     awk -v id="$1" -v state="$2" '$1 == id && $2 ~ state { n++ } END { exit !n }' <<<"$table"
 }
 
+begun=()
+
+give_up() {
+    local id
+    for id in "${begun[@]}"; do milena cluster undrain "$id"; done
+    refuse "the cluster cannot shrink to $REPLICAS brokers"
+}
+
 drain() {
     local id
     # All drains begin at once, so that no replica moves to a broker that goes too.
