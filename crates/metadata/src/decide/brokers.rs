@@ -272,7 +272,7 @@ pub(super) fn changes(
             wanted.election =
                 *election.get_or_insert_with(|| crate::decide::elect::allowed(image, config, &topic.name));
             change(&mut wanted);
-            let successor = successors.choose(image, &wanted);
+            let successor = successors.choose(image, topic, &wanted);
             let may_lead = |id| successor.map_or_else(|| is_active(id), |successor| successor == id);
             let wanted = PartitionChange { is_active: &may_lead, ..wanted };
             if let Some(partition) = wanted.build_or_compare(image) {
