@@ -71,6 +71,8 @@ pub struct Monitor {
     incarnation: Incarnation,
     expect: Expectations,
     body: HeartbeatBody,
+    /// Whether any peer has confirmed a heartbeat of this process.
+    is_confirmed: bool,
     members: Members,
     /// When the controller's own stream last worked in both directions.
     controller_heard: Duration,
@@ -120,6 +122,7 @@ impl Monitor {
             incarnation,
             expect,
             body: HeartbeatBody::default(),
+            is_confirmed: false,
             members: Members::default(),
             controller_heard: now,
             planned_for: (Contact::Regular, true),
@@ -174,7 +177,11 @@ impl Monitor {
         // An echo for an earlier process of this node says nothing about this one.
         let echo = beat.echo.filter(|echo| echo.incarnation == self.incarnation && echo.sent <= now);
         let is_watched = self.paces.contains_key(&from);
-        if is_watched && !self.detector.heard(from, beat.incarnation, path, echo.map(|it| it.sent), now) {
+        // Peers confirm a new process once they have reached it, which a stale name can prevent for half a minute. Until
+        // one has, an answer is proof enough: otherwise this node would fence them all.
+        self.is_confirmed |= echo.is_some();
+        let echoed = echo.map(|it| it.sent).or((path == Path::Dialled && !self.is_confirmed).then_some(now));
+        if is_watched && !self.detector.heard(from, beat.incarnation, path, echoed, now) {
             // A new process gets the whole table before this node has reached it.
             self.heard.entry(from).and_modify(|heard| heard.relay_position = beat.relay_position);
             return None;
@@ -496,6 +503,28 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn process_that_no_peer_reaches_yet_finds_only_the_silent_ones_dead() {
+        let ([me, survivor, absent], expect) = ([1, 2, 3].map(NodeId), Expectations::default());
+        let [mut former, mut returned, mut peer] =
+            [(me, 0), (me, 1), (survivor, 2)].map(|(node, process)| {
+                let mut monitor = Monitor::new(node, Incarnation([process; 16]), expect, Duration::ZERO);
+                monitor.set_members(Members::all_voting([me, survivor, absent].into()), Duration::ZERO);
+                monitor
+            });
+        let mut now = Duration::ZERO;
+        peer.received(me, Path::Dialled, former.compose(survivor, None, Vec::new(), now), now);
+        while now < 2 * expect.longest_session {
+            now += expect.beat;
+            peer.received(me, Path::Accepted, returned.compose(survivor, None, Vec::new(), now), now);
+            returned.received(survivor, Path::Dialled, peer.compose(me, None, Vec::new(), now), now);
+            returned.tick(now);
+        }
+        assert!(!returned.has_confirmed(survivor));
+        let verdicts = [survivor, absent].map(|it| returned.detector.verdict(it));
+        assert_eq!(verdicts, [Verdict::Alive, Verdict::Dead(crate::Cause::Silence)]);
+    }
 
     #[test]
     fn broker_uses_a_second_stream_only_while_its_answers_do_not_reach_the_controller() {
