@@ -12,11 +12,13 @@ use milena_wire::offset_for_leader_epoch::{
 use crate::api::context::Context;
 
 /// Handles each partition separately; epoch and offset are -1 if the epoch is unknown.
-pub(crate) fn answer(
+pub(crate) async fn answer(
     context: Context<Arc<Partitions>>,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let partitions = &context.parts;
+    // A broker that has just started may not have its first lease yet.
+    partitions.may_lead_again().await;
     let topics = request.topics.into_iter().map(|topic| {
         let reference = TopicRef::Name(topic.topic.clone());
         let results = topic.partitions.iter().map(|asked| {

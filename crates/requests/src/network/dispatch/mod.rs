@@ -254,7 +254,7 @@ impl Dispatcher {
             AnyRequest::Fetch(it) => records::fetch::start(context.with(s), it),
             AnyRequest::ListOffsets(it) => self.concurrently(context, it, records::list_offsets::answer),
             AnyRequest::OffsetForLeaderEpoch(it) => {
-                self.now(context, it, records::offset_for_leader_epoch::answer)
+                self.concurrently(context, it, records::offset_for_leader_epoch::answer)
             }
             AnyRequest::ApiVersions(it) => respond.now(cluster::api_versions::answer(context.with(s), it)),
             AnyRequest::Metadata(it) => topics::metadata::start(context.with(s), it),
