@@ -23,6 +23,8 @@ pub(crate) async fn answer(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let partitions = &context.parts;
+    // A broker that has just started may not have its first lease yet.
+    partitions.may_lead_again().await;
     let read_committed = request.isolation_level == 1;
     let duplicates = duplicates(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
