@@ -103,7 +103,7 @@ pub struct MirroredTopic {
     pub id: Uuid,
     /// Its name on both sides.
     pub name: String,
-    /// Name of its mirror; empty once that is deleted, or has begun another copy of the topic.
+    /// Name of its mirror; once the topic has left that, it is empty or [begins with `~`](crate::decide::mirrors::removal).
     pub mirror: String,
     /// Its id at the source; zero if the source has no topic ids.
     pub source_id: Uuid,
@@ -271,6 +271,13 @@ impl Mirror {
     /// Whether a topic of the source is copied. The brokers' own topics never are.
     pub fn copies_topic(&self, name: &str) -> bool {
         !names::is_internal(name) && self.topics.matches(name)
+    }
+}
+
+impl MirroredTopic {
+    /// Whether a topic of the source with its name and with this id is known to be another one.
+    pub fn is_replaced_by(&self, id: Uuid) -> bool {
+        ![id, self.source_id].contains(&Uuid::ZERO) && id != self.source_id
     }
 }
 

@@ -106,7 +106,7 @@ fn clients_change_only_what_the_source_does_not_decide() {
 }
 
 #[test]
-fn deletion_at_the_source_is_not_copied_and_a_new_topic_is_not_mixed_in() {
+fn copy_that_outlives_its_source_fails_and_a_new_topic_is_not_mixed_in() {
     let mut lab = Lab::mirroring();
     lab.follow(Vec::new(), &["orders"]);
     assert_eq!(lab.commit(commands::resync(lab.image(), WHOLE, 0).unwrap()), [""; 0]);
@@ -116,7 +116,7 @@ fn deletion_at_the_source_is_not_copied_and_a_new_topic_is_not_mixed_in() {
     assert_eq!(lab.mirrored(), (MirrorState::Failed(MirrorFault::Replaced), vec![1_050]));
     assert_eq!(lab.commit(commands::resync(lab.image(), WHOLE, 0).unwrap()), ["orders"]);
     lab.follow(anew(), &[]);
-    assert_eq!(lab.mirrored(), (MirrorState::Mirroring, vec![1_000, 1_000]));
+    assert_eq!(lab.mirrored(), (MirrorState::Mirroring, vec![1_051, 1_051]));
 }
 
 #[test]

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{MirrorRefusal, in_state, mirror_set, noted, point, promotion};
+use milena_config::{BrokerConfig, Overrides};
+
+use super::removal::released;
+use super::{MirrorRefusal, in_state, is_protected, mirror_set, noted, point, promotion};
+use crate::decide::deletions::{self, Removal};
 use crate::decide::{Decision, Random};
 use crate::mirror::{ClientSettings, Mirror, MirrorFault, MirrorState, MirroredTopic, NameFilter};
-use crate::records::{MirrorRemoved, MirroredTopicSet, ProducerIdsAllocated, ProducerIdsMoved, TopicDeleted};
-use crate::{Image, Record, names};
+use crate::records::{MirrorRemoved, ProducerIdsAllocated, ProducerIdsMoved};
+use crate::{Image, Record, Refusal, Resource, names};
 
 /// The names of the topics that a command has changed.
 pub type Changed = Result<Decision<Vec<String>>, MirrorRefusal>;
@@ -140,25 +144,41 @@ pub fn resume(image: &Image, selection: Selection<'_>, accepts_loss: bool, now_m
     Ok(decision)
 }
 
+/// Calls [`resync_with`] for brokers with default settings.
+pub fn resync(image: &Image, selection: Selection<'_>, now_ms: i64) -> Changed {
+    let config = BrokerConfig::new(Overrides::new()).expect("the defaults are valid");
+    resync_with(image, &config, selection, now_ms)
+}
+
 /// Makes failed topics equal to the source again. After a truncation their leaders cut off what the source has lost.
 /// Otherwise the copy is deleted, and the mirror begins another one; so it does for a topic that is named and was
-/// deleted here.
-pub fn resync(image: &Image, selection: Selection<'_>, now_ms: i64) -> Changed {
+/// deleted here. A protected copy is refused.
+pub fn resync_with(image: &Image, config: &BrokerConfig, selection: Selection<'_>, now_ms: i64) -> Changed {
     let mut decision = Decision::unchanged(Vec::new());
     let is_named = !selection.topics.is_empty();
     let adds_topics = find(image, selection.mirror)?.state != MirrorState::Promoted;
     for entry in selection.entries(image)? {
+        let refused =
+            |why: Refusal| MirrorRefusal::NotReplaced { topic: entry.name.clone(), why: why.to_string() };
         match (entry.state, image.topic_by_id(entry.id)) {
             (_, None) if is_named && adds_topics => decision.add(entry, [released(entry)]),
             (_, None) => {}
             (MirrorState::Failed(MirrorFault::Truncated), Some(_)) => {
+                if is_protected(&image.overrides(&Resource::Topic(entry.name.clone()))) {
+                    return Err(refused(Refusal::Protected {
+                        topic: entry.name.clone(),
+                        act: "a truncation",
+                    }));
+                }
                 let allowed = indexes(image, entry)
                     .filter_map(|index| noted(image, entry.id, index, |it| it.may_truncate = true));
                 decision.add(entry, allowed.chain([in_state(entry, MirrorState::Mirroring, "", now_ms)]));
             }
             // The copy of a deleted topic may be the only one.
-            (MirrorState::Failed(fault), Some(_)) if fault != MirrorFault::Deleted => {
-                decision.add(entry, [TopicDeleted { id: entry.id }.into(), released(entry)]);
+            (MirrorState::Failed(fault), Some(topic)) if fault != MirrorFault::Deleted => {
+                let removed =
+                    deletions::remove(image, config, topic, Removal::Keep { now_ms }).map_err(refused)?;
+                decision.add(entry, removed.into_iter().chain([released(entry)]));
             }
             _ if is_named => return Err(wrong_state(entry)),
             _ => {}
@@ -229,8 +249,4 @@ pub(super) fn wrong_state(entry: &MirroredTopic) -> MirrorRefusal {
 
 fn indexes(image: &Image, entry: &MirroredTopic) -> std::ops::Range<i32> {
     0..image.topic_by_id(entry.id).map_or(0, |topic| topic.partitions.len() as i32)
-}
-
-pub(super) fn released(entry: &MirroredTopic) -> Record {
-    MirroredTopicSet(MirroredTopic { mirror: String::new(), ..entry.clone() }).into()
 }

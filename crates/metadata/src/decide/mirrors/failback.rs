@@ -6,25 +6,26 @@ use milena_config::{BrokerConfig, TopicConfig};
 use milena_wire::Uuid;
 
 use super::source::{self, SourceTopic, SourceTopics};
-use super::{MirrorRefusal, commands, durability, mirror_set, settings};
+use super::{MirrorRefusal, commands, durability, is_protected, mirror_set, removal, settings};
+use crate::decide::deletions::{self, Removal};
 use crate::decide::protection;
 use crate::decide::topics::MAX_PARTITIONS;
 use crate::decide::{Decision, Random};
 use crate::mirror::{Mirror, MirrorState};
-use crate::records::TopicDeleted;
-use crate::{Image, Resource};
+use crate::records::ConfigSet;
+use crate::{Image, Record, Refusal, Resource, Topic};
 
-/// Creates the mirror. One of that name and source is replaced if it has ended, and goes on otherwise, so that an
-/// interrupted command can be repeated.
+/// Creates the mirror. One of that name is replaced if it has ended. Otherwise it goes on if it has the same source, so
+/// that an interrupted command can be repeated.
 pub fn begin(image: &Image, mirror: &Mirror, random: Random<'_>) -> Result<Decision<()>, MirrorRefusal> {
-    match image.mirrors().get(&mirror.name).filter(|it| it.source_cluster_id == mirror.source_cluster_id) {
-        None => commands::create(image, mirror, random),
+    match image.mirrors().get(&mirror.name) {
         Some(before) if before.state == MirrorState::Promoted => {
             let mut decision = commands::delete(image, &mirror.name)?;
             decision.records.push(mirror_set(mirror.clone()));
             Ok(decision)
         }
-        Some(_) => Ok(Decision::unchanged(())),
+        Some(before) if before.source_cluster_id == mirror.source_cluster_id => Ok(Decision::unchanged(())),
+        _ => commands::create(image, mirror, random),
     }
 }
 
@@ -43,8 +44,6 @@ pub fn replace(
     for theirs in &source.topics {
         let ours = image.topic(&theirs.name).filter(|it| replaced.get(&theirs.name) == Some(&it.id));
         let Some(ours) = ours.filter(|_| records.len() < MAX_PARTITIONS) else { continue };
-        protection::check_deletion(image, config, &ours.name)
-            .map_err(|why| MirrorRefusal::NotReplaced { topic: theirs.name.clone(), why: why.to_string() })?;
         let local = image.overrides(&Resource::Topic(theirs.name.clone()));
         let mut overrides = theirs.overrides.as_ref().map(|it| settings::with_local(it, &local));
         if let Some(it) = overrides.as_mut().filter(|it| TopicConfig::resolve(it, config).compacts()) {
@@ -54,8 +53,8 @@ pub fn replace(
             -1 => durability::replicas(image, config, ours.replication_factor() as i16, theirs.durability),
             given => given,
         };
-        let mut changes = vec![TopicDeleted { id: ours.id }.into()];
-        changes.extend(image.mirrors().topic(ours.id).map(|entry| commands::released(entry)));
+        let mut changes = remove(&next, config, ours, theirs, now_ms)?;
+        changes.extend(image.mirrors().topic(ours.id).map(|entry| removal::released(entry)));
         let created = source::create(
             &next.with(image.index(), &changes),
             config,
@@ -70,4 +69,29 @@ pub fn replace(
         records.extend(changes);
     }
     Ok(Decision { records, answer: () })
+}
+
+/// A protected topic gives way only to a protected one, and only if it can be restored. It keeps its setting.
+fn remove(
+    image: &Image,
+    config: &BrokerConfig,
+    ours: &Topic,
+    theirs: &SourceTopic,
+    now_ms: i64,
+) -> Result<Vec<Record>, MirrorRefusal> {
+    let (topic, can_undo) = (&theirs.name, image.undo_ms(config).is_ok());
+    let passed_on = (can_undo && theirs.overrides.as_ref().is_some_and(is_protected)).then(|| {
+        let resource = Resource::Topic(topic.clone());
+        Record::from(ConfigSet { resource, name: protection::SETTING.to_owned(), value: None })
+    });
+    let image = image.with(image.index(), passed_on.as_slice());
+    deletions::remove(&image, config, ours, Removal::Keep { now_ms }).map_err(|refusal| {
+        let why = match refusal {
+            Refusal::Protected { .. } if can_undo => format!(
+                "it is protected only here; run `milena topic alter {topic} --set milena.protected=true` at the source"
+            ),
+            other => other.to_string(),
+        };
+        MirrorRefusal::NotReplaced { topic: topic.clone(), why }
+    })
 }

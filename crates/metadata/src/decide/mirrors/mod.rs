@@ -7,9 +7,11 @@ pub mod failback;
 pub mod findings;
 pub mod point;
 pub mod promotion;
+pub mod removal;
 pub mod settings;
 pub mod source;
 
+use milena_config::Overrides;
 use milena_records::LeaderEpoch;
 use milena_wire::{ErrorCode, Uuid};
 use thiserror::Error;
@@ -78,6 +80,10 @@ pub(super) fn check_not_mirrored(image: &Image, topic: &str) -> Result<(), Refus
         Some(entry) => Err(Refusal::Mirrored { topic: topic.to_owned(), mirror: entry.mirror.clone() }),
         None => Ok(()),
     }
+}
+
+fn is_protected(settings: &Overrides) -> bool {
+    settings::guards(settings).contains(super::protection::SETTING)
 }
 
 fn mirror_set(mirror: Mirror) -> Record {

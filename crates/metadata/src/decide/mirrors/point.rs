@@ -61,6 +61,6 @@ pub(super) fn ended_by(image: &Image, mirror: &str, state: MirrorState) -> Optio
     (state == MirrorState::Promoted || (is_chosen && state.is_copying())).then(|| point_set(mirror, None))
 }
 
-fn point_set(mirror: &str, point: Option<ConsistentPoint>) -> Record {
+pub(super) fn point_set(mirror: &str, point: Option<ConsistentPoint>) -> Record {
     MirrorPointSet { mirror: mirror.to_owned(), point }.into()
 }

@@ -127,7 +127,7 @@ pub fn promoting<'a>(
 }
 
 /// The new leader epoch tells the replicas, and keeps own batches apart from copied ones.
-fn promoted(
+pub(super) fn promoted(
     image: &Image,
     (entry, topic): (&MirroredTopic, &Topic),
     ends: &SourceEnds,

@@ -1,5 +1,8 @@
 //! Which settings of a source's topic its copy gets.
 
+use std::collections::BTreeSet;
+
+use milena_config::tables::topic::{Travel, travel};
 use milena_config::{BrokerConfig, Overrides, TopicConfig, describe, tables};
 use milena_levels::Level;
 
@@ -8,19 +11,11 @@ use crate::decide::configs::MAX_VALUE;
 use crate::records::ConfigSet;
 use crate::{Record, Resource};
 
-/// Settings that depend on the brokers of a cluster, by name or by the beginning of it. They stay the operator's.
-const LOCAL: [&str; 7] = [
-    MIN_ISR,
-    "unclean.leader.election.enable",
-    "leader.replication.throttled.replicas",
-    "follower.replication.throttled.replicas",
-    "remote.",
-    "local.retention.",
-    "milena.",
-];
-
 /// The setting that a compacted topic cannot have.
 pub(super) const TIERING: &str = "remote.storage.enable";
+
+/// Stands for the value of a guard that the source has removed.
+const LIFTED: &str = "";
 
 /// A setting of a topic as the source describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,11 +101,39 @@ impl Chosen {
     }
 }
 
-/// Whether the source decides about a setting of a mirrored topic. Rules for schemas need the registry of this cluster.
+/// Whether only the source decides about a setting of a mirrored topic.
 pub fn is_copied(name: &str) -> bool {
-    tables::topic(name).is_some()
-        && !milena_config::SchemaRules::has_setting(name)
-        && !LOCAL.iter().any(|local| name.starts_with(local))
+    travel(name) == Travel::Travels
+}
+
+/// Changes `theirs` so that it lifts only those guards of the copy that came from the source, and returns the names of
+/// the others. The caller keeps `followed`, the guards that came from the source; if it forgets them, they stay.
+pub fn keep_own_guards(
+    theirs: &mut Overrides,
+    ours: &Overrides,
+    followed: &mut BTreeSet<String>,
+) -> Vec<String> {
+    let (before, mut own) = (std::mem::replace(followed, guards(theirs)), Vec::new());
+    for name in &guards(ours) - followed {
+        if before.contains(&name) {
+            theirs.entry(name.clone()).or_insert_with(|| LIFTED.to_owned());
+            followed.insert(name);
+        } else {
+            theirs.remove(&name);
+            own.push(name);
+        }
+    }
+    own
+}
+
+/// The names of the guards that differ from their defaults.
+pub(super) fn guards(overrides: &Overrides) -> BTreeSet<String> {
+    let is_default = |name: &str, value: &str| {
+        tables::topic(name).and_then(|it| it.default).is_some_and(|it| it.eq_ignore_ascii_case(value.trim()))
+    };
+    let set =
+        overrides.iter().filter(|(name, value)| travel(name) == Travel::Guard && !is_default(name, value));
+    set.map(|(name, _)| name.clone()).collect()
 }
 
 /// Those of the overrides about which the source decides.
@@ -121,7 +144,11 @@ pub(crate) fn copied(overrides: &Overrides) -> impl Iterator<Item = (&String, &S
 /// The source's settings, and those of `ours` about which it does not decide.
 pub(super) fn with_local(theirs: &Overrides, ours: &Overrides) -> Overrides {
     let local = ours.iter().filter(|(name, _)| !is_copied(name));
-    copied(theirs).chain(local).map(|(name, value)| (name.clone(), value.clone())).collect()
+    let travelling = theirs.iter().filter(|(name, _)| travel(name) != Travel::Stays);
+    let mut all = Overrides::new();
+    all.extend(local.chain(travelling).map(|(name, value)| (name.clone(), value.clone())));
+    all.retain(|name, value| travel(name) != Travel::Guard || value != LIFTED);
+    all
 }
 
 /// Chooses the settings of a copy.
@@ -135,7 +162,7 @@ pub fn choose(source: &[SourceSetting], config: &BrokerConfig) -> Chosen {
         }
         let refused = match value {
             _ if tables::topic(name).is_none() => Some("Milena has no such setting".to_owned()),
-            _ if !is_copied(name) => {
+            _ if travel(name) == Travel::Stays => {
                 Some("it depends on the brokers; set it here if it is needed".to_owned())
             }
             None => Some("the source does not show its value".to_owned()),

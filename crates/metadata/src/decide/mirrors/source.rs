@@ -1,10 +1,10 @@
-//! Follows what the source has changed: topics, partitions, leader epochs and settings. It never copies the
-//! deletion of a topic.
+//! Follows what the source has changed: topics, partitions, leader epochs and settings. A copy whose topic is gone
+//! fails here, unless [`super::removal`] has deleted it before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
-
+use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
 pub use super::acls::follow_acls;
@@ -14,7 +14,7 @@ use crate::decide::topics::{self, MAX_PARTITIONS, NewTopic};
 use crate::decide::{Decision, Random, safe_default};
 use crate::mirror::{Durability, Mirror, MirrorFault, MirrorState, MirroredTopic};
 use crate::records::{ConfigSet, MirroredTopicSet, TierFolderSet};
-use crate::{Image, Record, Refusal, Resource, Topic};
+use crate::{Image, PublicTopicId, Record, Refusal, Resource, Topic};
 
 /// A topic of the source.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -134,7 +134,7 @@ pub(super) fn create(
 /// id: a broker that has missed the deletion would take its old log for the copy, and join the ISR with it.
 fn may_keep_id(image: &Image, mirror: &Mirror, theirs: &SourceTopic) -> bool {
     let was_used = image.stored_topic(theirs.id).is_some()
-        || image.stored_topic(image.stored_id(theirs.id)).is_some()
+        || image.stored_topic(image.to_stored(PublicTopicId(theirs.id))).is_some()
         || image.mirrors().topic(theirs.id).is_some()
         || image.tiers().deleted().any(|(folder, _)| folder.topic == theirs.id);
     // A mirror and a restore raise the leader epochs. An import and an export keep the cluster id.
@@ -155,7 +155,7 @@ fn update(
 ) -> Result<Vec<Record>, String> {
     let has_ids = entry.source_id != Uuid::ZERO && theirs.id != Uuid::ZERO;
     let was_deleted = entry.state == MirrorState::Failed(MirrorFault::Deleted);
-    if (has_ids && theirs.id != entry.source_id) || (was_deleted && !has_ids) {
+    if entry.is_replaced_by(theirs.id) || (was_deleted && !has_ids) {
         let state = MirrorState::Failed(MirrorFault::Replaced);
         let reason = format!("{HAS_OTHER_ID} {}", theirs.id);
         return Ok((entry.state != state)
@@ -234,7 +234,10 @@ fn adopt(record: &mut Record, id: Uuid, theirs: &SourceTopic) {
         Record::TopicCreated(it) => it.id = id,
         Record::PartitionSet(it) => {
             it.topic = id;
-            it.partition.leader_epoch = epoch_above(theirs.leader_epochs[it.index as usize]);
+            // Leaders report by name, so the epoch must also tell the copy from an earlier one.
+            let above_earlier = LeaderEpoch(it.partition.leader_epoch.0.saturating_add(1));
+            it.partition.leader_epoch =
+                epoch_above(theirs.leader_epochs[it.index as usize]).max(above_earlier);
         }
         _ => {}
     }
