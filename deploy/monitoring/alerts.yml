@@ -169,6 +169,13 @@ groups:
         annotations:
           summary: "Mirror {{ $labels.mirror }} is behind its source, or does not reach it."
           action: "`milena mirror status` shows the lag, and what holds it back."
+      - alert: MilenaStandbyNotReady
+        expr: max by (kafka_cluster, mirror) (milena_mirror_failover_ready) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of mirror {{ $labels.mirror }} would cost more than a short lag."
+          action: "`milena mirror status` gives the reasons in its rows `ready`."
       - alert: MilenaMirrorLateRecords
         expr: milena_mirror_topics_with_late_records > 0
         labels: {severity: critical}

@@ -118,6 +118,12 @@ pub struct MirrorNote {
 pub fn notes(mirror: &MirrorStatus) -> Vec<MirrorNote> {
     let mut notes = Vec::new();
     let mut add = |about: &str, text: String| notes.push(MirrorNote { about: about.to_owned(), text });
+    match mirror.failover_obstacles().as_deref() {
+        Some([]) => {
+            add("ready", "yes: a failover now would lose only the lag, and can be consistent".to_owned())
+        }
+        obstacles => obstacles.into_iter().flatten().for_each(|why| add("ready", format!("no: {why}"))),
+    }
     let known = mirror.supervision.clone().unwrap_or_default();
     if mirror.supervision.is_none() && mirror.state != state::PROMOTED {
         add(

@@ -93,7 +93,7 @@ impl MirrorManager {
             Access::of(!matches!(acls, SourceAcls::NotEnforced), false),
             examine_acls(acls, mirror, check, plan),
         );
-        let (users, mut followed) = (source.users().await, Followed::default());
+        let (users, mut followed) = (source.users().await.ok(), Followed::default());
         followed.copy_settings(self, image, (&source, mirror, &groups), true).await?;
         followed.copy_schemas(self, &source, Some(given_up)).await;
         followed.left_out().for_each(|(kind, what)| plan.leave_out(kind, what));
@@ -222,7 +222,10 @@ fn examine_schemas(followed: &Followed, asked: &NewMirror, plan: &mut Plan) -> P
     match &followed.schemas_error {
         Some(why) if asked.accept_schema_loss => Part::Unreadable(why.clone()),
         Some(why) => {
-            plan.refuse(Kind::Schemas, format!("schemas: {why}; --accept-schema-loss goes on without them"));
+            plan.refuse(
+                Kind::Schemas,
+                format!("schemas: {why}; `create --accept-loss` goes on without them"),
+            );
             Part::Read(0)
         }
         None if followed.schemas.is_absent => Part::Unreadable(

@@ -96,7 +96,8 @@ impl MirrorManager {
                 .await
             }
             MirrorChange::Resync { topics } => {
-                self.command(records, |image| commands::resync(image, of(topics), now_ms)).await
+                let config = self.cluster.settings.broker().clone();
+                self.command(records, |image| commands::resync_with(image, &config, of(topics), now_ms)).await
             }
             MirrorChange::Delete => {
                 self.command(records, |image| commands::delete(image, mirror)).await.map(|()| Vec::new())

@@ -8,7 +8,7 @@ use milena_metadata::decide::Decision;
 use milena_metadata::decide::mirrors::{MirrorRefusal, acls, durability, failback};
 use milena_metadata::mirror::Mirror;
 use milena_metadata::records::TopicDeleted;
-use milena_metadata::{Image, Record, TooEarly};
+use milena_metadata::{Image, PublicTopicId, Record, TooEarly};
 use milena_registry::transfer::GivenUp;
 use milena_reports::mirrors::{Failback, MirrorCheck};
 use milena_reports::words::{listed, some_of};
@@ -49,8 +49,11 @@ impl MirrorManager {
             .await
             .values;
         let adopt_settings = |image: &Image| Ok(followed::adopt_settings(image, &mirror, &settings));
-        let replaced: BTreeMap<_, _> =
-            request.replaced.into_iter().map(|(name, id)| (name, image.stored_id(Uuid(id)))).collect();
+        let replaced: BTreeMap<_, _> = request
+            .replaced
+            .into_iter()
+            .map(|(name, id)| (name, image.to_stored(PublicTopicId(Uuid(id)))))
+            .collect();
 
         let begin = |image: &Image| failback::begin(image, &mirror, &mut milena_random::word);
         let begun = in_turn(&image, &[&begin, &adopt_settings], usize::MAX).map_err(refused)?.preview(&image);
@@ -91,7 +94,7 @@ impl MirrorManager {
         let theirs = theirs.complete().ok().filter(|_| mirror.copies_acls);
         let adopted =
             theirs.as_ref().map(|it| adopted_acls(&image, &mirror, it, &mut check)).unwrap_or_default();
-        let listed = source.users().await;
+        let listed = source.users().await.ok().map(|it| Vec::from_iter(it.into_keys()));
         let why = if listed.is_some() {
             "the source does not list it"
         } else {

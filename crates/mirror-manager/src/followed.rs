@@ -9,6 +9,7 @@ use milena_metadata::mirror::{Mirror, Setting};
 use milena_metadata::records::MirroredSettingSet;
 use milena_metadata::{Image, Record};
 use milena_registry::transfer::{GivenUp, Item};
+use milena_reports::readiness::NEEDED;
 use milena_transfer::{Kind, SCHEMA_ID_MARGIN, follow};
 
 use crate::MirrorManager;
@@ -145,9 +146,9 @@ impl Followed {
 
     /// All that the status names.
     pub(crate) fn report(&self) -> impl Iterator<Item = String> {
-        let failed =
-            self.settings.unreadable.iter().chain(self.schemas_error.iter().map(|why| (&Kind::Schemas, why)));
-        failed.map(|(kind, why)| format!("{}: {why}", kind.name())).chain(self.left_out().map(|it| it.1))
+        let unread = self.settings.unreadable.iter().map(|(kind, why)| format!("{}: {why}", kind.name()));
+        let schemas = self.schemas_error.iter().map(|why| format!("schemas: {why}{NEEDED}"));
+        unread.chain(schemas).chain(self.left_out().map(|it| it.1))
     }
 }
 

@@ -15,16 +15,21 @@ use milena_quorum::NodeId;
 use milena_reports::mirrors::{
     MirrorProgress, MirrorStatus, PartitionProgress, PartitionStatus, Supervision, TopicStatus,
 };
+use milena_reports::readiness::FIRST_COPY;
+use milena_reports::words::listed;
 use milena_server_common::clock;
 use tokio::runtime::Handle;
 
 use crate::MirrorManager;
 use crate::copier::Track;
 use crate::failover::reachable_point;
-use crate::supervisor::{LATE_RECORDS, Observed};
+use crate::supervisor::LATE_RECORDS;
 
 /// Longest wait for the report of another broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Longest wait for a consistent point, which is missing for a moment in each round.
+const POINT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The reports of all leaders, by topic name and partition, and of the coordinator.
 #[derive(Default)]
@@ -90,7 +95,7 @@ impl MirrorManager {
                 });
             }
         }
-        let supervision = running.observed.lock().unwrap().as_ref().map(Observed::report);
+        let supervision = running.observed.lock().unwrap().as_ref().map(|it| it.report(&image));
         MirrorProgress { partitions, supervision, copied_bytes: running.copied_bytes.load(Ordering::Relaxed) }
     }
 
@@ -112,9 +117,30 @@ impl MirrorManager {
         }
         let mut all = Vec::new();
         for mirror in image.mirrors().all().filter(|it| name.is_none_or(|name| it.name == name)) {
-            all.push(mirror_status(&image, mirror, self.gather(&image, &mirror.name).await));
+            let mut status = self.status_of(&image, mirror).await;
+            if status.no_consistent_point.is_some() && image.mirrors().point(&mirror.name).is_none() {
+                let mut changes = self.cluster.view.indexes();
+                let lacks_point = || self.image().mirrors().point(&mirror.name).is_none();
+                let returns = async { while lacks_point() && changes.changed().await.is_ok() {} };
+                if tokio::time::timeout(POINT_TIMEOUT, returns).await.is_ok() {
+                    status = self.status_of(&self.image(), mirror).await;
+                }
+            }
+            all.push(status);
         }
         Ok(all)
+    }
+
+    /// Whether a failover had no obstacle a few seconds ago. `None` on other brokers than the coordinator, and for a
+    /// mirror that has ended.
+    pub fn is_ready(&self, mirror: &str) -> Option<bool> {
+        self.image().mirrors().get(mirror).filter(|it| it.state != MirrorState::Promoted)?;
+        let running = self.running.lock().unwrap().get(mirror).cloned()?;
+        running.observed.lock().unwrap().as_ref().map(|it| it.is_ready)
+    }
+
+    pub(crate) async fn status_of(&self, image: &Image, mirror: &Mirror) -> MirrorStatus {
+        mirror_status(image, mirror, self.gather(image, &mirror.name).await)
     }
 
     /// Asks the leaders and the coordinator. What a former leader says is left out.
@@ -147,6 +173,13 @@ impl MirrorManager {
 
 fn mirror_status(image: &Image, mirror: &Mirror, mut progress: ClusterProgress) -> MirrorStatus {
     let no_consistent_point = reachable_point(image, &mirror.name, &progress).err();
+    let in_point = image.mirrors().point(&mirror.name).into_iter().flat_map(|it| it.ends.keys());
+    let deleted = listed(in_point.filter_map(|id| Some(&image.deletion(*id)?.name)));
+    if let Some((known, names)) = progress.supervision.as_mut().zip(deleted) {
+        known.left_out.push(format!(
+            "the offsets of groups since the deletion of {names}: if an application was reset, reset it again after a failover"
+        ));
+    }
     let entries = image.mirrors().topics_of(&mirror.name);
     let mut topics: Vec<_> = entries.map(|entry| topic_status(image, entry, &mut progress)).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -198,10 +231,18 @@ fn topic_status(image: &Image, entry: &MirroredTopic, progress: &mut ClusterProg
             "`milena mirror resume {mirror} --topics {name} --accept-loss` takes note of the lost records"
         ),
     };
+    let is_first_copy = |it: &PartitionStatus| {
+        image.mirrors().partition(*id, it.index).complete_ms.is_none()
+            && it.progress.as_ref().and_then(PartitionProgress::lag_records) > Some(0)
+    };
+    let reason = match reason.as_str() {
+        "" if *state == MirrorState::Mirroring && partitions.iter().any(is_first_copy) => FIRST_COPY,
+        reason => reason,
+    };
     let has_late_records = *state == MirrorState::Promoted && reason.starts_with(LATE_RECORDS);
     TopicStatus {
         state: state.name().to_owned(),
-        reason: reason.clone(),
+        reason: reason.to_owned(),
         remedy,
         has_late_records,
         less_durable: durability::shortfall(entry, topic),

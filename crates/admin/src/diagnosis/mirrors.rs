@@ -1,14 +1,12 @@
 //! Checks of mirrors: whether a failover to this cluster would have everything.
 
 use milena_reports::mirrors::{MirrorStatus, Supervision, TopicStatus};
+use milena_reports::readiness::{LAG_SECONDS, USER};
 
 use super::findings::Area::{Cluster, Network};
 use super::findings::Diagnosis;
 use crate::mirrors::{MirrorLag, is_copying, is_mirrored, lost_ranges, stalls, state};
 use crate::some_of;
-
-/// Records and offsets that are older than this make a finding.
-const LAG_SECONDS: f64 = 60.0;
 
 impl Diagnosis {
     /// Adds the findings about these mirrors.
@@ -86,6 +84,12 @@ fn lag(mirror: &MirrorStatus, out: &mut Diagnosis) {
 fn source(mirror: &MirrorStatus, supervision: &Supervision, out: &mut Diagnosis) {
     let name = &mirror.name;
     let status = format!("milena mirror status {name}");
+    let users =
+        some_of(supervision.left_out.iter().filter_map(|it| it.strip_prefix(USER)?.split(": ").next()));
+    if !users.is_empty() {
+        let problem = format!("after a failover of mirror {name} these users could not log in: {users}");
+        out.add(Cluster, "mirror-users", problem, "create them here; no Kafka gives out its passwords");
+    }
     if let Some(error) = &supervision.error {
         let seconds = supervision.error_seconds;
         let problem = format!("mirror {name} has not followed its source for {seconds:.0} s: {error}");
@@ -162,6 +166,7 @@ mod tests {
                 supervision(it).offsets_wait_seconds = 61.0;
             }),
             ("mirror-groups", |it| supervision(it).groups_on_both_sides = vec![String::new()]),
+            ("mirror-users", |it| supervision(it).left_out = vec![format!("{USER}shop: create it")]),
             ("unchecked", |it| it.supervision = None),
         ];
         for (at, (want, damage)) in cases.iter().enumerate() {

@@ -60,18 +60,24 @@ impl Source {
         known: &BTreeSet<String>,
     ) -> Result<SourceGroups, MirrorError> {
         let mut found = self.listed_groups(filter, true).await?;
-        let brokers: Vec<i32> = self.client.metadata().brokers.keys().copied().collect();
         let missing = known.iter().filter(|name| filter.matches(name) && !found.groups.contains_key(*name));
         for name in missing.cloned().collect::<Vec<_>>() {
-            let asked = brokers.iter().map(|broker| self.offsets_at(*broker, &name, true));
-            let answers = try_join_all(asked.collect::<Vec<_>>()).await?;
-            let elsewhere = [ErrorCode::NotCoordinator.code(), ErrorCode::CoordinatorNotAvailable.code()];
-            match answers.into_iter().find(|it| !elsewhere.contains(&it.error_code)) {
-                Some(answer) => found.add(name, OffsetKind::Committed, false, answer),
-                None => found.unsettled = Some(name),
-            }
+            self.add_group(name, &mut found).await?;
         }
         Ok(found)
+    }
+
+    /// Asks every broker for the stable offsets of one group.
+    pub(crate) async fn add_group(&self, name: String, found: &mut SourceGroups) -> Result<(), MirrorError> {
+        let brokers: Vec<i32> = self.client.metadata().brokers.keys().copied().collect();
+        let asked = brokers.iter().map(|broker| self.offsets_at(*broker, &name, true));
+        let answers = try_join_all(asked.collect::<Vec<_>>()).await?;
+        let elsewhere = [ErrorCode::NotCoordinator.code(), ErrorCode::CoordinatorNotAvailable.code()];
+        match answers.into_iter().find(|it| !elsewhere.contains(&it.error_code)) {
+            Some(answer) => found.add(name, OffsetKind::Committed, false, answer),
+            None => found.unsettled = Some(name),
+        }
+        Ok(())
     }
 
     pub(super) async fn offsets_at(
@@ -159,6 +165,11 @@ impl Source {
 }
 
 impl SourceGroups {
+    pub(crate) fn has(&self, group: &str, topic: &str, index: i32) -> bool {
+        let partitions = self.groups.get(group).and_then(|it| it.topics.get(topic));
+        partitions.is_some_and(|all| all.iter().any(|it| it.partition_index == index))
+    }
+
     pub(super) fn add(
         &mut self,
         name: String,

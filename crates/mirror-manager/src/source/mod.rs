@@ -1,5 +1,6 @@
 //! Questions to a source cluster. None of them changes anything there.
 
+mod deletions;
 mod groups;
 mod point;
 mod schemas;

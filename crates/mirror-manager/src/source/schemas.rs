@@ -67,6 +67,11 @@ impl SourceSchemas {
 }
 
 impl Source {
+    /// Whether its brokers keep the schemas, as Milena's do.
+    pub(super) async fn has_registry(&self) -> Result<bool, MirrorError> {
+        Ok(self.registry("/schemas/types").await?.is_some())
+    }
+
     async fn registry(&self, target: &str) -> Result<Option<RegistryResponse>, MirrorError> {
         let report_query = to_json(&ReportQuery::Registry(RegistryRequest::new("GET", target, ""))).into();
         match self

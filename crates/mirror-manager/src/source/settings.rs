@@ -1,4 +1,4 @@
-//! Reads a source's quotas and the settings of its groups, and counts its users.
+//! Reads a source's quotas and the settings of its groups, and its users.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,8 @@ const SET_ON_GROUP: i8 = 8;
 /// Groups whose settings are asked for at once.
 const GROUPS_PER_REQUEST: usize = 200;
 
+/// The codes of the SCRAM mechanisms that each user has a password for.
+pub(crate) type Users = BTreeMap<String, Vec<i8>>;
 /// Quotas and settings of groups with their values.
 pub(crate) type Settings = BTreeMap<Setting, String>;
 
@@ -192,13 +194,14 @@ impl SourceSettings {
 }
 
 impl Source {
-    /// Its users with passwords, if it tells them.
-    pub(crate) async fn users(&self) -> Option<Vec<String>> {
-        match self.ask(Target::Any, DescribeUserScramCredentialsRequest { users: None }, i16::MAX).await {
-            Ok(answer) if answer.error_code == 0 => {
-                Some(answer.results.iter().map(|it| it.user.to_string()).collect())
-            }
-            _ => None,
-        }
+    /// Its users with passwords.
+    pub(crate) async fn users(&self) -> Result<Users, MirrorError> {
+        let answer =
+            self.ask(Target::Any, DescribeUserScramCredentialsRequest { users: None }, i16::MAX).await?;
+        check(|| "its users".to_owned(), answer.error_code)?;
+        let users = answer.results.iter();
+        Ok(users
+            .map(|it| (it.user.to_string(), it.credential_infos.iter().map(|it| it.mechanism).collect()))
+            .collect())
     }
 }

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::Target;
-use milena_metadata::Image;
+use milena_config::SchemaRules;
+use milena_metadata::Resource;
 use milena_metadata::decide::mirrors::settings::{self, Chosen, SourceSetting};
 use milena_metadata::decide::mirrors::source::{SourceTopic, SourceTopics};
-use milena_metadata::mirror::{Durability, Mirror, MirrorState, NameFilter};
+use milena_metadata::mirror::{Durability, Mirror, NameFilter};
 use milena_mirror::is_provider_topic;
 use milena_server_common::clock;
+use milena_wire::Uuid;
 use milena_wire::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use milena_wire::{ErrorCode, Uuid};
 
+use super::deletions::Deletions;
 use super::{Layout, Source};
 use crate::MirrorManager;
 use crate::error::MirrorError;
@@ -23,16 +25,15 @@ const SET_ON_TOPIC: i8 = 1;
 const TOPICS_PER_REQUEST: usize = 200;
 /// For how long settings count as current.
 const SETTINGS_KEPT_MS: i64 = 5_000;
-/// For how long a topic must be unknown before it counts as deleted. A broker of the source may only be behind.
-const DELETED_AFTER_MS: i64 = 2_000;
 
 /// What is remembered from one survey to the next.
 #[derive(Default)]
 pub(crate) struct Catalog {
     /// By name and id, with the time of the answer.
     settings: BTreeMap<(String, Uuid), (Chosen, i64)>,
-    /// Since when the source does not know a topic.
-    unknown: BTreeMap<String, i64>,
+    /// The guards that each copy has from the source.
+    guards: BTreeMap<(String, Uuid), BTreeSet<String>>,
+    deletions: Deletions,
 }
 
 /// The topics of a source at one moment.
@@ -44,6 +45,8 @@ pub(crate) struct Survey {
     pub(crate) left_out: Vec<String>,
     /// A partition of its offsets topic has no leader, so that no broker lists the groups in it.
     pub(crate) lacks_coordinator: bool,
+    /// All topics are gone after an outage, so their copies may be the only ones.
+    pub(crate) may_have_lost_all: bool,
 }
 
 impl Catalog {
@@ -71,12 +74,13 @@ impl Catalog {
             .left_out
             .extend(providers.map(|name| format!("topic {name}: the source's provider writes it")));
         survey.layout.0.retain(|name, topic| !topic.is_internal && mirror.copies_topic(name));
-        self.find_deleted(source, &manager.image(), mirror, &mut survey).await?;
+        self.deletions.find(source, &manager.image(), mirror, &mut survey).await?;
         let described =
             survey.layout.0.iter().filter(|(_, it)| it.error_code == 0 && !it.partitions.is_empty());
         let keys: BTreeSet<_> = described.map(|(name, it)| (name.clone(), it.topic_id)).collect();
         self.read_settings(manager, source, &keys).await?;
-        let mut reasons = BTreeMap::<&(String, String), Vec<&str>>::new();
+        let mut reasons = BTreeMap::<(String, &str), Vec<&str>>::new();
+        let (image, mut guards) = (manager.image(), std::mem::take(&mut self.guards));
         for key @ (name, id) in &keys {
             let mut partitions: Vec<_> = survey.layout.0[name].partitions.iter().collect();
             partitions.sort_by_key(|it| it.partition_index);
@@ -84,7 +88,16 @@ impl Catalog {
             chosen
                 .iter()
                 .flat_map(|it| &it.left_out)
-                .for_each(|why| reasons.entry(why).or_default().push(name));
+                .for_each(|(setting, why)| reasons.entry((setting.clone(), why)).or_default().push(name));
+            let (mut overrides, mut followed) =
+                (chosen.map(|it| it.overrides.clone()), guards.remove(key).unwrap_or_default());
+            if let Some(theirs) = &mut overrides {
+                let ours = image.overrides(&Resource::Topic(name.clone()));
+                for own in settings::keep_own_guards(theirs, &ours, &mut followed) {
+                    reasons.entry((own, "only this cluster has it, and it stays")).or_default().push(name);
+                }
+            }
+            self.guards.extend((!followed.is_empty()).then(|| (key.clone(), followed)));
             // A partition that is being moved has more.
             let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0);
             survey.topics.topics.push(SourceTopic {
@@ -92,7 +105,7 @@ impl Catalog {
                 name: name.clone(),
                 id: *id,
                 leader_epochs: partitions.iter().map(|it| it.leader_epoch).collect(),
-                overrides: chosen.map(|it| it.overrides.clone()),
+                overrides,
             });
         }
         survey.left_out.extend(reasons.into_iter().map(|((setting, why), topics)| match topics[..] {
@@ -100,36 +113,6 @@ impl Catalog {
             _ => format!("setting {setting} of {} topics, such as {}: {why}", topics.len(), topics[0]),
         }));
         Ok(survey)
-    }
-
-    /// A list of all topics leaves out those that the mirror may not describe, so missing ones are asked for by name.
-    async fn find_deleted(
-        &mut self,
-        source: &Source,
-        image: &Image,
-        mirror: &Mirror,
-        survey: &mut Survey,
-    ) -> Result<(), MirrorError> {
-        let followed =
-            image.mirrored_topics(&mirror.name).filter(|(entry, _)| entry.state != MirrorState::Promoted);
-        let names = followed.map(|(entry, _)| &entry.name);
-        let missing: BTreeSet<String> =
-            names.filter(|name| !survey.layout.0.contains_key(*name)).cloned().collect();
-        let before = std::mem::take(&mut self.unknown);
-        if missing.is_empty() {
-            return Ok(());
-        }
-        let now_ms = clock::monotonic_ms();
-        for (name, topic) in source.layout_at(Target::Any, Some(&missing), false).await?.0 {
-            if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-                let since_ms = before.get(&name).copied().unwrap_or(now_ms);
-                survey.topics.deleted.extend((now_ms - since_ms >= DELETED_AFTER_MS).then(|| name.clone()));
-                self.unknown.insert(name, since_ms);
-            } else if let Err(why) = super::check(|| format!("topic {name}"), topic.error_code) {
-                survey.left_out.push(why.to_string());
-            }
-        }
-        Ok(())
     }
 
     async fn read_settings(
@@ -153,6 +136,14 @@ impl Catalog {
                 ..Default::default()
             };
             let answer = source.ask(Target::Any, request, i16::MAX).await?;
+            let has_rules = answer
+                .results
+                .iter()
+                .flat_map(|it| &it.configs)
+                .any(|it| it.config_source == SET_ON_TOPIC && SchemaRules::has_setting(&it.name));
+            // Without the schemas of a separate registry, the rules would refuse every producer.
+            let lacks_schemas =
+                has_rules && !manager.image().registry().is_formed && !source.has_registry().await?;
             let config = manager.cluster.settings.broker();
             for result in answer.results.iter().filter(|it| it.error_code == 0) {
                 let Some(key) = topics.iter().find(|(name, _)| result.resource_name == **name) else {
@@ -164,9 +155,15 @@ impl Catalog {
                     is_set: it.config_source == SET_ON_TOPIC,
                 });
                 let settings = Vec::from_iter(settings);
-                let chosen = settings::choose(&settings, &config)
+                let mut chosen = settings::choose(&settings, &config)
                     .with_minimum(&settings, &config)
                     .within(manager.image().level());
+                for it in settings.iter().filter(|it| lacks_schemas && SchemaRules::has_setting(&it.name)) {
+                    let why = "it is copied once this cluster has schemas; run `milena schema import`";
+                    chosen
+                        .left_out
+                        .extend(chosen.overrides.remove(&it.name).map(|_| (it.name.clone(), why.to_owned())));
+                }
                 self.settings.insert((*key).clone(), (chosen, now_ms));
             }
         }

@@ -2,23 +2,25 @@
 //! promotion. All that it must remember is in the metadata, so the next coordinator goes on where this one stopped.
 
 mod acls;
+mod deleted_offsets;
 mod late_records;
+mod logins;
 mod offsets;
 mod point;
 mod promotion;
+mod topics;
 mod used_groups;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use milena_metadata::decide::Decision;
+use milena_metadata::Image;
 use milena_metadata::decide::mirrors::promotion::promoting;
-use milena_metadata::decide::mirrors::source::{LeftOut, SourceTopics, follow_topics};
+use milena_metadata::decide::mirrors::source::LeftOut;
 use milena_metadata::mirror::{Mirror, MirrorState};
 use milena_mirror::Promotion;
 use milena_reports::mirrors::Supervision;
-use milena_server_common::clock;
+use milena_reports::readiness::NEEDED;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
@@ -28,6 +30,7 @@ use crate::followed::Followed;
 use crate::manager::Running;
 use crate::source::{Catalog, QUESTION_TIMEOUT, Source, Survey};
 pub use late_records::LATE_RECORDS;
+use logins::Logins;
 use offsets::Round;
 pub(crate) use offsets::release_offsets;
 use point::PointSearch;
@@ -53,6 +56,9 @@ pub(crate) struct Observed {
     deletions_read_at: Option<Instant>,
     /// When the offsets that wait for the copies were read.
     offsets_wait_since: Option<Instant>,
+    logins: Option<Logins>,
+    /// Whether a failover had no obstacle a few seconds ago.
+    pub(crate) is_ready: bool,
 }
 
 struct Supervisor<'a> {
@@ -109,7 +115,7 @@ pub(crate) async fn run(manager: &MirrorManager, running: &Running) {
 
 impl Supervisor<'_> {
     async fn run(&mut self) {
-        let mut changes = self.manager.cluster.view.indexes();
+        let (mut changes, mut judged_at) = (self.manager.cluster.view.indexes(), Instant::now());
         loop {
             let began = Instant::now();
             let outcome = self.step().await;
@@ -121,6 +127,10 @@ impl Supervisor<'_> {
                 sleep(PROMOTION_PAUSE).await;
             } else {
                 let pause = if has_succeeded { began.elapsed() * 4 } else { ROUND_PAUSE };
+                if judged_at.elapsed() >= SLOW_INTERVAL {
+                    judged_at = Instant::now();
+                    self.judge_readiness().await;
+                }
                 let begins = async { while changes.changed().await.is_ok() && !is_promoting() {} };
                 let _ = timeout(pause.clamp(ROUND_PAUSE, LONGEST_PAUSE), begins).await;
             }
@@ -156,6 +166,11 @@ impl Supervisor<'_> {
         if is_slow_due && mirror.copies_acls && mirror.state.is_copying() {
             self.copy_acls(&source, &mirror).await?;
         }
+        let mut reads_logins = is_slow_due;
+        self.observe(|it| reads_logins |= it.logins.is_none());
+        if reads_logins && let Ok(logins) = Logins::read(self.manager, &source, &mirror).await {
+            self.observe(|it| it.logins = Some(logins));
+        }
         if mirror.state.is_copying() {
             self.followed.copy_schemas(self.manager, &source, None).await;
         }
@@ -170,12 +185,14 @@ impl Supervisor<'_> {
                 .copy_settings(self.manager, &self.manager.image(), (&source, &mirror, groups), false)
                 .await?;
         }
-        self.sync_topics(&source, &mirror).await?;
-        let groups = groups?;
+        let replaced = self.sync_topics(&source, &mirror).await?;
+        let mut groups = groups?;
+        groups.groups.values_mut().for_each(|it| it.topics.retain(|name, _| !replaced.contains(name)));
         let unread =
             groups.unsettled.iter().map(|group| format!("group {group}: its offsets cannot be read now"));
         self.observe(|it| it.supervision.left_out.extend(groups.left_out.iter().cloned().chain(unread)));
         self.report_used_groups(&groups);
+        self.add_deleted_offsets(&source, &mirror, &mut groups).await?;
         self.begin_round(&source, &groups, read_at).await?;
         self.publish_offsets().await
     }
@@ -184,16 +201,13 @@ impl Supervisor<'_> {
         Source::of(mirror, &mut self.source, QUESTION_TIMEOUT).await
     }
 
-    async fn sync_topics(&mut self, source: &Source, mirror: &Mirror) -> Result<(), MirrorError> {
-        self.survey = self.catalog.survey(self.manager, source, mirror).await?;
-        self.refused = self.manager.follow_topics(&mirror.name, &self.survey.topics).await?;
-        let refused = self.refused.iter().map(|(topic, why)| format!("topic {topic}: {why}"));
-        let left_out = refused
-            .chain(self.survey.left_out.iter().chain(&self.acls_left_out).cloned())
-            .chain(self.followed.report())
-            .collect();
-        self.observe(|it| it.supervision.left_out = left_out);
-        Ok(())
+    /// Between two rounds, since the consistent point is missing for a moment in each.
+    async fn judge_readiness(&self) {
+        let image = self.manager.image();
+        let mirror = image.mirrors().get(&self.running.name);
+        let Some(mirror) = mirror.filter(|it| it.state != MirrorState::Promoted) else { return };
+        let obstacles = self.manager.status_of(&image, mirror).await.failover_obstacles();
+        self.observe(|it| it.is_ready = obstacles.is_some_and(|it| it.is_empty()));
     }
 
     fn observe(&self, act: impl FnOnce(&mut Observed)) {
@@ -217,43 +231,20 @@ impl Supervisor<'_> {
 }
 
 impl Observed {
-    pub(crate) fn report(&self) -> Supervision {
+    pub(crate) fn report(&self, image: &Image) -> Supervision {
+        let logins = match &self.logins {
+            Some(logins) => logins.lacking(image),
+            None if self.failing_since.or(self.offsets_read_at).is_none() => Vec::new(),
+            None => vec![format!("users: this coordinator could not compare them with the source's{NEEDED}")],
+        };
         let age = |since: Instant| since.elapsed().as_secs_f64();
         Supervision {
+            left_out: [logins, self.supervision.left_out.clone()].concat(),
             error_seconds: self.failing_since.map_or(0.0, age),
             offsets_age_seconds: self.offsets_read_at.map(age),
             deletions_age_seconds: self.deletions_read_at.map(age),
             offsets_wait_seconds: self.offsets_wait_since.map_or(0.0, age),
             ..self.supervision.clone()
-        }
-    }
-}
-
-impl MirrorManager {
-    /// Creates and changes topics until they are like the source's. Returns those that are left out.
-    pub(crate) async fn follow_topics(
-        &self,
-        name: &str,
-        source: &SourceTopics,
-    ) -> Result<LeftOut, MirrorError> {
-        loop {
-            let decide = |image: &milena_metadata::Image| {
-                let Some(mirror) = image.mirrors().get(name) else {
-                    return Decision::unchanged(Some(LeftOut::new()));
-                };
-                let config = Arc::clone(&self.cluster.settings.broker());
-                let Decision { records, answer } = follow_topics(
-                    image,
-                    &config,
-                    (mirror, source),
-                    clock::unix_ms(),
-                    &mut milena_random::word,
-                );
-                Decision { answer: records.is_empty().then_some(answer), records }
-            };
-            if let Some(left_out) = self.change(decide).await? {
-                return Ok(left_out);
-            }
         }
     }
 }

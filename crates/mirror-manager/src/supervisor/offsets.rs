@@ -32,6 +32,8 @@ pub(super) struct Round {
     offsets: Offsets,
     /// What the copies must reach, by topic id here, topic name and partition.
     ends: Vec<(Uuid, (String, i32), i64)>,
+    /// The topics of these ends, also those that have reached them.
+    topics: BTreeSet<Uuid>,
     read_at: Instant,
     /// Whether the offsets of all groups could be read.
     is_whole: bool,
@@ -71,13 +73,14 @@ impl Supervisor<'_> {
             found.as_ref().map_or(groups, |it| &it.groups),
             MirrorState::is_copying,
         );
-        if found.is_some() {
-            // Share groups have no transactions, so their earlier start offsets fit the point.
-            offsets.extend(
-                self.changed_offsets(&image, groups, MirrorState::is_copying)
-                    .into_iter()
-                    .filter(|(_, kind, _)| *kind == OffsetKind::ShareStart),
-            );
+        if let Some(found) = &found {
+            // Share groups have no transactions, so their earlier start offsets fit the point. So do deletions.
+            offsets.extend(self.changed_offsets(&image, groups, MirrorState::is_copying).into_iter().filter(
+                |(group, kind, it)| {
+                    *kind == OffsetKind::ShareStart
+                        || (it.offset < 0 && !found.groups.has(group, &it.topic, it.partition))
+                },
+            ));
         }
         let point = found.as_ref().map(|it| point::by_id(&image, it));
         let (ends, unsearched) = match found {
@@ -85,6 +88,7 @@ impl Supervisor<'_> {
             None if offsets.is_empty() => Default::default(),
             None => (source.offsets(&self.survey.layout, &places, Bound::HighWatermark).await?, Vec::new()),
         };
+        let topics = ids.iter().copied().collect();
         let ends = ids
             .into_iter()
             .zip(places)
@@ -92,7 +96,7 @@ impl Supervisor<'_> {
             .collect();
         let is_settled = groups.unsettled.is_none();
         let is_whole = is_settled && groups.refused.is_empty();
-        self.round = Some(Round { offsets, ends, read_at, is_whole, is_settled, point, unsearched });
+        self.round = Some(Round { offsets, ends, topics, read_at, is_whole, is_settled, point, unsearched });
         Ok(())
     }
 
@@ -131,7 +135,8 @@ impl Supervisor<'_> {
             self.round = Some(round);
             return Ok(());
         }
-        if round.point.take_if(|it| !it.ends.keys().all(|id| is_copying(*id))).is_some() {
+        let has_stopped = |id: &Uuid| image.topic_by_id(*id).is_some() && !is_copying(*id);
+        if round.point.is_some() && round.topics.iter().any(has_stopped) {
             // A topic has stopped meanwhile, so only the stored offsets have a point.
             return Ok(());
         }

@@ -1,12 +1,12 @@
 //! Keeps the consistent point in the metadata in step with the stored offsets. A mirror without transactions has none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_levels::Ability;
 use milena_metadata::Image;
 use milena_metadata::decide::mirrors::point;
-use milena_metadata::mirror::{ConsistentPoint, MirrorState};
+use milena_metadata::mirror::{ConsistentPoint, MirrorFault, MirrorState};
 use tokio::time::Instant;
 
 use super::Supervisor;
@@ -41,10 +41,23 @@ impl Supervisor<'_> {
         }
         let progress = self.manager.gather(image, &mirror.name).await.partitions;
         let transactional: BTreeSet<_> =
-            progress.into_iter().filter(|(_, it)| it.has_transactions).map(|(place, _)| place).collect();
-        let stopped = image
-            .mirrored_topics(&mirror.name)
-            .find(|(it, _)| !it.state.is_copying() && it.state != MirrorState::Promoted);
+            progress.iter().filter(|(_, it)| it.has_transactions).map(|(place, _)| place.clone()).collect();
+        let mut outlived = BTreeMap::new();
+        let stopped = image.mirrored_topics(&mirror.name).find(|(entry, topic)| {
+            if entry.state.is_copying() || entry.state == MirrorState::Promoted {
+                return false;
+            }
+            // A copy whose topic is gone stays whole. But the transactions of a successor would be missing.
+            let ends = topic.iter().map(|(index, _)| {
+                let (place, it) = progress.get_key_value(&(entry.name.clone(), index))?;
+                let is_harmless = entry.state == MirrorState::Failed(MirrorFault::Deleted)
+                    || (entry.state == MirrorState::Failed(MirrorFault::Replaced) && !it.has_transactions);
+                (is_harmless && !places.is_empty()).then(|| (place.clone(), it.high_watermark))
+            });
+            let Some(ends) = ends.collect::<Option<Vec<_>>>() else { return true };
+            outlived.extend(ends);
+            false
+        });
         let found = match stopped {
             _ if transactional.is_empty() => return None,
             Some((it, _)) => {
@@ -62,7 +75,9 @@ impl Supervisor<'_> {
         }
         let why = found.as_ref().err().map(ToString::to_string);
         self.observe(|it| it.supervision.no_consistent_point = why);
-        found.ok()
+        let mut found = found.ok()?;
+        found.ends.extend(outlived);
+        Some(found)
     }
 
     /// Whether the stored offsets and their point are worth more than newer offsets without one.

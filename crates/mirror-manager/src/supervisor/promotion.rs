@@ -112,7 +112,7 @@ impl Supervisor<'_> {
     ) -> Result<Report, MirrorError> {
         let read_at = Instant::now();
         let topics: BTreeSet<String> = ends.keys().map(|(topic, _)| topic.clone()).collect();
-        let groups = source.final_groups(&mirror.groups, &self.copied_groups(&topics)).await?;
+        let mut groups = source.final_groups(&mirror.groups, &self.copied_groups(&topics)).await?;
         if let Some(group) = &groups.unsettled {
             return Ok(Report::Early(format!("the offsets of group {group} cannot be read at the source")));
         }
@@ -122,7 +122,9 @@ impl Supervisor<'_> {
             .await?;
         // A retention that is out of date would delete records right after the promotion.
         self.catalog.forget_settings();
-        self.sync_topics(source, mirror).await?;
+        if let Some(names) = listed(self.sync_topics(source, mirror).await?) {
+            return Ok(Report::Early(format!("the source has just deleted {names}")));
+        }
         if let Some(why) = self.hindrance(mirror, &groups) {
             return Ok(Report::Impossible(why));
         }
@@ -134,6 +136,7 @@ impl Supervisor<'_> {
             self.source = None;
             return Err(why);
         }
+        self.add_deleted_offsets(source, mirror, &mut groups).await?;
         *last_groups = Some((groups, read_at));
         Ok(Report::Done)
     }

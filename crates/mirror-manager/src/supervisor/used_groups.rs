@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use milena_metadata::Image;
 use milena_metadata::mirror::MirrorState;
+use milena_reports::readiness::NEEDED;
 use milena_wire::Uuid;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ impl Supervisor<'_> {
             |it: &UsedGroup| it.has_members || it.committed_at.is_some_and(|at| at.elapsed() < RECENT);
         let active = used.iter().filter(|(_, it)| is_active(it)).map(|(name, _)| name.clone()).collect();
         let left_out = differing(&used).map(|name| {
-            format!("the offsets of group {name}: it has been used here; if that was a trial, delete it here")
+            format!("the offsets of group {name}: it has been used here; if that was a trial, delete it here{NEEDED}")
         });
         self.observe(|it| {
             it.supervision.groups_on_both_sides = active;

@@ -45,6 +45,10 @@ pub(super) fn render(page: &mut Page, manager: &MirrorManager, image: &Image) {
         Some(silent.filter(|it| entry(&it.topic).is_some_and(|it| it.state.is_copying())).count() as f64)
     });
     let supervised: Vec<_> = all.into_iter().filter(|(_, it)| it.supervision.is_some()).collect();
+    let help = "1 if a consistent failover is possible now, and would lose only a short lag.";
+    each(page, ("milena_mirror_failover_ready", Kind::Gauge, help), &supervised, &|(mirror, _)| {
+        manager.is_ready(mirror).map(f64::from)
+    });
     whole_mirrors(page, &supervised, image);
 }
 
