@@ -83,11 +83,8 @@ def write(broker: Any, topic: str, *values: object, partition: int = 0, **settin
     assert errors == [None] * len(values), errors
 
 
-def renew_id(broker: Any, topic: str) -> None:
-    """Restores a topic under another name and back, so that its id for clients is not the stored one."""
-    for old, new in ((topic, "renamed"), ("renamed", topic)):
-        milena(broker, "topic", "delete", old)
-        milena(broker, "topic", "restore", old, "--as", new)
+def protect(broker: Any, topic: str, value: str = "true") -> None:
+    milena(broker, "topic", "alter", topic, "--set", f"milena.protected={value}")
 
 
 def transactional(broker: Any, name: str) -> Producer:

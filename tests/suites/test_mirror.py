@@ -272,7 +272,8 @@ def test_skipped_producer_ids_cost_no_producer_of_the_source_its_duplicate_check
             assert produce(target, "t", records=[(b"k", b"v")], producer=(producer, 0, 0))["base_offset"] == wanted
 
 
-def test_topic_that_is_created_anew_fails_until_it_is_resynced(mirror, source, target, topic):
+def test_protected_copy_of_a_topic_that_is_created_anew_fails_until_it_is_resynced(mirror, source, target, topic):
+    mirrors.protect(target, topic)
     milena(source, "topic", "delete", topic)
     create(source, topic)
     write(source, topic, *"vwxyz")
@@ -282,21 +283,27 @@ def test_topic_that_is_created_anew_fails_until_it_is_resynced(mirror, source, t
     assert "created the topic anew" in console(target, "mirrors") and "cannot follow" in console(target, "")
     assert "is failed" in mirror.run("promote", code=1).stderr and "stays failed" in mirror.run("resume").stderr
     assert "deletes this copy" in mirror.run("resync", "--dry-run").stdout
+    assert "is protected" in mirror.run("resync", "--accept-loss", code=1).stderr
     assert read(target, topic) == list(enumerate("abc"))
+    mirrors.protect(target, topic, "false")
     mirror.run("resync")
     mirror.wait_ends(topic, 5)
+    milena(target, "topic", "restore", topic, "--as", f"{topic}-before")
+    write(target, f"{topic}-before", "d")
+    assert read(target, f"{topic}-before") == list(enumerate("abcd"))
     assert batches(target, topic) == batches(source, topic)
 
 
 @pytest.mark.full
 def test_mirror_goes_on_when_its_source_and_its_copy_are_restored(mirror, source, target, topic):
-    milena(source, "topic", "delete", topic)
-    create(source, topic)
-    mirror.wait_topic(topic, lambda it: "anew" in it["reason"])
     milena(target, "topic", "delete", topic)
     assert "its own name" in milena(target, "topic", "restore", topic, "--as", "other", code=1).stderr
     milena(target, "topic", "restore", topic)
     assert read(target, topic) == list(enumerate("abc"))
+    mirrors.protect(target, topic)
+    milena(source, "topic", "delete", topic)
+    create(source, topic)
+    mirror.wait_topic(topic, lambda it: "anew" in it["reason"])
     milena(source, "topic", "restore", topic, "--replace")
     write(source, topic, "d")
     mirror.wait_ends(topic, 4)
@@ -304,7 +311,8 @@ def test_mirror_goes_on_when_its_source_and_its_copy_are_restored(mirror, source
 
 
 @pytest.mark.full
-def test_topic_that_the_source_deletes_stays_readable_and_can_be_kept(mirror, source, target, topic):
+def test_protected_copy_of_a_deleted_topic_stays_readable_and_can_be_kept(mirror, source, target, topic):
+    mirrors.protect(target, topic)
     milena(source, "topic", "delete", topic)
     assert "deleted" in mirror.wait_state(topic, "failed")["reason"]
     assert read(target, topic) == list(enumerate("abc"))

@@ -19,6 +19,7 @@ from harness.cluster import Cluster, Load, read_all
 from harness.drivers import BY_NAME
 from harness.mirrors import EARLIEST, Mirror, begin, commit, create, offset, read, transactional, write
 from harness.monitoring import PATIENT, milena
+from harness.renaming import renamed
 from harness.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="mirrors are Milena's")
@@ -72,7 +73,10 @@ def consume_one(address):
 @pytest.mark.parametrize("was_renamed", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_way_back_returns_offsets_and_rights_and_drops_no_record_unasked(main, standby, was_renamed):
     if was_renamed:
-        mirrors.renew_id(main, "t")
+        milena(main, "topic", "delete", "t", "--purge")
+        with renamed("t"):
+            create(main, "t")
+        write(main, "t", *"abc")
     for user in ("former", "stays"):
         right(main, "add", user)
     assert consume_one(main.address) == 0
@@ -94,10 +98,10 @@ def test_way_back_returns_offsets_and_rights_and_drops_no_record_unasked(main, s
     assert "(offsets 3 to 4)" in there.wait_topic("t", lambda it: it["has_late_records"])["reason"]
     refused = back.run("failback", *flags, "--drop-expired", code=1)
     assert "offsets 3 to 4 of t-0" in refused.stdout and "former" in users(main)
-    saved = milena(main, *re.search("`milena (consume .*?)`", refused.stderr)[1].split()).stdout
-    assert re.findall('"value":"(.*?)"', saved) == ["late", "too"]
+    assert "--save" in refused.stderr and offset(standby, "t.saved") == -1
 
-    back.run("failback", *flags, "--accept-loss")
+    back.run("failback", *flags, "--save")
+    assert [value for _, value in read(standby, "t.saved")] == ["late", "too"]
     assert users(main) == {"stays", "local"}
     assert back.run("promote", *QUICKLY).stderr == ""
     assert read(main, "t") == list(enumerate("abcxyz")) and offset(main, "own") == 0

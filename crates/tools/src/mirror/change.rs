@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use milena_admin::failure::Outcome;
+use milena_admin::failure::{Failure, Outcome};
 use milena_admin::mirrors::{self, state};
-use milena_admin::{counted, some_of};
+use milena_admin::{counted, some_of, undo};
 use milena_reports::mirrors::MirrorChange;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{complain, printable, say};
@@ -28,6 +28,9 @@ pub struct ResyncArgs {
     /// Only show the failed topics, and what would happen to them.
     #[arg(long)]
     dry_run: bool,
+    /// Go on although this cluster keeps no deleted topics, so that a replaced copy is erased.
+    #[arg(long)]
+    accept_loss: bool,
     #[command(flatten)]
     selection: Selection,
 }
@@ -116,6 +119,15 @@ impl ResyncArgs {
         }
         if self.dry_run {
             return say(format_args!("{}; nothing was changed", counted(failed.len(), "failed topic")));
+        }
+        if !failed.is_empty()
+            && !self.accept_loss
+            && let Some(why) = undo::topics_in_brief(&client).await?.why_final
+        {
+            return Err(Failure::new(format!(
+                "nothing was changed: a resync cannot be undone, because {why}"
+            ))
+            .hint("save what you need with `milena topic copy`, and give --accept-loss"));
         }
         let change = MirrorChange::Resync { topics: selection.topics.clone() };
         report(&mirrors::change(&client, &selection.name, change).await?, "resynced")

@@ -9,7 +9,7 @@ use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::Left;
 use milena_tool_common::output::{self, Format, Table, say};
-use milena_transfer::{Kind, PlanRow, Verdict};
+use milena_transfer::{Kind, PlanRow, Transfer, Verdict};
 
 use super::{parse_name, source};
 
@@ -42,7 +42,10 @@ pub struct NewMirrorArgs {
     open_to_everybody: bool,
     /// Accept that schemas of the source cannot be copied, as when their ids mean other schemas here.
     #[arg(long)]
-    accept_schema_loss: bool,
+    pub(super) accept_loss: bool,
+    /// An older flag for the loss of schemas.
+    #[arg(long, hide_short_help = true)]
+    pub(super) accept_schema_loss: bool,
     /// What happens when the source has lost records that are copied already.
     #[arg(long, value_enum, value_name = "ACTION", default_value_t)]
     on_truncation: OnTruncation,
@@ -99,7 +102,7 @@ impl NewMirrorArgs {
             exclude_groups: self.exclude_groups.clone(),
             acls: self.acls,
             open_to_everybody: self.open_to_everybody,
-            accept_schema_loss: self.accept_schema_loss,
+            accept_schema_loss: self.accept_loss || self.accept_schema_loss,
             follow_truncation: self.on_truncation == OnTruncation::Follow,
             bytes_per_second: self.rate,
             replication_factor: self.replication_factor,
@@ -140,7 +143,17 @@ pub(super) fn tables(check: &MirrorCheck) -> Vec<Table> {
         .iter()
         .filter(|it| it.verdict == Verdict::Copied && !is_shown(it))
         .for_each(|it| row(it.verdict.name(), &it.what));
-    check.left_out.iter().for_each(|what| row("left-out", what));
+    // The source does not tell whether it has any of these, so they share a row.
+    let uncounted = |what: &str| {
+        let never =
+            Kind::ALL.iter().filter(|it| **it != Kind::Users && Transfer::Mirror.carries(**it).is_err());
+        never.map(|it| it.name()).find(|name| what.starts_with(&format!("any {name}:")))
+    };
+    let never = Vec::from_iter(check.left_out.iter().filter_map(|it| uncounted(it)));
+    if !never.is_empty() {
+        row("note", &format!("no mirror copies {}", never.join(", ")));
+    }
+    check.left_out.iter().filter(|it| uncounted(it).is_none()).for_each(|what| row("left-out", what));
     check.problems.iter().for_each(|what| row("problem", what));
     vec![table]
 }

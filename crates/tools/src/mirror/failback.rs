@@ -23,21 +23,24 @@ use tokio::time::{Instant, sleep_until};
 
 use super::create::{self, NewMirrorArgs};
 use super::divergence::Log;
+use super::members;
+use super::saving::{SAVED, has_records, save};
+use crate::copy::copier::Span;
 
 /// Arguments of `milena mirror failback`.
 #[derive(Debug, Args)]
+#[command(mut_arg("accept_loss", |it| it.help("Give up the records, offsets and schema versions that the source does not have")))]
 pub struct FailbackArgs {
     /// A name for the mirror.
     name: String,
     /// Only compare the sites, and show what would be replaced and removed.
     #[arg(long)]
     dry_run: bool,
-    /// Delete all records and offsets of the replaced topics that the source does not have, and give up
-    /// the schema versions that it does not have.
+    /// First copy the committed records that never reached the source into its topics TOPIC.saved.
     #[arg(long)]
-    accept_loss: bool,
-    /// Delete only those that the source has had, and has deleted since.
-    #[arg(long)]
+    save: bool,
+    /// An older flag: accepts only the loss of records that the source has deleted.
+    #[arg(long, hide_short_help = true)]
     drop_expired: bool,
     /// Leave the ACLs here as they are. Otherwise rights that the source does not give are removed.
     #[arg(long, conflicts_with = "acls")]
@@ -77,6 +80,8 @@ impl FailbackArgs {
     pub(super) async fn run(self) -> Outcome {
         let (name, format) = (&self.name, self.mirror.format);
         let (mirror, here) = (self.mirror.mirror(name.clone())?, self.mirror.connection.open().await?);
+        // --accept-loss gives up what is here. It must not let the source's records be read with other schemas.
+        let mirror = NewMirror { accept_schema_loss: self.mirror.accept_schema_loss, ..mirror };
         let source = open_source(&here, &mirror).await.map_err(|failure| failure.at("the source"))?;
         let theirs: BTreeMap<_, _> =
             topics::describe_all(&source).await?.into_iter().map(|it| (it.name.clone(), it)).collect();
@@ -93,18 +98,34 @@ impl FailbackArgs {
         let at_source = bounds(&source, related.map(|(_, theirs)| theirs)).await?;
         let only_here =
             only_here((&here, &before), (&source, &at_source), &copied_ends(&ours, &copies)).await?;
+        let (mut problems, dead) = members::examine(&here, |it| before.contains_key(it)).await?;
         sleep_until(began + self.quiet_time).await;
-        let mut problems = clients(&here, &ours, &before).await?;
+        problems.extend(producers(&here, &ours, &before).await?);
         problems.extend(self.unaccepted(&only_here));
-        if !self.accept_loss {
+        if !self.mirror.accept_loss {
             problems.extend(own_groups((&here, &source), &before).await?);
         }
 
         let replaced = ours.iter().map(|it| (it.name.clone(), it.id.0)).collect();
         let dry_run = self.dry_run || !problems.is_empty();
-        let Self { keep_acls, keep_users, accept_loss, .. } = self;
+        let (keep_acls, keep_users, accept_loss) = (self.keep_acls, self.keep_users, self.mirror.accept_loss);
         let request = Failback { mirror, replaced, keep_acls, keep_users, accept_loss, dry_run };
-        let mut check = mirrors::fail_back(&here, request).await?;
+        let mut check = mirrors::fail_back(&here, Failback { dry_run: true, ..request.clone() }).await?;
+        if !dry_run && check.problems.is_empty() {
+            for of_topic in only_here.chunk_by(|a, b| a.topic == b.topic).filter(|_| self.save) {
+                let late = of_topic.iter().filter(|it| !it.is_expired);
+                let spans =
+                    Vec::from_iter(late.map(|it| Span(it.partition, it.first_offset, it.last_offset + 1)));
+                save(&here, &source, &of_topic[0].topic, &spans).await?;
+            }
+            for group in &dead {
+                members::remove(&here, group).await?;
+            }
+            problems.extend(producers(&here, &ours, &before).await?);
+            if problems.is_empty() {
+                check = mirrors::fail_back(&here, request).await?;
+            }
+        }
         check.problems.extend(problems);
         check.left_out.extend(
             kept.iter().map(|it| format!("topic {}: only this cluster has it, and it stays", it.name)),
@@ -123,12 +144,19 @@ impl FailbackArgs {
 
     /// The problem with records whose loss the operator has not accepted.
     fn unaccepted(&self, only_here: &[OnlyHere]) -> Option<String> {
-        let first = only_here.iter().min_by_key(|it| it.is_expired).filter(|_| !self.accept_loss)?;
-        let OnlyHere { topic, partition, first_offset, last_offset, is_expired } = first;
-        let flag = if *is_expired { "--drop-expired" } else { "--accept-loss" };
-        (!(*is_expired && self.drop_expired)).then(|| format!(
-"some records are only here; save what you need, as with `milena consume {topic}:{partition} --offset \
-                 {first_offset} --until {} --format json`, and give {flag}", last_offset + 1))
+        let unaccepted =
+            only_here.iter().filter(|it| if it.is_expired { !self.drop_expired } else { !self.save });
+        let first = unaccepted.min_by_key(|it| it.is_expired).filter(|_| !self.mirror.accept_loss)?;
+        let topic = &first.topic;
+        Some(match first.is_expired {
+            true => format!(
+                "the source has deleted records of {topic} that are still here; --accept-loss gives them up"
+            ),
+            false => format!(
+                "some records are only here; --save copies them to topics such as {topic}{SAVED} at the source, as `milena \
+                 topic copy` does, and --accept-loss alone gives them up"
+            ),
+        })
     }
 }
 
@@ -239,23 +267,17 @@ async fn only_here(
     Ok(found)
 }
 
-/// Problems with clients of the replaced topics. A producer would lose records, and a group would not get its offsets.
-async fn clients(here: &Client, ours: &[TopicDescription], before: &Bounds) -> Outcome<Vec<String>> {
-    let mut problems = Vec::new();
-    for group in groups::list(here, &[], &[]).await?.iter().filter(|it| it.state != "Empty") {
-        let members = groups::describe_any(here, &group.id).await?.members;
-        if let Some(partition) =
-            members.iter().flat_map(|it| &it.assignment).find(|it| before.contains_key(it))
-        {
-            problems.push(format!("group {} still reads {partition} here; stop its consumers", group.id));
+/// The problem with producers of the replaced topics, which would lose records.
+async fn producers(here: &Client, ours: &[TopicDescription], before: &Bounds) -> Outcome<Option<String>> {
+    let mut grown = Vec::new();
+    for (it, now) in bounds(here, ours.iter()).await? {
+        // The markers of dead producers' transactions are no records.
+        if has_records(here, &it.topic, Span(it.partition, before[&it].end, now.end), false).await? {
+            grown.push(it);
         }
     }
-    let now = bounds(here, ours.iter()).await?;
-    let grown = some_of(
-        now.iter().filter(|(it, offsets)| offsets.end != before[*it].end).map(|(it, _)| it.to_string()),
-    );
-    problems.extend((!grown.is_empty()).then(|| format!("producers still write to {grown} here; stop them")));
-    Ok(problems)
+    let grown = some_of(grown);
+    Ok((!grown.is_empty()).then(|| format!("producers still write to {grown} here; stop them")))
 }
 
 /// Problems with groups that only this cluster has. Their offsets are deleted with the replaced topics.

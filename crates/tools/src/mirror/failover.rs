@@ -19,8 +19,6 @@ use super::Selection;
 use super::promote::{until_promoted, warn_of_left_out};
 use super::status::lag_cells;
 
-/// While the source lives, the consistent point is missing for a moment in each round.
-const SECOND_LOOK: Duration = Duration::from_millis(300);
 /// Longest that the search for deleted input delays the end of the command.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -97,11 +95,7 @@ struct Aborted {
 impl FailoverArgs {
     pub(super) async fn run(self) -> Outcome {
         let (selection, client) = (&self.selection, self.selection.connection.open().await?);
-        let mut before = mirrors::describe(&client, &selection.name).await?;
-        if before.no_consistent_point.is_some() {
-            tokio::time::sleep(SECOND_LOOK).await;
-            before = mirrors::describe(&client, &selection.name).await?;
-        }
+        let before = mirrors::describe(&client, &selection.name).await?;
         self.warn(&before);
         if let Some(why) =
             before.no_consistent_point.as_ref().filter(|_| self.consistent && !before.is_failing_over)

@@ -5,7 +5,9 @@ mod create;
 mod divergence;
 mod failback;
 mod failover;
+mod members;
 mod promote;
+mod saving;
 mod source;
 mod status;
 

@@ -50,6 +50,8 @@ pub(super) fn lag_cells(lag: MirrorLag) -> [String; 2] {
 
 fn with_lags(mirror: &MirrorStatus) -> Value {
     let mut document = json!(mirror);
+    document["failover"] =
+        json!(mirror.failover_obstacles().map(|it| json!({"is_ready": it.is_empty(), "obstacles": it})));
     for (at, topic) in mirror.topics.iter().enumerate() {
         document["topics"][at]["lag"] =
             json!(mirrors::is_mirrored(topic).then(|| MirrorLag::of(&topic.partitions)));
