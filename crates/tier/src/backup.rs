@@ -7,7 +7,7 @@ use milena_config::{BrokerConfig, tables};
 use milena_levels::Ability;
 use milena_metadata::records::{FeatureSet, ProducerIdsAllocated};
 use milena_metadata::{Command, Image, Record, Resource};
-use milena_transfer::Kind;
+use milena_transfer::{Kind, Transfer};
 use milena_wire::Uuid;
 use prost::Message;
 
@@ -65,9 +65,16 @@ impl Backup {
             let users = BTreeSet::from_iter(image.users().map(|(user, ..)| user));
             left_out.extend(users.iter().map(|user| omission::encode(Kind::Users, user)));
         }
-        left_out.extend(image.mirrors().all().map(|it| omission::encode(Kind::Mirrors, &it.name)));
-        left_out.extend(image.delegation_tokens().next().map(|_| omission::encode(Kind::Tokens, "")));
-        left_out.extend(image.has_deletions().then(|| omission::encode(Kind::HiddenTopics, "")));
+        for &kind in
+            Kind::ALL.iter().filter(|it| Transfer::Restore.carries(**it).is_err() && it.count(image) > 0)
+        {
+            match kind {
+                Kind::Mirrors => {
+                    left_out.extend(image.mirrors().all().map(|it| omission::encode(kind, &it.name)))
+                }
+                _ => left_out.push(omission::encode(kind, "")),
+            }
+        }
         let all = Vec::from_iter(
             milena_config::describe::topic_defaults(config)
                 .into_iter()
