@@ -1,6 +1,7 @@
 //! What `milena`'s commands, Apache's tools and the drills have in common: connecting, reading files, printing.
 
 pub mod connection;
+pub mod consent;
 pub mod offset_file;
 pub mod output;
 pub mod outside;

@@ -14,7 +14,8 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_log::{LogDir, MetaProperties};
 use milena_metadata::BrokerId;
 use milena_quorum::{NodeId, StoredLog};
-use milena_tool_common::output::{complain, printable, say};
+use milena_tool_common::consent;
+use milena_tool_common::output::{printable, say};
 
 use crate::node::{identify, lock};
 use crate::{cannot, failure};
@@ -35,8 +36,8 @@ pub struct RecoverArgs {
     #[arg(long)]
     rejoin: bool,
     /// Do not ask.
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short = 'y', long, visible_alias = "yes")]
+    accept_loss: bool,
 }
 
 impl RecoverArgs {
@@ -109,14 +110,7 @@ impl RecoverArgs {
 
     fn confirm(&self, effects: &[String]) -> Outcome {
         effects.iter().try_for_each(|it| say(format_args!("{}", printable(it))))?;
-        if self.yes {
-            return Ok(());
-        }
-        complain!("type yes to go on:");
-        match io::stdin().lines().next() {
-            Some(Ok(answer)) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),
-            _ => Err(Failure::new("nothing was changed").hint("answer yes, or give --yes")),
-        }
+        if self.accept_loss { Ok(()) } else { consent::ask() }
     }
 }
 
