@@ -9,6 +9,7 @@
 pub mod backup;
 pub mod claims;
 pub mod keys;
+mod lost;
 mod manifest;
 mod object;
 mod omission;
@@ -30,6 +31,7 @@ mod stored {
     include!("generated/milena.tier.v1.rs");
 }
 
+pub use lost::lost_offsets;
 pub use manifest::{Manifest, tier_end};
 pub use part::{Content, Part, Parts};
 pub use read::{FetchLimits, RemoteBatches, fetch, find, first_time, following};

@@ -47,6 +47,17 @@ impl Manifest {
         }
     }
 
+    /// The same from the store, past any cache.
+    pub(crate) async fn download_or_newer(
+        store: &dyn Store,
+        pointer: &TierPointer,
+    ) -> Result<Arc<Self>, TierError> {
+        match Part::manifest(pointer).download_or_newer(store).await?.decoded {
+            Decoded::Manifest(manifest) => Ok(manifest),
+            _ => Err(Part::manifest(pointer).damaged()),
+        }
+    }
+
     /// The keys of all objects that it needs, its own included.
     pub async fn keys(&self, parts: &dyn Parts) -> Result<Vec<String>, TierError> {
         let (pointer, entries) = (&self.pointer, self.all_entries(parts).await?);

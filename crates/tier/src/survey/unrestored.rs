@@ -64,7 +64,8 @@ async fn first_unknown(
     own: &TierPointer,
 ) -> Result<Option<i64>, TierError> {
     let is_listed = |it: &Entry| it.store_id() == source && names.contains(&it.name);
-    let manifest = Manifest::load(&store, own).await?;
+    // Under load the partition may have replaced it during the listing.
+    let manifest = Manifest::download_or_newer(store, own).await?;
     let (lost, ours): (Vec<_>, Vec<_>) = manifest
         .all_entries(&store)
         .await?
