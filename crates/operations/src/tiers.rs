@@ -1,12 +1,15 @@
 //! Answers the requests about tiered storage.
 
 use milena_cluster::Explained;
+use milena_reports::tier_loss::TierLossRequest;
 use milena_reports::tiers::{RestoreOptions, TierReport, TierRequest};
 use milena_requests::api::context::Context;
 use milena_server_common::audit::Line;
 use milena_wire::ErrorCode;
 
 use crate::monitor::BrokerMonitor;
+
+const NO_STORE: &str = "milena.tier.store is not set on this broker";
 
 /// The answer as JSON.
 pub(crate) async fn answer(
@@ -16,12 +19,7 @@ pub(crate) async fn answer(
 ) -> Result<Vec<u8>, Explained> {
     let audited = context.actor().begin(audit_line(monitor, &request));
     let refused = |why: String| Explained::new(ErrorCode::InvalidRequest, why);
-    let manager = || {
-        monitor
-            .tiers
-            .as_ref()
-            .ok_or_else(|| refused("milena.tier.store is not set on this broker".to_owned()))
-    };
+    let manager = || monitor.tiers.as_ref().ok_or_else(|| refused(NO_STORE.to_owned()));
     let answer = match request {
         TierRequest::RestoreWith(options) => {
             serde_json::to_vec(&manager()?.restore(&options, &mut Vec::new()).await?)
@@ -44,6 +42,34 @@ pub(crate) async fn answer(
         ),
     };
     audited.end(true);
+    Ok(answer.expect("a report has only names as keys"))
+}
+
+/// The answer as JSON.
+pub(crate) async fn answer_about_loss(
+    monitor: &BrokerMonitor,
+    context: &Context,
+    request: TierLossRequest,
+) -> Result<Vec<u8>, String> {
+    let manager = monitor.tiers.as_ref().ok_or(NO_STORE)?;
+    let answer = match request {
+        TierLossRequest::TierCopies => serde_json::to_vec(&manager.copies().await?),
+        TierLossRequest::TakeOverEffects => serde_json::to_vec(&manager.take_over_effects().await?),
+        TierLossRequest::KeepTierCopies(copies) => {
+            let lines = Vec::from_iter(copies.iter().map(|it| {
+                let what = format!(
+                    "lost records given up: {:?} in {} below offset {}",
+                    it.name, it.folder, it.lost.end
+                );
+                Line::new(what).before(it.lost.start)
+            }));
+            let audited = context.actor().begin(lines);
+            manager.keep_copies(&copies).await?;
+            audited.end(true);
+            serde_json::to_vec(&())
+        }
+        _ => return Ok(Vec::new()),
+    };
     Ok(answer.expect("a report has only names as keys"))
 }
 

@@ -43,7 +43,7 @@ impl TierManager {
         }
         if !is_confirmed {
             return Err(format!(
-                "this deletes the backups below {named}, and all records there that this cluster does not need; if no other cluster will use them again, add --yes"
+                "this deletes the backups below {named}, and all records there that this cluster does not need; no other cluster must use them again"
             ));
         }
         let adopters = Vec::from_iter(earlier.into_keys().chain([own]));

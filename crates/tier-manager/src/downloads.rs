@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use milena_disk::{Health, SpaceLevel};
 use milena_log::RecordTime;
+use milena_metadata::tier::TierPointer;
 use milena_replica::{FetchRefusal, FoundOffset, RemoteRange};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::replica::{ReadPattern, RemoteReader, Replica};
@@ -250,6 +251,10 @@ impl RemoteReader for Downloads {
 
     fn is_verified(&self) -> bool {
         self.is_verified.load(Ordering::Relaxed)
+    }
+
+    fn is_checked(&self, pointer: &TierPointer) -> bool {
+        self.observed().store_id == Some(pointer.owner)
     }
 
     fn may_remove_local(&self) -> bool {

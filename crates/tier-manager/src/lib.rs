@@ -8,6 +8,7 @@ mod cache;
 mod commits;
 mod disk_cache;
 mod downloads;
+mod loss;
 mod manager;
 mod observed;
 mod ownership;

@@ -27,6 +27,8 @@ pub(crate) enum Activity {
 
 #[derive(Default)]
 pub(crate) struct Observed {
+    /// The store id below which the leaders upload.
+    pub store_id: Option<Uuid>,
     /// The latest error of each activity that fails, and since when it does.
     pub problems: BTreeMap<Activity, (String, Instant)>,
     /// The counters of topics.

@@ -204,9 +204,8 @@ impl<'a> Writer<'a> {
         let before = PathBuf::from(manager.noted().store_mount);
         let is_unmounted =
             self.store_folder().is_some_and(|it| it.starts_with(&before)) && !mount.starts_with(&before);
-        let replicas = manager.partitions.visible();
-        let has_all = task::blocking(move || replicas.iter().all(|it| it.remote_end().is_none())).await;
-        let lost = (has_all == Some(true) && !is_unmounted).then_some(store_id);
+        let has_all = manager.uploaded().await?.iter().all(|it| it.copy.lost.is_empty());
+        let lost = (has_all && !is_unmounted).then_some(store_id);
         manager.note(&|it| it.lost_store_id = lost).await?;
         if manager.is_coordinator() && tier_ownership::is_store_lost(&manager.image()) {
             manager.leave(store_id).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use milena_cluster::Explained;
 use milena_group::{Command, OffsetKind, OffsetToCommit, TopicId};
 use milena_metadata::decide::{Decision, tiers};
-use milena_metadata::{Record, Refusal};
+use milena_metadata::{Image, Record, Refusal};
 use milena_registry_manager::ImportError;
 use milena_reports::tiers::{RestoreOptions, Restored, RestoredPartition};
 use milena_server_common::clock;
@@ -13,7 +13,7 @@ use milena_tier::restore::Restore;
 use milena_tier::survey::Survey;
 use milena_tier::{TierError, keys};
 use milena_transfer::{Kind, Plan, Verdict};
-use milena_wire::ErrorCode;
+use milena_wire::{ErrorCode, Uuid};
 use tokio::time::timeout;
 use tracing::info;
 
@@ -50,6 +50,8 @@ impl TierManager {
                 refusal => refusal.to_string(),
             })
         };
+        let planned = decide(&before)?;
+        self.check_objects(&planned.preview(&before), planned.answer).await?;
         let id = self.change(decide).await?;
         self.until_applied_everywhere().await;
         let image = self.image();
@@ -65,6 +67,25 @@ impl TierManager {
             ),
             ..Restored::default()
         })
+    }
+
+    /// Refuses a topic that would return from the store alone, and could not be read from its beginning.
+    async fn check_objects(&self, restored: &Image, topic: Uuid) -> Result<(), String> {
+        let folder = restored.tiers().folder_of(topic).filter(|_| self.image().deletion(topic).is_none());
+        let pointers =
+            Vec::from_iter(folder.into_iter().flat_map(|it| restored.tiers().pointers_in(it).cloned()));
+        let wanted = Vec::from_iter(pointers.iter().map(|it| (it.clone(), it.start.0..it.end.0)));
+        for (pointer, lost) in pointers.iter().zip(self.lost_offsets(wanted).await?) {
+            if let Some(lost) = lost.first().filter(|it| it.start == pointer.start.0) {
+                return Err(format!(
+                    "the store has lost offsets {} to {} of partition {}; put the objects back, or give them up with `milena tier take-over`",
+                    lost.start,
+                    lost.end - 1,
+                    pointer.index
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Restores with the default options.
@@ -220,7 +241,7 @@ impl TierManager {
     }
 
     /// A broker that is late refuses clients for a moment, so that is no error.
-    async fn until_applied_everywhere(&self) {
+    pub(crate) async fn until_applied_everywhere(&self) {
         let _ = self.cluster.change(TIMEOUT_MS, |_| Ok(Decision::unchanged(()))).await;
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use milena_metadata::decide::tiers;
 use milena_metadata::{Image, Topic};
 use milena_replica::Replica;
+use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::tiers::{DeletedTopic, Requests, TierReport, TopicTier};
 use milena_server_common::clock;
 use milena_store::{Meter, OPERATIONS};
@@ -22,7 +23,7 @@ pub fn without_store(image: &Image) -> TierReport {
 impl TierManager {
     /// What this broker has observed. It asks nothing of the store.
     pub fn report(&self) -> TierReport {
-        let (image, store, free_now) = (self.image(), &self.downloads.store, self.free_bytes());
+        let (image, store, free_now) = (self.image(), &self.downloads.store, self.bytes_until_full());
         let topics =
             image.topics().filter_map(|it| Some((it.name.to_string(), self.topic(&image, it)?))).collect();
         let observed = self.downloads.observed();
@@ -74,6 +75,15 @@ impl TierManager {
     pub(crate) fn free_bytes(&self) -> Vec<Option<i64>> {
         let dirs = self.data_dirs.of_partitions().iter();
         dirs.map(|dir| Some((dir.volume_bytes()?.1 - dir.health().reserve_bytes() as i64).max(0))).collect()
+    }
+
+    /// The free bytes of each data directory, with those that uploaded segments and deleted topics will give up.
+    pub(crate) fn bytes_until_full(&self) -> Vec<Option<i64>> {
+        let spare = self.data_dirs.of_partitions().iter().map(|dir| SpareSpace::of(dir, &self.partitions));
+        spare
+            .zip(self.free_bytes())
+            .map(|(it, free)| Some(free? + (it.uploaded + it.deleted) as i64))
+            .collect()
     }
 
     /// `None` if the topic does not use the store.

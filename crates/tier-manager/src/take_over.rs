@@ -9,14 +9,14 @@ use milena_metadata::tier::TierPointer;
 use milena_metadata::{Image, Resource, TooEarly};
 use milena_replica_manager::replica::RemoteReader;
 use milena_tier::successors::Successor;
-use milena_tier::{Store, keys};
+use milena_tier::{Store, TierError, keys};
 use milena_wire::Uuid;
 use tracing::warn;
 
 use crate::TierManager;
 
 /// Most partitions that are looked up at once.
-const LOOKUPS: usize = 64;
+pub(crate) const LOOKUPS: usize = 64;
 /// Most partitions that a message names.
 const NAMED: usize = 20;
 
@@ -38,32 +38,54 @@ fn named(ranges: &[String]) -> String {
 }
 
 impl TierManager {
+    /// What a take-over needs consent to, each a sentence. The caller has checked the permission.
+    pub async fn take_over_effects(&self) -> Result<Vec<String>, String> {
+        let left = self.store_id_for_ownership()?;
+        Ok(self.effects(left, &self.differences(left).await?).await?.unwrap_or_default())
+    }
+
+    /// `None` if the cluster already is the writer of its store id.
+    async fn effects(&self, store_id: Uuid, found: &Differences) -> Result<Option<Vec<String>>, String> {
+        let store = &self.downloads.store;
+        let has_owner = match store.get(keys::owner(store_id), None).await {
+            Err(TierError::Missing(_)) => false,
+            read => read.map(|_| true).map_err(|it| it.to_string())?,
+        };
+        if self.downloads.is_verified() && has_owner && !found.is_overtaken {
+            return Ok(None);
+        }
+        let from = format!("{}/{}", store.address, keys::text(store_id));
+        let newer = found.newer.first().map(|_| format!(
+            "the store has records that this cluster has not uploaded, and would go on without: {}; to get them, start empty brokers and run `milena cluster restore --from {from}`", named(&found.newer)
+        ));
+        let missing = (!has_owner).then(|| format!(
+            "{from} is not found; check milena.tier.store and its mount before you give up the records that are on no disk"
+        ));
+        Ok(Some(newer.into_iter().chain(missing).collect()))
+    }
+
     /// Returns what it has done. The caller has checked the permission.
     pub async fn take_over(&self, is_confirmed: bool) -> Result<String, String> {
         let (store, left) = (&self.downloads.store, self.store_id_for_ownership()?);
-        let Differences { newer, deleted, is_overtaken } = self.differences(left).await?;
-        let has_owner = store.get(keys::owner(left), None).await.is_ok();
-        if self.downloads.is_verified() && has_owner && !is_overtaken {
+        let differences = self.differences(left).await?;
+        let Some(effects) = self.effects(left, &differences).await? else {
             self.repair(&[]).await?;
             return Ok(format!(
                 "this cluster already writes below the store id {}; its brokers now search for lost objects",
                 keys::text(left)
             ));
+        };
+        if !is_confirmed && !effects.is_empty() {
+            return Err(format!("{}; to go on, give --accept-loss", effects.join("; ")));
         }
-        let deleted = deleted.first().map_or(String::new(), |_| format!(
-            "; the original has deleted {}; consumers wait at those that are on no disk until you delete them here too", named(&deleted)
-        ));
+        let Differences { newer, deleted, .. } = differences;
+        let deleted = deleted.first().map_or(String::new(), |_| {
+            format!(
+                "; the original has deleted {}; if their objects go too, run this command again",
+                named(&deleted)
+            )
+        });
         let (from, named) = (format!("{}/{}", store.address, keys::text(left)), named(&newer));
-        if !is_confirmed && !newer.is_empty() {
-            return Err(format!(
-                "the store has records that this cluster has not uploaded: {named}; to get them, start empty brokers and run `milena cluster restore --from {from}`; to go on without them, add --yes{deleted}"
-            ));
-        }
-        if !is_confirmed && !has_owner {
-            return Err(format!(
-                "{from} is not found; check milena.tier.store and its mount; to give up the records that are on no disk, add --yes"
-            ));
-        }
         // The original may have given out further ids.
         let last = self.schema_contexts().iter().map(|it| it.last_id).max().unwrap_or(0);
         let skipped = |image: &Image| milena_transfer::skip_ids(image, image.next_producer_id(), last);
@@ -103,12 +125,11 @@ impl TierManager {
 
     async fn differences(&self, store_id: Uuid) -> Result<Differences, String> {
         let (image, mut known) = (self.image(), Vec::new());
-        for topic in image.topics() {
-            let Some(folder) = image.tiers().folder_of(topic.id) else { continue };
+        for topic in image.stored_topics() {
+            let Some(folder) = image.stored_folder(topic.id) else { continue };
             for (index, _) in topic.iter() {
                 let own = image
-                    .tiers()
-                    .pointer(topic.id, index)
+                    .stored_pointer(topic.id, index)
                     .map(|it| TierPointer { owner: store_id, ..TierPointer::clone(it) });
                 known.push((topic, own.unwrap_or_else(|| TierPointer::empty(store_id, folder, index))));
             }
@@ -121,7 +142,7 @@ impl TierManager {
             let Some(found) = found else { continue };
             // This cluster may have committed manifests meanwhile.
             all.is_overtaken |=
-                found.is_foreign && now.tiers().pointer(topic.id, own.index).is_none_or(|it| **it == *own);
+                found.is_foreign && now.stored_pointer(topic.id, own.index).is_none_or(|it| **it == *own);
             let range = |from: i64, to: i64| {
                 (from < to).then(|| format!("offsets {from} to {} of {}-{}", to - 1, topic.name, own.index))
             };

@@ -158,6 +158,7 @@ impl Uploads {
             .led
             .values()
             .any(|it| it.schedule.suspects_loss() && it.replica.config().remote_storage_enable());
+        observed.store_id = image.tiers().store_id();
         self.manager
             .downloads
             .may_remove_local
@@ -171,7 +172,7 @@ impl Uploads {
             Activity::Objects,
             missing.map(|(it, key)| {
                 format!(
-                    "{}-{} needs {key}; put it back, or delete its records with DeleteRecords",
+                    "{}-{} needs {key}; put it back, or give its records up: with `milena tier take-over` if it is missing, with DeleteRecords if it is damaged",
                     it.topic, it.index
                 )
             }),

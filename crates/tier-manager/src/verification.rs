@@ -129,10 +129,9 @@ impl TierManager {
     }
 
     fn note_free_bytes(&self) {
-        let (free, mut observed) = (self.free_bytes(), self.downloads.observed());
-        let is_failing =
-            [Activity::Store, Activity::Uploads].iter().any(|it| observed.problems.contains_key(it));
-        observed.free_bytes =
-            is_failing.then(|| observed.free_bytes.take().unwrap_or((Instant::now(), free)));
+        let fails = |it| self.downloads.observed().problems.contains_key(it);
+        let free = [Activity::Store, Activity::Uploads].iter().any(fails).then(|| self.bytes_until_full());
+        let mut observed = self.downloads.observed();
+        observed.free_bytes = free.map(|free| observed.free_bytes.take().unwrap_or((Instant::now(), free)));
     }
 }

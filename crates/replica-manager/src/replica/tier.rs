@@ -57,6 +57,11 @@ pub trait RemoteReader: Send + Sync {
     fn may_remove_local(&self) -> bool {
         self.is_verified()
     }
+
+    /// False for a pointer from before a take-over: the partition's leader has not looked for its objects yet.
+    fn is_checked(&self, _pointer: &TierPointer) -> bool {
+        true
+    }
 }
 
 /// How often a caller that waits for uploads looks whether they have ended.
@@ -164,6 +169,12 @@ impl Replica {
         let mut range = self.remote_range().filter(|it| offset < it.offsets.end)?;
         range.offsets.start = range.offsets.start.max(offset);
         reader.first_time(&range)
+    }
+
+    /// Whether this replica's uploaded segments may leave the disk.
+    pub(crate) fn may_remove_local(&self) -> bool {
+        let Some(remote) = self.remote.as_ref().filter(|it| it.may_remove_local()) else { return false };
+        self.look(|state| state.tier().cloned()).flatten().is_none_or(|it| remote.is_checked(&it))
     }
 
     /// The end of the offsets that are only in the tier, if there are any.

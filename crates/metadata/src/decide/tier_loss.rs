@@ -1,0 +1,59 @@
+//! Gives up the first records of a partition after the store has lost them.
+
+use std::sync::Arc;
+
+use milena_records::Offset;
+use milena_wire::Uuid;
+
+use super::Decision;
+use super::tiers::EXPIRED;
+use crate::election::{Election, PartitionChange};
+use crate::records::{PartitionSet, TierFolderSet, TierPointerSet};
+use crate::tier::{DeletedTier, TierFolder, TierPointer};
+use crate::{BrokerId, Image, Topic};
+
+/// The topic whose replicas continue the records of a folder; it may be hidden.
+pub fn topic_of<'a>(image: &'a Image, folder: &TierFolder) -> Option<&'a Topic> {
+    let is_hidden = image.deletion(folder.topic).is_some_and(|it| it.folder == Some(folder.id));
+    let topic = image.stored_topic(folder.topic).filter(|_| folder.deleted.is_none() || is_hidden)?;
+    Some(topic)
+}
+
+/// Lets a partition begin at `start`. Only a leader uploads, so the broker that has the records from there on becomes
+/// the preferred one. Answers false if it cannot lead.
+///
+/// This is no DeleteRecords: it also holds for protected, compacted, mirrored and deleted topics.
+pub fn begin_at(
+    image: &Image,
+    folder: Uuid,
+    index: i32,
+    start: i64,
+    broker: Option<BrokerId>,
+) -> Decision<bool> {
+    let tiers = image.tiers();
+    let Some((folder, pointer)) = tiers.folders.get(&folder).zip(tiers.pointers.get(&(folder, index))) else {
+        return Decision::unchanged(true);
+    };
+    let (topic, start) = (topic_of(image, folder), Offset(start).clamp(pointer.start, pointer.end));
+    let mut records =
+        vec![TierPointerSet(Arc::new(TierPointer { start, ..TierPointer::clone(pointer) })).into()];
+    if let Some(before) = topic.and_then(|it| it.partition(index)).filter(|it| it.leader != broker) {
+        let is_active = |id| image.is_active(id);
+        let mut change = PartitionChange::new(before, &is_active);
+        change.replicas.sort_by_key(|it| Some(*it) != broker);
+        change.election = Election::Preferred;
+        let Some(partition) = change.build().filter(|it| it.leader == broker) else {
+            return Decision::unchanged(false);
+        };
+        records.push(PartitionSet { topic: folder.topic, index, partition }.into());
+    }
+    let is_empty = |it: &Arc<TierPointer>| it.end <= if it.index == index { start } else { it.start };
+    if let Some(deleted) = &folder.deleted
+        && topic.is_none()
+        && tiers.pointers_in(folder.id).all(is_empty)
+    {
+        let deleted = Some(DeletedTier { since_ms: EXPIRED, ..deleted.clone() });
+        records.push(TierFolderSet(TierFolder { deleted, ..**folder }).into());
+    }
+    Decision { records, answer: true }
+}
