@@ -1,5 +1,5 @@
 # suite: backups, part storage, beside others
-"""The four recipes of docs/operations.md for lost sites, clusters, buckets and volumes, as they stand there."""
+"""A cluster goes on, and has a backup again, after a lost bucket, a snapshot or a lost majority."""
 
 import re
 import shutil
@@ -7,7 +7,7 @@ import shutil
 import pytest
 from harness import apache_moves, mirrors, tiers
 from harness.apis import Api, record, with_apis
-from harness.broker import KIND, REPO, Broker
+from harness.broker import KIND, Broker
 from harness.cluster import Cluster
 from harness.damage import flip
 from harness.mirrors import create, read, write
@@ -22,19 +22,6 @@ pytestmark = pytest.mark.skipif(KIND == "apache", reason="these commands are Mil
 @pytest.fixture
 def settings(tmp_path):
     return tiers.in_folder(tmp_path / "store") | tiers.BACKUP
-
-
-@pytest.fixture
-def follow(settings, monkeypatch):
-    def run(heading, block, new, old=None):
-        section = (REPO / "docs/operations.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        text = re.findall(r"^```sh\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)[block]
-        text = text.replace("new.example:9092", new.address).replace("old.example:9092", (old or new).address)
-        monkeypatch.setenv("MILENA_BOOTSTRAP_SERVERS", new.address)
-        for line in text.replace("s3://BUCKET/PREFIX", settings["milena.tier.store"]).splitlines():
-            apache_moves.succeeds(*line.split()[1:])
-
-    return run
 
 
 def fill(broker):
@@ -55,48 +42,76 @@ def assert_has_backup(broker):
     assert re.search(r"^t +0 +0 +3 ", said, re.MULTILINE), said
 
 
-@pytest.mark.full
-def test_site_is_lost(tmp_path, follow):
-    with Broker(tmp_path / "old") as old, Broker(tmp_path / "new") as new:
-        fill(old)
-        milena(new, "mirror", "create", "main", "--source", old.address)
-        mirrors.wait_committed(new, "app", "t", 1)
-        old.kill()
-        follow("A site is lost", 0, new)
-        assert_goes_on(new)
-        old.start()
-        follow("A site is lost", 1, new, old)
-        mirrors.wait_committed(old, "app", "t", 1)
-        assert read(old, "t") == read(new, "t")
-
-
-@pytest.mark.full
-def test_cluster_is_lost(tmp_path, settings, follow):
-    with Broker(tmp_path / "old", settings) as old:
-        fill(old)
-        backed_up(old)
-        old.kill()
-    with Broker(tmp_path / "new", settings) as new:
-        follow("The cluster is lost", 0, new)
-        assert_goes_on(new)
-        follow("The cluster is lost", 1, new)
-        until(lambda: {it.parent for it in tmp_path.glob("store/*/backups/*")}, meets=lambda it: len(it) == 1)
-        assert_has_backup(new)
-
-
-@pytest.mark.full
-def test_bucket_is_lost(tmp_path, settings, follow):
+def test_lost_bucket_costs_only_the_records_that_are_on_no_disk(tmp_path, settings):
     with Broker(tmp_path / "node", settings) as node:
         fill(node)
+        for name in ("tiered", "deleted", "switched-off"):
+            create(node, name, **tiers.TIERED)
+            write(node, name, "lost", "lost")
+            tiers.wait_remote(node, name)
+            milena(node, "topic", "alter", name, "--set", "local.retention.ms=3600000")
+            write(node, name, "on the disk")
+        mirrors.commit(node, "slow", "tiered", 1)
+        mirrors.commit(node, "fast", "tiered", 3)
         backed_up(node)
+        milena(node, "topic", "delete", "deleted")
+        off = ("remote.storage.enable=false", "milena.tier.backup=false", "remote.log.delete.on.disable=true")
+        milena(node, "topic", "alter", "switched-off", *(f"--set={it}" for it in off))
         (tmp_path / "store").rename(tmp_path / "lost")
-        follow("The bucket is lost", 0, node)
+        assert "has lost offsets 0 to 2" in milena(node, "topic", "restore", "switched-off", "--as", "x", code=1).stderr
+        assert re.findall("dropped: (.*)", milena(node, "tier", "take-over", "--accept-loss").stdout) == [
+            "offsets 0 to 1 of the deleted deleted-0",
+            "offsets 0 to 2 of the deleted switched-off-0",
+            "offsets 0 to 1 of tiered-0",
+        ]
+        assert [mirrors.committed(node, it, "tiered")[0] for it in ("slow", "fast")] == [2, 3]
+        assert "switched-off" not in milena(node, "topic", "list", "--deleted").stdout
+        milena(node, "topic", "restore", "deleted")
         assert_goes_on(node)
+        for name in ("tiered", "deleted"):
+            milena(node, "topic", "alter", name, "--set", "local.retention.ms=0")
+            tiers.wait_remote(node, name)
+            assert read(node, name) == [(2, "on the disk")]
         assert_has_backup(node)
-        follow("The bucket is lost", 1, node)
 
 
-def test_volume_is_restored_from_a_snapshot(tmp_path, settings, follow):
+@pytest.mark.full
+def test_only_the_oldest_lost_objects_are_given_up(tmp_path, settings):
+    with Broker(tmp_path / "node", settings) as node:
+        create(node, "t", **tiers.TIERED)
+        for value in "abcd":
+            write(node, "t", value)
+            tiers.wait_remote(node, "t")
+        first, _, third, _ = sorted(tmp_path.glob("store/*/*/0/d/*"))
+        first.unlink()
+        third.rename(tmp_path / "aside")
+        said = milena(node, "tier", "take-over", "--accept-loss", code=1)
+        assert re.findall("dropped: (.*)", said.stdout) == ["offsets 0 to 0 of t-0"]
+        assert "offsets 2 to 2 of t-0 are lost, but older records are not" in said.stderr
+        (tmp_path / "aside").rename(third)
+        assert "dropped" not in milena(node, "tier", "take-over").stdout
+        assert read(node, "t") == list(enumerate("bcd", 1))
+
+
+@pytest.mark.full
+def test_records_that_only_a_follower_has_survive_a_lost_bucket(tmp_path, settings):
+    cluster = Cluster(tmp_path / "cluster", PATIENT | settings | {"log.local.retention.ms": "0"})
+    leader, follower = cluster.brokers[1], cluster.brokers[3]
+    follower.settings["log.local.retention.ms"] = "3600000"
+    with cluster:
+        tiered = {name: value for name, value in tiers.TIERED.items() if name != "local.retention.ms"}
+        cluster.create("t", assignment=[[1, 2, 3]], **tiered)
+        write(leader, "t", *"abc")
+        tiers.wait_remote(leader, "t")
+        (tmp_path / "store").rename(tmp_path / "lost")
+        assert "dropped" not in milena(leader, "tier", "take-over", "--accept-loss").stdout
+        until(lambda: list(tmp_path.glob("store/*/*/0/m/*")))
+        assert_has_backup(leader)
+        follower.kill()
+        assert read(leader, "t") == list(enumerate("abc"))
+
+
+def test_volume_is_restored_from_a_snapshot(tmp_path, settings):
     with with_apis(Broker(tmp_path / "node", settings)) as node:
         fill(node)
         node.stop()
@@ -109,7 +124,7 @@ def test_volume_is_restored_from_a_snapshot(tmp_path, settings, follow):
         (tmp_path / "snapshot").rename(node.data)
         node.start()
         until(lambda: status(node)["problems"], meets=lambda it: "a copy or an older snapshot" in str(it))
-        follow("A volume was restored from a snapshot", 0, node)
+        milena(node, "tier", "take-over", stdin="yes\n")
         assert Api(node).register("later", record("b")) > lost_id
         assert_goes_on(node)
         assert_has_backup(node)

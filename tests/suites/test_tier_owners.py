@@ -138,7 +138,32 @@ def test_snapshot_reads_its_records_and_goes_on_beside_the_newer_ones(tmp_path, 
 
 
 @pytest.mark.full
-def test_take_over_names_the_tiered_records_that_the_original_has_deleted(tmp_path, store, settings):
+def test_take_over_compares_a_deleted_topic_and_skips_its_epochs(tmp_path, store):
+    with Broker(tmp_path / "old", tiers.in_folder(store)) as node:
+        create(node, "t", **TIERED)
+        write(node, "t", "a")
+        wait_remote(node, "t")
+        milena(node, "topic", "delete", "t")
+        node.stop()
+        shutil.copytree(node.data, tmp_path / "snapshot")
+        node.start()
+        milena(node, "topic", "restore", "t")
+        write(node, "t", "b")
+        wait_remote(node, "t")
+        node.kill()
+        shutil.rmtree(node.data)
+        (tmp_path / "snapshot").rename(node.data)
+        node.start()
+        wait_problem(node, "older snapshot")
+        assert "offsets 1 to 1 of t~" in milena(node, "tier", "take-over", code=1).stderr
+        milena(node, "tier", "take-over", "--accept-loss")
+        milena(node, "topic", "restore", "t")
+        write(node, "t", "c")
+        assert read(node, "t") == list(enumerate("ac")) and tiers.listed(node, "t", -1)[2] > 1000
+
+
+@pytest.mark.full
+def test_take_over_drops_the_tiered_records_that_the_original_has_deleted(tmp_path, store, settings):
     with Broker(tmp_path / "original", settings) as original:
         create(original, "t", **TIERED)
         write(original, "t", "first", "second")
@@ -151,9 +176,8 @@ def test_take_over_names_the_tiered_records_that_the_original_has_deleted(tmp_pa
         until(lambda: not holds(store, "second"))
     with copy:
         wait_problem(copy, "is a copy")
-        assert "has deleted offsets 0 to 1 of t-0" in milena(copy, "tier", "take-over", "--yes").stdout
+        assert "dropped: offsets 0 to 1 of t-0" in milena(copy, "tier", "take-over", "--yes").stdout
         write(copy, "t", "third")
-        assert mirrors.delete_records(copy, "t", 2) == 0
         assert read(copy, "t") == [(2, "third")]
         wait_backed_up(copy)
 
@@ -247,11 +271,9 @@ def test_tiered_records_of_a_lost_store_are_given_up_only_on_request(tmp_path, s
         node.start()
         wait_problem(node, "milena tier take-over")
         milena(node, "topic", "alter", "t", "--set", "local.retention.ms=0")
-        assert "--yes" in milena(node, "tier", "take-over", code=1).stderr and not store.exists()
-        milena(node, "tier", "take-over", "--yes")
+        assert "--accept-loss" in milena(node, "tier", "take-over", code=1).stderr and not store.exists()
+        assert "dropped: offsets 0 to 0 of t-0" in milena(node, "tier", "take-over", "--yes").stdout
         wait_remote(node, "t")
-        wait_problem(node, "the store has lost records")
-        assert mirrors.delete_records(node, "t", 1) == 0
         wait_backed_up(node)
         assert read(node, "t") == [(1, "on the disk")]
 
@@ -345,7 +367,7 @@ def test_restored_cluster_erases_old_objects_once_their_cluster_is_gone(tmp_path
         restore(new, store)
         put(new, ann=None)
         until(lambda: holds(store / status(new)["store_id"], "xxxxx"))
-        assert "--yes" in milena(new, "tier", "adopt", code=1).stderr
+        assert "--accept-loss" in milena(new, "tier", "adopt", code=1).stderr
         assert "still runs" in milena(new, "tier", "adopt", "--yes", code=1).stderr
         assert status(new)["earlier_store_ids"] == {old_id: False} and holds(store / old_id, "private")
         wait_backed_up(old)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_client::{Client, Target};
 use milena_reports::ReportQuery;
+use milena_reports::tier_loss::TierLossRequest;
 use milena_reports::tiers::{DeletedTopic, Restored, TierReport, TierRequest};
 use milena_wire::describe_cluster::DescribeClusterRequest;
 use serde::Serialize;
@@ -109,15 +110,32 @@ pub async fn restore(client: &Client, request: TierRequest) -> Outcome<Restored>
 
 /// The same for any request.
 pub async fn send<T: DeserializeOwned>(client: &Client, request: TierRequest) -> Outcome<T> {
-    let query = serde_json::to_vec(&ReportQuery::Tier(request)).expect("a query has no maps");
+    let answer = ask(client, None, &ReportQuery::Tier(request)).await?;
+    answer.ok_or_else(|| Failure::new("this broker has no tiered storage of Milena's"))
+}
+
+/// Asks a broker, or else the coordinator. `None` if its release does not know the request.
+pub async fn ask_about_loss<T: DeserializeOwned>(
+    client: &Client,
+    broker: Option<i32>,
+    request: &TierLossRequest,
+) -> Outcome<Option<T>> {
+    ask(client, broker, request).await
+}
+
+async fn ask<T: DeserializeOwned>(
+    client: &Client,
+    broker: Option<i32>,
+    query: &impl Serialize,
+) -> Outcome<Option<T>> {
+    let query = serde_json::to_vec(query).expect("a query has no maps");
     let request = DescribeClusterRequest { report_query: query.into(), ..Default::default() };
-    let answer = client.send_once(Target::Group("milena-restore"), request, i16::MAX).await;
-    let answer = answer.map_err(|error| {
+    let target = broker.map_or(Target::Group("milena-restore"), Target::Broker);
+    let answer = client.send_once(target, request, i16::MAX).await.map_err(|error| {
         Failure::from(error).hint("run the command again, with a longer --timeout for a large cluster")
     })?;
     match answer.error_message.filter(|_| answer.error_code != 0) {
         Some(why) => Err(Failure::new(why.to_string())),
-        None => serde_json::from_slice(&answer.report)
-            .map_err(|_| Failure::new("this broker has no tiered storage of Milena's")),
+        None => Ok(serde_json::from_slice(&answer.report).ok()),
     }
 }

@@ -4,12 +4,14 @@ use clap::{Args, Subcommand};
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::tiers::{self, TierStatus};
 use milena_admin::{cluster, time};
-use milena_reports::tiers::TierRequest;
+use milena_reports::tiers::{TierReport, TierRequest};
 use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::consent;
 use milena_tool_common::output::Align::{Left, Right};
-use milena_tool_common::output::{self, Format, Table, printable, say};
+use milena_tool_common::output::{self, Format, Table, complain, printable, say};
 
 use crate::cluster::balance::size;
+use crate::take_over;
 
 /// Tiered storage and backups: status, repair, take-over, adopt.
 #[derive(Debug, Subcommand)]
@@ -27,14 +29,17 @@ pub enum TierCommand {
     },
     /// Let a copy or a snapshot of a cluster, or a cluster whose store was lost, upload again.
     ///
+    /// The command names the offsets that no disk and no object has any more, asks, and drops exactly those.
+    ///
     /// The cluster goes on with its own records below a new store id, and changes nothing below the old one. To get the
     /// newest records of the store instead, run `milena cluster restore` on empty brokers.
+    #[command(mut_arg("yes", |it| it.long("accept-loss").visible_alias("yes").help("Do not ask")))]
     TakeOver(OwnershipArgs),
     /// After a restore or a take-over, own the objects of the old cluster, and delete them as they expire.
     ///
     /// This is refused while the old cluster answers through the store, which takes 15 seconds to find out.
     Adopt {
-        /// Also delete the records that were not restored.
+        /// Do not ask, and also delete the records that were not restored.
         #[arg(long)]
         accept_loss: bool,
         /// The common arguments.
@@ -46,7 +51,7 @@ pub enum TierCommand {
 /// Arguments of `milena tier take-over` and `milena tier adopt`.
 #[derive(Debug, Args)]
 pub struct OwnershipArgs {
-    /// Accept the loss that the command names without this flag.
+    /// Do not ask, but still refuse to delete records that were not restored.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -55,6 +60,26 @@ pub struct OwnershipArgs {
 
 async fn send(connection: &ConnectionArgs, request: TierRequest) -> Outcome {
     let done: String = tiers::send(&connection.open().await?, request).await?;
+    say(format_args!("{}", printable(&done)))
+}
+
+async fn adopt(args: &OwnershipArgs, accepts_loss: bool) -> Outcome {
+    let client = args.connection.open().await?;
+    let mut is_confirmed = args.yes || accepts_loss;
+    if !is_confirmed {
+        let report: TierReport = tiers::send(&client, TierRequest::Status).await?;
+        for (id, _) in report.earlier_store_ids.iter().filter(|(_, is_adopted)| !**is_adopted) {
+            complain!(
+                "this deletes the backups below {}, and all records there that this cluster does not need",
+                printable(id)
+            );
+            is_confirmed = true;
+        }
+        if is_confirmed {
+            consent::ask()?;
+        }
+    }
+    let done: String = tiers::send(&client, TierRequest::Adopt { is_confirmed, accepts_loss }).await?;
     say(format_args!("{}", printable(&done)))
 }
 
@@ -77,16 +102,8 @@ impl TierCommand {
         let args = match self {
             Self::Status(args) => args,
             Self::Repair { keys, connection } => return send(&connection, TierRequest::Repair(keys)).await,
-            Self::TakeOver(args) => {
-                return send(&args.connection, TierRequest::TakeOver { is_confirmed: args.yes }).await;
-            }
-            Self::Adopt { accept_loss, args } => {
-                return send(
-                    &args.connection,
-                    TierRequest::Adopt { is_confirmed: args.yes, accepts_loss: accept_loss },
-                )
-                .await;
-            }
+            Self::TakeOver(args) => return take_over::run(&args.connection.open().await?, args.yes).await,
+            Self::Adopt { accept_loss, args } => return adopt(&args, accept_loss).await,
         };
         let client = args.connection.open().await?;
         let live = Vec::from_iter(
