@@ -1,4 +1,4 @@
-"""Servers of S3 on loopback: one of our own that fails on request, and Garage.
+"""Servers of S3 on loopback: one of our own that fails on request, Garage and MinIO.
 
 Their settings give keys and allow no other host: without keys a broker would ask a cloud's metadata address.
 """
@@ -9,6 +9,7 @@ import http.server
 import pathlib
 import random
 import re
+import shutil
 import subprocess
 import threading
 import time
@@ -198,3 +199,39 @@ class Garage:
 
     def __exit__(self, *_: object) -> None:
         self.kill()
+
+
+class MinIO:
+    """With one drive. It does not look for updates."""
+
+    def __init__(self, folder: pathlib.Path) -> None:
+        self.folder, self.port = folder, free_port(1)
+        self.settings = settings_for(self.port)
+
+    def start(self) -> None:
+        (self.folder / "drive").mkdir(parents=True)
+        variables = {"ROOT_USER": KEY, "ROOT_PASSWORD": SECRET, "REGION": REGION, "UPDATE": "off", "BROWSER": "off"}
+        self.process = subprocess.Popen(
+            [CACHE / "minio/bin/minio", "server", "--address", f"127.0.0.1:{self.port}", self.folder / "drive"],
+            env={f"MINIO_{name}": value for name, value in variables.items()} | {"HOME": str(self.folder)},
+            stdout=(self.folder / "minio.log").open("ab"),
+            stderr=subprocess.STDOUT,
+        )
+
+    def create_bucket(self) -> None:
+        login = ["--aws-sigv4", f"aws:amz:{REGION}:s3", "--user", f"{KEY}:{SECRET}"]
+        request = ["-X", "PUT", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"http://127.0.0.1:{self.port}/{BUCKET}"]
+        until(lambda: subprocess.run(["curl", "-sf", "--noproxy", "*", *login, *request], check=False).returncode == 0)
+
+    def lose_drive(self) -> None:
+        self.__exit__()
+        shutil.rmtree(self.folder / "drive")
+        self.start()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.kill()
+        self.process.wait()

@@ -259,11 +259,13 @@ prepare_archives() {
     done
 }
 
-# A server of S3. Its licence is the AGPL: the tests run it, and nothing ships it.
-prepare_garage() {
-    [ -e "$cache/garage/complete" ] && return 0
-    command -v micromamba >/dev/null || { echo "micromamba is needed to install Garage from conda-forge"; return 2; }
-    from_conda garage garage=2.2.0
+# Servers of S3. Their licence is the AGPL: the tests run them, and nothing ships them.
+prepare_store() {
+    [ -e "$cache/$1/complete" ] && return 0
+    command -v micromamba >/dev/null || { echo "micromamba is needed to install $1 from conda-forge"; return 2; }
+    from_conda "$@"
 }
+prepare_garage() { prepare_store garage garage=2.2.0; }
+prepare_minio() { prepare_store minio minio-server=2025.01.20.14.49.07; }
 
 source "$repo/tests/testcontainers/prepare.sh"
