@@ -14,12 +14,14 @@ pub mod housekeeping;
 pub mod in_parallel;
 pub mod longest_log;
 pub mod lost_dirs;
+pub mod namesakes;
 pub mod opened_log;
 pub mod partitions;
 pub mod repair_sources;
 pub mod replica;
 pub mod replication;
 pub mod scrubber;
+pub mod spare_space;
 pub mod strays;
 #[cfg(test)]
 mod testing;

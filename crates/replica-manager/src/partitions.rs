@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::availability::{self, Clients};
 use milena_config::TopicConfig;
-use milena_metadata::BrokerId;
+use milena_metadata::{BrokerId, PublicTopicId};
 use milena_peer::liveness::Lease;
 use milena_records::{BatchHeader, Offset};
 use milena_replica::RETRY_WINDOW_MS;
@@ -19,6 +19,7 @@ use milena_server_common::zones::{ZoneBytes, ZoneTraffic};
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
 
+use crate::namesakes::Alignments;
 use crate::replica::Replica;
 use crate::replication::CopyQuotas;
 use crate::scrubber::Findings;
@@ -66,6 +67,8 @@ pub struct Partitions {
     pub follower_latency: RequestLatency,
     /// What the scrubber has found in them.
     pub findings: Findings,
+    /// The topics of which clients see only some partitions.
+    pub alignments: Alignments,
 }
 
 /// A batch for a partition of which this broker has no replica yet.
@@ -130,6 +133,7 @@ impl Partitions {
             copies: CopyQuotas::default(),
             follower_latency: RequestLatency::default(),
             findings: Findings::default(),
+            alignments: Alignments::default(),
         }
     }
 
@@ -190,7 +194,7 @@ impl Partitions {
                 // No other broker has taken over yet.
                 (Some(_), _) if self.is_lost_here(topic, index) => ErrorCode::KafkaStorageError,
                 (Some(_), _) => ErrorCode::NotLeaderOrFollower,
-                (None, TopicRef::Id(id)) if self.view.image().topic_by_public_id(*id).is_none() => {
+                (None, TopicRef::Id(id)) if self.view.image().public_topic(PublicTopicId(*id)).is_none() => {
                     ErrorCode::UnknownTopicId
                 }
                 (None, _) => ErrorCode::UnknownTopicOrPartition,
@@ -210,7 +214,7 @@ impl Partitions {
             TopicRef::Id(id) => {
                 // A restored replica is here before the image with its new public id is published.
                 let image = self.view.image();
-                Some(image.stored_id(*id)).filter(|id| image.deletion(*id).is_none())?
+                Some(image.to_stored(PublicTopicId(*id))).filter(|id| image.deletion(*id).is_none())?
             }
         };
         map.get(id, index)
@@ -218,7 +222,7 @@ impl Partitions {
 
     /// How a request would name the topic with this stored id.
     pub fn reference(&self, id: Uuid) -> TopicRef {
-        TopicRef::Id(self.view.image().public_id(id))
+        TopicRef::Id(self.view.image().to_public(id).0)
     }
 
     /// Id of the partition's leader, -1 if it has none, and the leader epoch; `None` if there is no such partition.
@@ -226,7 +230,7 @@ impl Partitions {
         let image = self.view.image();
         let topic = match topic {
             TopicRef::Name(name) => image.topic(name)?,
-            TopicRef::Id(id) => image.topic_by_public_id(*id)?,
+            TopicRef::Id(id) => image.public_topic(PublicTopicId(*id))?,
         };
         let partition = topic.partition(index)?;
         Some((partition.leader.map_or(-1, |id| id.0), partition.leader_epoch.0))
@@ -237,7 +241,7 @@ impl Partitions {
         let image = self.view.image();
         let topic = match topic {
             TopicRef::Name(name) => image.topic(name),
-            TopicRef::Id(id) => image.topic_by_public_id(*id),
+            TopicRef::Id(id) => image.public_topic(PublicTopicId(*id)),
         };
         let Some((topic, partition)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
             return false;
@@ -311,7 +315,7 @@ impl Partitions {
             let is_here = it.index == replica.index
                 && match &it.topic {
                     TopicRef::Name(name) => **name == *replica.topic,
-                    TopicRef::Id(id) => self.view.image().stored_id(*id) == replica.topic_id,
+                    TopicRef::Id(id) => self.view.image().to_stored(PublicTopicId(*id)) == replica.topic_id,
                 };
             of_it.extend(is_here.then_some(it.batch));
             !is_here && now - it.at_ms < RETRY_WINDOW_MS

@@ -85,6 +85,12 @@ impl Replica {
         self.producers.verify(batch, begins_at_zero, now.unix_ms)
     }
 
+    /// Whether the batch repeats one in the log, so that an append would write nothing.
+    pub fn has_batch(&mut self, batch: &BatchHeader) -> bool {
+        self.forget_copied(batch.producer_id);
+        matches!(self.producers.check(batch), Ok(SequenceVerdict::Duplicate(_)))
+    }
+
     /// Records that a batch was refused with a retriable error; `None` if its header cannot be parsed. Later batches of
     /// its producer are not appended before it, and get a retriable error too.
     pub fn will_be_retried(&mut self, batch: Option<&BatchHeader>, now: Now) {

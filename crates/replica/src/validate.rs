@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_config::{CompressionType, TopicConfig};
-use milena_records::{Compression, CompressionLevel, Prefixes, Rules, TimestampType, Validated};
+use milena_records::{BatchHeader, Compression, CompressionLevel, Prefixes, Rules, TimestampType, Validated};
 
 use crate::{Acks, ProduceRefusal};
 
@@ -24,7 +24,27 @@ pub struct ValidBatch {
     pub(crate) acks: Acks,
 }
 
+impl ValidBatch {
+    /// Its header.
+    pub fn header(&self) -> &BatchHeader {
+        &self.validated.header
+    }
+}
+
 impl Admitted {
+    /// Checks only the form of records that another topic has acknowledged: this topic's limits come too late for them.
+    pub fn validate_acknowledged(self) -> Result<ValidBatch, ProduceRefusal> {
+        let rules = Rules {
+            now: self.unix_ms,
+            before_max_ms: i64::MAX,
+            after_max_ms: i64::MAX,
+            max_message_bytes: self.config.segment_bytes() as usize,
+            zstd_allowed: true,
+            ..Rules::default()
+        };
+        Ok(ValidBatch { validated: milena_records::validate(&self.batch, &rules)?, acks: self.acks })
+    }
+
     /// Checks the records, and compresses them as the topic requires.
     pub fn validate(self, zstd_allowed: bool) -> Result<ValidBatch, ProduceRefusal> {
         self.validate_noting(zstd_allowed, None)

@@ -3,10 +3,13 @@
 //! Releases differ during an upgrade, so fields are only added, and a missing one has its default.
 
 mod brokers;
+pub mod merge;
 pub mod mirrors;
 mod queues;
+pub mod readiness;
 pub mod registry;
 mod storage;
+pub mod tier_loss;
 pub mod tiers;
 pub mod transfer;
 pub mod undo;

@@ -11,7 +11,7 @@ use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal, ValidBatch};
 use milena_wire::ErrorCode;
 use tokio::sync::oneshot;
 
-use super::{Replica, State, now};
+use super::{OpenReplica, Replica, now};
 
 /// Fewest waiting batches among which those of producers that have given up are searched for.
 const SWEEP: usize = 64;
@@ -47,7 +47,8 @@ impl Replica {
         batch: ValidBatch,
         guard: Option<Guard>,
     ) -> Result<Appended, ProduceRefusal> {
-        self.write(|state| state.append(batch, guard, now())).ok_or(ProduceRefusal::Closed)?
+        self.write(|open| open.check_hold(&batch).and_then(|()| open.state.append(batch, guard, now())))
+            .ok_or(ProduceRefusal::Closed)?
     }
 
     /// Appends a marker. It takes effect once it is replicated: await [`Replica::settled`].
@@ -56,7 +57,13 @@ impl Replica {
         marker: &Marker,
         address: Option<&MarkerAddress>,
     ) -> Result<Appended, MarkerRefusal> {
-        self.write(|state| state.append_marker(marker, address, now())).ok_or(MarkerRefusal::Closed)?
+        let append = |open: &mut OpenReplica| {
+            if let Some(hold) = &mut open.hold {
+                hold.finishing.retain(|it| it.0 != marker.producer_id.0);
+            }
+            open.state.append_marker(marker, address, now())
+        };
+        self.write(append).ok_or(MarkerRefusal::Closed)?
     }
 
     /// See [`milena_replica::Replica::verify`].
@@ -103,9 +110,9 @@ impl Replica {
     /// Calls `append` under the lock, and wakes the requests and followers that wait for its batch.
     fn write<E>(
         self: &Arc<Self>,
-        append: impl FnOnce(&mut State) -> Result<Appended, E>,
+        append: impl FnOnce(&mut OpenReplica) -> Result<Appended, E>,
     ) -> Option<Result<Appended, E>> {
-        let result = self.with_open(|open| append(&mut open.state).inspect(|_| open.settle_acks()))?;
+        let result = self.with_open(|open| append(open).inspect(|_| open.settle_acks()))?;
         if let Ok(appended) = &result {
             self.touched.store(true, Ordering::Relaxed);
             if appended.must_flush {

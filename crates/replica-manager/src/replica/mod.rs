@@ -8,6 +8,7 @@ mod copy;
 mod damage;
 mod flush;
 mod moving;
+mod namesake;
 mod pending_acks;
 mod read;
 mod replication;
@@ -16,7 +17,7 @@ mod upkeep;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
 use milena_config::TopicConfig;
@@ -107,6 +108,8 @@ pub struct Replica {
     follower_lag: AtomicI64,
     /// See [`Replica::last_log_end`].
     last_log_end: AtomicI64,
+    /// See [`Replica::note_client`]; `None` unless the topic is a namesake.
+    clients: OnceLock<Option<Box<namesake::Clients>>>,
 }
 
 struct OpenReplica {
@@ -115,6 +118,7 @@ struct OpenReplica {
     acks: WaitingAcks<oneshot::Sender<ErrorCode>>,
     /// Length of `acks` at which those of producers that have given up are removed next.
     sweep_at: usize,
+    hold: Option<Box<namesake::Hold>>,
 }
 
 impl Replica {
@@ -129,8 +133,12 @@ impl Replica {
     ) -> Self {
         let OpenedLog { recovered, disk, flusher } = opened;
         let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
+        let is_hidden = names::is_hidden(&topic);
+        if is_hidden {
+            state.log().close_files();
+        }
         Self {
-            is_hidden: names::is_hidden(&topic),
+            is_hidden,
             topic,
             topic_id,
             index,
@@ -145,7 +153,13 @@ impl Replica {
             is_new: AtomicBool::new(state.log().creation_handle().is_some()),
             files_aside: Mutex::new(state.log().files_aside()),
             last_log_end: AtomicI64::new(state.log_end().0),
-            open: Mutex::new(Some(OpenReplica { state, acks: WaitingAcks::default(), sweep_at: 0 })),
+            open: Mutex::new(Some(OpenReplica {
+                state,
+                acks: WaitingAcks::default(),
+                sweep_at: 0,
+                hold: None,
+            })),
+            clients: OnceLock::new(),
             flushes: Mutex::default(),
             flush_ended: Notify::new(),
             flusher: ArcSwap::new(flusher),
@@ -231,6 +245,11 @@ impl Replica {
         self.disk.load().level()
     }
 
+    /// Whether that disk takes no more records.
+    pub fn is_disk_full(&self) -> bool {
+        self.disk_space() == SpaceLevel::Full
+    }
+
     /// The existing files with records that were set aside.
     pub fn files_aside(&self) -> Vec<PathBuf> {
         let files = self.files_aside.lock().unwrap().clone();
@@ -248,7 +267,7 @@ impl Replica {
 
     /// Whether that has happened since the last call, and the disk is still full.
     pub(crate) fn take_refused(&self) -> bool {
-        self.has_refused.swap(false, Ordering::Relaxed) && self.disk_space() == SpaceLevel::Full
+        self.has_refused.swap(false, Ordering::Relaxed) && self.is_disk_full()
     }
 
     /// Whether this replica is the leader.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI32, AtomicI64};
 use std::sync::{Arc, OnceLock};
 
 use milena_quotas::QuotaKind;
+use milena_replica_manager::namesakes::ClientLink;
 use milena_security::{Client, Operation, Principal, ResourceType};
 use milena_server_common::access::Access;
 use milena_server_common::audit::{AccessRequest, Actor};
@@ -29,6 +30,8 @@ pub struct Session {
     pub(crate) listener: Arc<str>,
     /// The client's address.
     pub(crate) peer: SocketAddr,
+    /// Lets a restore name the client, and end the connection.
+    pub(crate) link: Arc<ClientLink>,
     /// Its zone.
     pub(crate) zone: ClientZone,
     /// The client's principal and address.
@@ -64,6 +67,7 @@ impl Session {
         Self {
             listener,
             peer,
+            link: Arc::default(),
             zone: ClientZone::new(services.cluster.settings.zones.zone_of(peer.ip())),
             client: Client { principal, host: peer.ip() },
             has_token: false,

@@ -19,10 +19,12 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_replica_manager::namesakes::ClientLink;
 use milena_server_common::memory_budget::{Charge, MemoryBudget};
 use milena_transport::Stream;
 use milena_wire::ApiKey;
 use smallvec::SmallVec;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
@@ -41,6 +43,9 @@ use crate::network::writing::write_all;
 /// Limit of the requests in progress on one connection. Beyond it, nothing more is read until responses have been sent;
 /// librdkafka would otherwise send up to a million requests.
 const IN_FLIGHT: usize = 256;
+
+/// Longest wait until a client closes its side of a connection that it must open again.
+const LINGER: Duration = Duration::from_secs(5);
 
 /// Limits that all connections share.
 #[derive(Clone)]
@@ -85,6 +90,8 @@ enum End {
     Idle,
     #[error("closed by the client")]
     Client,
+    #[error("the client must refresh its metadata")]
+    Outdated,
 }
 
 /// Serves a connection until either side ends it, or until the future is dropped.
@@ -94,7 +101,16 @@ pub(crate) async fn serve(stream: Stream, frames: FrameReader, dispatcher: Dispa
     let answered = |request: &AnsweredRequest| dispatcher.answered(request);
     let start = |frame, is_alone| dispatcher.start(frame, is_alone);
     let mut connection = Connection::new(stream, frames, start, answered, limits);
+    connection.link = dispatcher.link();
     let end = connection.run().await;
+    if matches!(end, End::Outdated) {
+        // Closing with unread requests resets the connection. The client could lose responses, and repeat their batches.
+        let linger = async {
+            connection.stream.shutdown().await?;
+            tokio::io::copy(&mut connection.stream, &mut tokio::io::sink()).await
+        };
+        let _ = tokio::time::timeout(LINGER, linger).await;
+    }
     if let End::Input(error) = &end {
         dispatcher.log_foreign_input(error, &alternatives);
     }
@@ -117,6 +133,7 @@ struct Connection<S, A> {
     /// No request is read or started before this time.
     muted_until: Option<Instant>,
     clock: RequestClock,
+    link: Arc<ClientLink>,
     start: S,
     answered: A,
     limits: Limits,
@@ -137,6 +154,7 @@ impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
             ready_bytes: 0,
             unsent: limits.answers.charge(),
             muted_until: None,
+            link: Arc::default(),
             clock: RequestClock::new(std::time::Instant::now()),
             start,
             answered,
@@ -201,6 +219,7 @@ impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
             },
             true => tokio::select! {
                 biased;
+                () = self.link.ending() => return Err(End::Outdated),
                 filled = frames.fill(stream) => if !filled? { return Err(End::Client) },
                 () = idle_for(self.limits.max_idle, idle_timer) => return Err(End::Idle),
             },
@@ -214,9 +233,9 @@ impl<S: Fn(Bytes, bool) -> Started, A: Fn(&AnsweredRequest)> Connection<S, A> {
         self.muted_until = self.muted_until.max(Some(Instant::now() + pause));
     }
 
-    /// Whether the newest request does not allow others to start yet.
+    /// Whether the newest request does not allow others to start yet, or the connection must end.
     fn is_gated(&self) -> bool {
-        matches!(self.under_way.last(), Some(Started::BlocksLater(_)))
+        matches!(self.under_way.last(), Some(Started::BlocksLater(_))) || self.link.must_end()
     }
 
     /// Sends the ready responses at the head of the queue. Returns whether there were any.
@@ -329,7 +348,7 @@ mod tests {
     use std::sync::Mutex;
     use std::task::Waker;
 
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncReadExt;
     use tokio::sync::oneshot;
 
     use super::*;

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use milena_quotas::QuotaKind;
+use milena_replica_manager::namesakes::ClientRole;
 use milena_replica_manager::partitions::Partitions;
 use milena_security::{Operation, ResourceType};
 use milena_server_common::settings::Settings;
@@ -193,7 +194,10 @@ impl Fetch {
             checked.take_if(|(last, _)| last != topic);
             let check = || (Arc::clone(topic), !is_replica && may_read(context, &topic.name, topic.id));
             match checked.get_or_insert_with(check) {
-                (_, true) => partitions.find(&topic.reference(), index),
+                (_, true) => partitions.find(&topic.reference(), index).inspect(|replica| {
+                    let client = (context.session.peer, &context.session.link);
+                    replica.note_client(partitions.view(), client, || ClientRole::Consumer);
+                }),
                 (_, false) => Err(ErrorCode::TopicAuthorizationFailed),
             }
         });

@@ -21,6 +21,7 @@ use milena_quotas::QuotaKind;
 use milena_records::BatchHeader;
 use milena_registry_manager::{RegistryManager, Verdict};
 use milena_replica::{Acks, Appended, ProduceRefusal};
+use milena_replica_manager::namesakes::ClientRole;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
 use milena_replica_manager::replica::{PendingAck, Replica, wait_for_acks};
 use milena_security::{Operation, ResourceType};
@@ -313,6 +314,8 @@ impl Appender<'_> {
                 return with_leader(partitions, topic, failed(index, code, None));
             }
         };
+        let session = &self.caller.session;
+        replica.note_client(partitions.view(), (session.peer, &session.link), || role(&batch));
         let space = replica.disk_space();
         let response = match self.guards.of(place.0, place.1) {
             _ if space == SpaceLevel::Full => {
@@ -372,6 +375,11 @@ impl Appender<'_> {
         }
         succeeded(index, &appended)
     }
+}
+
+fn role(batch: &[u8]) -> ClientRole {
+    let has_id = BatchHeader::parse(batch).is_ok_and(|it| it.producer_id.is_some());
+    if has_id { ClientRole::IdempotentProducer } else { ClientRole::Producer }
 }
 
 /// Whether the client may write to the topic. That an id is unknown is not a secret.

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use milena_cluster::Cluster;
 use milena_coordinators::groups::Coordination;
-use milena_metadata::{BrokerId, Image, Partition, Topic, names};
+use milena_metadata::{BrokerId, Image, Partition, PublicTopicId, Topic, names};
+use milena_replica_manager::namesakes;
+use milena_replica_manager::partitions::Partitions;
 use milena_security::{CLUSTER_NAME, Operation, ResourceType};
 use milena_wire::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
@@ -25,9 +27,11 @@ use crate::api::context::{Caller, Context, NOT_ASKED};
 use crate::api::failover::{self, NamedBrokers};
 use crate::api::response::Started;
 
+type Parts = (Arc<Cluster>, Coordination, Arc<Partitions>);
+
 /// Responds at once, unless a topic must be created or a leader may be failing.
-pub(crate) fn start(context: Context<(Arc<Cluster>, Coordination)>, request: MetadataRequest) -> Started {
-    let ((cluster, coordination), respond) = (&context.parts, context.respond);
+pub(crate) fn start(context: Context<Parts>, request: MetadataRequest) -> Started {
+    let ((cluster, coordination, _), respond) = (&context.parts, context.respond);
     if !is_valid(&context, &request) {
         return respond.now(invalid(&request));
     }
@@ -38,7 +42,7 @@ pub(crate) fn start(context: Context<(Arc<Cluster>, Coordination)>, request: Met
         forbidden.into_iter().map(|name| (name, ErrorCode::TopicAuthorizationFailed)).collect();
     let respond = respond.throttled(hold_back(cluster, &context, &mut missing));
     if missing.is_empty() && failover::is_independent(cluster, || named(cluster, &context, &request)) {
-        return respond.now(describe(cluster, &context, &request, &refused));
+        return respond.now(describe(&context, &request, &refused));
     }
     respond.later(async move {
         let cluster = &context.parts.0;
@@ -46,7 +50,7 @@ pub(crate) fn start(context: Context<(Arc<Cluster>, Coordination)>, request: Met
             refused.extend(cluster.auto_create(missing).await);
         }
         failover::wait(cluster, || named(cluster, &context, &request)).await;
-        describe(cluster, &context, &request, &refused)
+        describe(&context, &request, &refused)
     })
 }
 
@@ -61,7 +65,7 @@ fn named(cluster: &Cluster, caller: &Caller, request: &MetadataRequest) -> Named
             .iter()
             .filter_map(|asked| match name_of(asked) {
                 Some(name) => image.topic(name),
-                None => image.topic_by_public_id(asked.topic_id),
+                None => image.public_topic(PublicTopicId(asked.topic_id)),
             })
             .for_each(add),
     }
@@ -145,14 +149,14 @@ fn name_of(asked: &MetadataRequestTopic) -> Option<&str> {
 }
 
 fn describe(
-    cluster: &Cluster,
-    caller: &Caller,
+    caller: &Context<Parts>,
     request: &MetadataRequest,
     refused: &[(String, ErrorCode)],
 ) -> MetadataResponse {
+    let (cluster, _, partitions) = &caller.parts;
     let image = cluster.view.image();
     let tells_operations = request.include_topic_authorized_operations;
-    let topics = match asked(caller, request) {
+    let mut topics: Vec<_> = match asked(caller, request) {
         None => image
             .topics()
             .filter(|topic| shows(caller, &topic.name))
@@ -162,6 +166,7 @@ fn describe(
             topics.iter().map(|asked| one(&image, caller, asked, refused, tells_operations)).collect()
         }
     };
+    align(&mut topics, partitions, caller, request);
     // Java's listings ask every broker that is named, and wait for one that has stopped.
     let is_java = caller.session.is_java.get() == Some(&true);
     let named =
@@ -189,6 +194,27 @@ fn describe(
     }
 }
 
+/// Hides the partitions that a deleted topic lacks while it is restored, so that producers place keys as they did there.
+fn align(
+    topics: &mut [MetadataResponseTopic],
+    partitions: &Partitions,
+    caller: &Caller,
+    request: &MetadataRequest,
+) {
+    for (id, count) in partitions.alignments.all() {
+        let found = topics.iter_mut().find(|it| it.topic_id == id && it.partitions.len() > count);
+        let Some(topic) = found.filter(|_| *caller.client_id != *namesakes::CLIENT_ID) else { continue };
+        topic.partitions.truncate(count);
+        // librdkafka accepts fewer partitions only with another id. Without an id it uses the name.
+        let software = caller.session.link.software.get();
+        let is_librdkafka =
+            software.is_some_and(|it| it.contains("rdkafka") || it.starts_with("confluent-kafka"));
+        if is_librdkafka && request.topics.iter().flatten().all(|it| it.topic_id != id) {
+            topic.topic_id = Uuid::ZERO;
+        }
+    }
+}
+
 fn one(
     image: &Image,
     caller: &Caller,
@@ -198,7 +224,7 @@ fn one(
 ) -> MetadataResponseTopic {
     let (topic, unknown) = match name_of(asked) {
         Some(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-        None => (image.topic_by_public_id(asked.topic_id), ErrorCode::UnknownTopicId),
+        None => (image.public_topic(PublicTopicId(asked.topic_id)), ErrorCode::UnknownTopicId),
     };
     let name = name_of(asked).or(topic.map(|topic| &*topic.name));
     if name.is_some_and(|name| !caller.may(Operation::Describe, ResourceType::Topic, name)) {
@@ -230,7 +256,7 @@ fn one(
 fn found(image: &Image, caller: &Caller, topic: &Topic, tells_operations: bool) -> MetadataResponseTopic {
     MetadataResponseTopic {
         name: Some((&*topic.name).into()),
-        topic_id: image.public_id(topic.id),
+        topic_id: image.to_public(topic.id).0,
         is_internal: topic.is_internal(),
         partitions: topic.iter().map(|(index, it)| partition(image, caller, index, it)).collect(),
         topic_authorized_operations: caller.operations(tells_operations, ResourceType::Topic, &topic.name),

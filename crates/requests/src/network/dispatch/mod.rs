@@ -15,6 +15,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use milena_listeners::handshake::LOOKS_LIKE_TLS;
 use milena_quotas::QuotaKind;
+use milena_replica_manager::namesakes::ClientLink;
 use milena_wire::{AnyRequest, ApiKey, Reader, RequestHeader};
 use tracing::{debug, warn};
 
@@ -70,8 +71,14 @@ impl Dispatcher {
 
     /// Switches to the logged-in user's session. The request meter keeps the client's id and software name.
     pub(crate) fn with_login(self, mut session: Session, login: Arc<SessionLogin>) -> Self {
+        session.link = self.link();
         session.is_java.clone_from(&self.session.is_java);
         Self { session: Arc::new(session), login: Some(login), ..self }
+    }
+
+    /// Tells when the connection must end.
+    pub(crate) fn link(&self) -> Arc<ClientLink> {
+        Arc::clone(&self.session.link)
     }
 
     /// Starts one request. A response that needs no waiting is ready when this returns. `is_alone` if all earlier

@@ -19,8 +19,6 @@ pub(crate) struct RequestMeter {
     services: Arc<Services>,
     /// `milena.slow.request.ms`.
     slow: Duration,
-    /// That of the first request. A copy, because the id in a request keeps its whole frame in memory.
-    client_id: OnceLock<String>,
     /// With whether it is Milena's own client.
     software: OnceLock<(SoftwareUse, bool)>,
 }
@@ -28,12 +26,13 @@ pub(crate) struct RequestMeter {
 impl RequestMeter {
     pub(crate) fn new(services: &Arc<Services>) -> Self {
         let slow = Duration::from_millis(services.cluster.settings().slow_request_ms().max(0) as u64);
-        Self { services: Arc::clone(services), slow, client_id: OnceLock::new(), software: OnceLock::new() }
+        Self { services: Arc::clone(services), slow, software: OnceLock::new() }
     }
 
     /// Takes note of the client's id and software (KIP-511).
     pub(super) fn received(&self, session: &Session, client_id: &str, request: &AnyRequest) {
-        let id = self.client_id.get_or_init(|| client_id.chars().take(ID_LENGTH).collect());
+        // A copy, because the id in a request keeps its whole frame in memory.
+        let id = session.link.id.get_or_init(|| client_id.chars().take(ID_LENGTH).collect());
         // ApiVersions may come before the login.
         if !matches!(request, AnyRequest::ApiVersions(_)) {
             session.counters.get_or_init(|| {
@@ -52,6 +51,7 @@ impl RequestMeter {
             self.software.get_or_init(|| {
                 (self.services.meters.uses_software(labels), &*it.client_software_name == "milena")
             });
+            session.link.software.get_or_init(|| it.client_software_name.chars().take(ID_LENGTH).collect());
             session.is_java.get_or_init(|| &*it.client_software_name == "apache-kafka-java");
         }
     }
@@ -85,7 +85,7 @@ impl RequestMeter {
         let ms = |time: Duration| time.as_millis() as u64;
         debug!(
             event = "slow-request", cause = causes.iter().max().map(|(_, cause)| *cause), %api, bytes,
-            client_id = self.client_id.get(), user = session.client.principal.name(), peer = %session.peer,
+            client_id = session.link.id.get(), user = session.client.principal.name(), peer = %session.peer,
             request_queue_ms = ms(times.request_queue), local_ms = ms(times.local), remote_ms = ms(times.remote),
             response_queue_ms = ms(times.response_queue), send_ms = ms(times.send),
             "{api} took {} ms", ms(times.total())
