@@ -3,6 +3,7 @@
 pub mod group_lag;
 mod host;
 pub mod http;
+mod merging;
 mod mirrors;
 pub mod monitor;
 mod quorum_check;

@@ -4,14 +4,17 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use milena_cluster::Explained;
 use milena_cluster::liveness::Liveness;
 use milena_controller::conditions;
 use milena_metadata::Resource;
 use milena_reports::ReportQuery;
+use milena_reports::merge::{self, MergeQuery};
 use milena_reports::mirrors::MirrorRequest;
 use milena_reports::registry::MAX_BODY_BYTES;
+use milena_reports::tier_loss::TierLossRequest;
 use milena_reports::tiers::TierRequest;
 use milena_reports::verification::VerifyRequest;
 use milena_requests::api::cluster::describe_cluster;
@@ -25,7 +28,7 @@ use milena_wire::describe_cluster::{DescribeClusterRequest, DescribeClusterRespo
 use super::group_lag::PartitionLag;
 use super::http::exposition::Scrape;
 use super::http::metrics;
-use super::{host, mirrors, quorum_check, tiers, traffic, undo, zones};
+use super::{host, merging, mirrors, quorum_check, tiers, traffic, undo, zones};
 use crate::monitor::BrokerMonitor;
 
 /// Longest query that is read. That of a new mirror may hold a whole truststore.
@@ -43,6 +46,10 @@ enum Query {
     Report(ReportQuery),
     /// That field with [`milena_reports::zones::QUERY`].
     Zones,
+    /// That field with [`merge::PREFIX`], and the batch of the query.
+    Merge(MergeQuery, Bytes),
+    /// That field with one of these.
+    TierLoss(TierLossRequest),
 }
 
 /// What a client needs for a query.
@@ -66,6 +73,9 @@ impl Query {
             _ if request.include_balance => Some(Self::Balance),
             query if query.is_empty() => Some(Self::Upgrade),
             query if query[..] == *milena_reports::zones::QUERY => Some(Self::Zones),
+            query if query.starts_with(merge::PREFIX) => {
+                merging::parse(query).map(|(it, batch)| Self::Merge(it, batch))
+            }
             query
                 if query.len()
                     > if query.starts_with(br#"{"registry":"#) {
@@ -76,7 +86,10 @@ impl Query {
             {
                 None
             }
-            query => serde_json::from_slice(query).ok().map(Self::Report),
+            query => serde_json::from_slice(query)
+                .ok()
+                .map(Self::Report)
+                .or_else(|| serde_json::from_slice(query).ok().map(Self::TierLoss)),
         }
     }
 
@@ -89,6 +102,8 @@ impl Query {
             // Like ListPartitionReassignments and DescribeQuorum, which name the same partitions and nodes.
             Self::Balance | Self::Zones => Permission::Cluster("this needs DESCRIBE on the cluster"),
             Self::Upgrade => Permission::ClusterOrIgnored,
+            Self::TierLoss(_) => Permission::AlterCluster,
+            Self::Merge(..) => Permission::PerResource,
             // It reads every disk at full speed.
             Self::Report(Verify(_)) => Permission::AlterCluster,
             Self::Report(Lag(_) | TopicLags | ConfiguredTopics | Registry(_) | Undo(_)) => {
@@ -158,6 +173,14 @@ async fn answer(
                 ..Default::default()
             }
         }
+        Query::TierLoss(request) => match tiers::answer_about_loss(monitor, &context, request).await {
+            Ok(report) => DescribeClusterResponse { report: report.into(), ..Default::default() },
+            Err(why) => refused(ErrorCode::InvalidRequest, &why),
+        },
+        Query::Merge(query, batch) => match merging::answer(services, &context, query, batch).await {
+            Ok(report) => DescribeClusterResponse { report, ..Default::default() },
+            Err(error) => refused(error.code, &error.message),
+        },
         Query::Report(query) => match report(monitor, &context, query).await {
             Ok(report) => DescribeClusterResponse { report: report.into(), ..Default::default() },
             Err(error) => refused(error.code, &error.message),
