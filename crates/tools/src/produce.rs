@@ -229,7 +229,9 @@ impl ProduceArgs {
             .encode_with(topic, &mut record, &encodings)
             .await
             .map_err(|it| Failure::from(it).at(&format!("line {number}")))?;
-        work.sending.send(topic, &record, number).await?;
+        work.sending.send(topic, &record, number).await.map_err(|error| match error {
+milena_client::Error::NoSuchPartition { .. } if self.partition.is_none() => Failure::from(error).hint("--ignore-partitions places records by their keys, and `milena topic copy` copies a topic"),
+error => error.into(), })?;
         work.settle();
         Ok(())
     }

@@ -14,7 +14,7 @@ use milena_tool_common::output::complain;
 use milena_tool_common::profiles::flags;
 use milena_tool_common::runtime::block_on;
 use milena_tools::{
-    cluster, config, console, consume, debug, doctor, explain, group, health, mirror, produce, profile,
+    cluster, config, console, consume, copy, debug, doctor, explain, group, health, mirror, produce, profile,
     schema, tier, topic, txn,
 };
 
@@ -34,7 +34,7 @@ pub enum Milena {
     #[command(subcommand)]
     Profile(profile::ProfileCommand),
     #[command(subcommand)]
-    Topic(topic::TopicCommand),
+    Topic(TopicCommand),
     Produce(produce::ProduceArgs),
     Consume(consume::ConsumeArgs),
     #[command(subcommand)]
@@ -69,7 +69,15 @@ pub enum Milena {
     Completions(CompletionsArgs),
 }
 
-/// The cluster: describe, health, verify, events, upgrade, add-voter, remove-voter, unregister, recover.
+/// Topics: create, list, describe, alter, delete, restore, copy.
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    #[command(flatten)]
+    Manage(Box<topic::TopicCommand>),
+    Copy(Box<copy::CopyArgs>),
+}
+
+/// The cluster: describe, health, verify, events, drain, upgrade, add-voter, remove-voter, unregister, recover.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     #[command(flatten)]
@@ -126,7 +134,8 @@ fn only_reads(matches: &ArgMatches) -> bool {
 impl Milena {
     async fn work(self) -> Outcome {
         match self {
-            Milena::Topic(it) => it.run().await,
+            Milena::Topic(TopicCommand::Manage(it)) => it.run().await,
+            Milena::Topic(TopicCommand::Copy(it)) => it.run().await,
             Milena::Produce(it) => it.run().await,
             Milena::Consume(it) => it.run().await,
             Milena::Group(it) => it.run().await,

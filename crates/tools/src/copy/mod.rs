@@ -1,0 +1,300 @@
+//! `milena topic copy`
+
+pub(crate) mod copier;
+pub(crate) mod journal;
+pub(crate) mod log;
+pub(crate) mod partitioner;
+mod saving;
+mod target;
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow::Continue;
+use std::time::Duration;
+
+use clap::Args;
+use milena_admin::failure::{Failure, Outcome};
+use milena_admin::offset_spec::OffsetSpec;
+use milena_admin::partitions::{self, TopicSelection};
+use milena_admin::{TopicPartition, counted, topics};
+use milena_records::{BatchHeader, Record};
+use milena_reports::words::listed;
+use milena_tool_common::connection::ConnectionArgs;
+use milena_tool_common::output::Align::Right;
+use milena_tool_common::output::{self, Format, Table, complain};
+use milena_tool_common::progress::Progress;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::candidates;
+use copier::{Copier, Route, Span, State};
+use journal::Journal;
+use log::Log;
+use partitioner::{Partitioner, crc32};
+pub(crate) use saving::save;
+use target::TargetArgs;
+
+/// Longest wait for the transactions that are open within the range.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(10);
+
+/// Copy committed records to another topic, also in another cluster.
+///
+/// The same command again goes on where it has stopped, and repeats no record.
+#[derive(Debug, Args)]
+pub struct CopyArgs {
+    /// The topic to read, or some of its partitions: orders or orders:0,2.
+    #[arg(value_name = "FROM[:PARTITIONS]", add = candidates::topics())]
+    from: TopicSelection,
+    /// The topic to write. If it is missing, it is created like the other.
+    #[arg(value_name = "TO", add = candidates::topics())]
+    to: String,
+    /// Where to begin in each partition: start, 42, +10, -10, @-1h or @2026-01-31T12:00:00Z.
+    #[arg(short, long, default_value = "start", allow_hyphen_values = true, value_parser = position)]
+    offset: (String, OffsetSpec),
+    /// Stop before this offset, in the same notation.
+    #[arg(long, value_name = "OFFSET", default_value = "end", allow_hyphen_values = true, value_parser = position)]
+    until: (String, OffsetSpec),
+    /// Choose partitions by key, as these clients do. Otherwise a record keeps the number of its partition.
+    #[arg(long, value_enum)]
+    partitioner: Option<Partitioner>,
+    /// Only read and count the records.
+    #[arg(long)]
+    dry_run: bool,
+    /// How the result is printed.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    #[command(flatten)]
+    target: TargetArgs,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// Keeps the text, which names the copy: `@-1h` is another time in each run.
+fn position(text: &str) -> Result<(String, OffsetSpec), String> {
+    Ok((text.to_owned(), text.parse()?))
+}
+
+/// Takes every record.
+struct Selection {
+    partitioner: Option<Partitioner>,
+    /// Those of the target.
+    partitions: i32,
+}
+
+impl Route for Selection {
+    fn target(&self, _: usize, partition: i32, _: &BatchHeader, record: &Record<'_>) -> Option<i32> {
+        let by_key = self.partitioner.zip(record.key).map(|(it, key)| it.partition(key, self.partitions));
+        Some(by_key.unwrap_or(partition % self.partitions))
+    }
+}
+
+/// What one run has done.
+#[derive(Debug, Serialize)]
+struct Copied {
+    records: u64,
+    dry_run: bool,
+    partitions: Vec<CopiedPartition>,
+}
+
+#[derive(Debug, Serialize)]
+struct CopiedPartition {
+    partition: i32,
+    start: i64,
+    end: i64,
+}
+
+impl CopyArgs {
+    /// Runs the command.
+    pub async fn run(self) -> Outcome {
+        let source = Log::present(&self.connection.open().await?, &self.from.topic, true).await?;
+        let (client, chosen) = (self.target.open(&source.client).await?, self.chosen(&source)?);
+        let found = target::find(&client, &self.to).await?;
+        let mut state = State::default();
+        if let Some(target) = &found {
+            self.check_target(&source, target, &chosen)?;
+            match self.journal(&source, target)?.load().await? {
+                Some(earlier) => state = earlier,
+                None => tell_if_used(target).await?,
+            }
+        }
+        let (spans, held_back) = self.spans(&source, &chosen, &state).await?;
+        let target = match found {
+            Some(target) => Some(target),
+            None if self.dry_run => {
+                topics::create(&client, &target::design(&client, &self.to, &source).await?, true).await?;
+                complain!("note: topic {} would be created", self.to);
+                None
+            }
+            None => Some(target::create(&client, &target::design(&client, &self.to, &source).await?).await?),
+        };
+        let (records, missed) = match target {
+            Some(target) if !self.dry_run => self.copy((source, target), state, &spans).await?,
+            target => (self.count(&source, target, &spans).await?, 0),
+        };
+        self.print(records, &spans)?;
+        if missed > 0 {
+            let (name, offsets) = (&self.from.topic, counted(missed as usize, "offset"));
+            return Err(Failure::new(format!("topic {name} has removed {offsets} before they were copied")));
+        }
+        listed(held_back).map_or(Ok(()), |names| {
+            Err(Failure::new(format!("an open transaction holds back the last records of {names}"))
+                .hint("run this again when it has ended; `milena txn list` shows it"))
+        })
+    }
+
+    fn chosen(&self, source: &Log) -> Outcome<BTreeSet<i32>> {
+        let (all, named) = (0..source.partitions, &self.from.partitions);
+        match named.iter().find(|it| !all.contains(it)) {
+            Some(missing) => Err(Failure::new(format!("topic {} has no partition {missing}", source.name))),
+            None => Ok(all.filter(|it| named.is_empty() || named.contains(it)).collect()),
+        }
+    }
+
+    fn check_target(&self, source: &Log, target: &Log, chosen: &BTreeSet<i32>) -> Outcome {
+        if identity(source) == identity(target) {
+            return Err(Failure::new(format!("topic {} cannot be copied to itself", self.to)));
+        }
+        if self.partitioner.is_none() && source.partitions != target.partitions {
+            let has = format!("topic {} has {}", self.to, counted(target.partitions as usize, "partition"));
+            let hint =
+                "--partitioner places records by their keys: murmur2 as Java does, crc32 as librdkafka does";
+            if let Some(missing) = chosen.range(target.partitions..).next() {
+                return Err(Failure::new(format!(
+                    "{has}, so the records of partition {missing} have no place"
+                ))
+                .hint(hint));
+            }
+            complain!("note: {has}, and records keep the numbers of theirs; {hint}");
+        }
+        Ok(())
+    }
+
+    fn journal(&self, source: &Log, target: &Log) -> Outcome<Journal> {
+        let partitions = BTreeSet::from_iter(&self.from.partitions);
+        journal(
+            target,
+            &(
+                identity(source),
+                partitions,
+                &self.offset.0,
+                &self.until.0,
+                self.partitioner.map(|it| it as u8),
+            ),
+        )
+    }
+
+    /// What is left to copy, and the partitions in which an open transaction makes that less than was asked for.
+    async fn spans(
+        &self,
+        source: &Log,
+        chosen: &BTreeSet<i32>,
+        state: &State<i32>,
+    ) -> Outcome<(Vec<Span>, Vec<TopicPartition>)> {
+        let all =
+            |spec| Vec::from_iter(chosen.iter().map(|it| (TopicPartition::new(&source.name, *it), spec)));
+        let firsts = partitions::resolve(&source.client, &all(self.offset.1)).await?;
+        let ends = partitions::resolve(&source.client, &all(self.until.1)).await?;
+        let deadline = Instant::now() + TRANSACTION_WAIT.min(self.connection.timeout);
+        let (mut spans, mut held_back) = (Vec::new(), Vec::new());
+        for ((at, first), (_, end)) in firsts.into_iter().zip(ends) {
+            let stable = loop {
+                let stable = source.bounds(at.partition).await?.end;
+                if stable >= end || Instant::now() >= deadline {
+                    break stable;
+                }
+                sleep(source.client.options().retry_backoff).await;
+            };
+            let position = state.position(at.partition);
+            if position.is_none() && matches!(self.offset.1, OffsetSpec::Exact(asked) if asked != first) {
+                complain!("warning: {at} has no offset {}; the copy begins at {first}", self.offset.0);
+            }
+            let first = position.unwrap_or(first);
+            spans.push(Span(at.partition, first, end.min(stable).max(first)));
+            held_back.extend((stable < end).then_some(at));
+        }
+        Ok((spans, held_back))
+    }
+
+    /// Returns the numbers of copied records and of missed offsets. The plan is the number of the target's partitions.
+    async fn copy(
+        &self,
+        (source, target): (Log, Log),
+        state: State<i32>,
+        spans: &[Span],
+    ) -> Outcome<(u64, i64)> {
+        let (journal, before) = (self.journal(&source, &target)?, state.records);
+        if !state.spans.is_empty() {
+            complain!("note: this goes on after the {} of earlier runs", counted(before as usize, "record"));
+        }
+        let batch_bytes = target::examine(&source, &target).await;
+        let mut copier = Copier::start((source, target), journal, state, batch_bytes).await?;
+        let route = |partitions| Selection { partitioner: self.partitioner, partitions };
+        let stopped = |failure: Failure| failure.at("the copy has stopped, and the same command goes on");
+        copier.finish(&route(copier.state.plan)).await.map_err(stopped)?;
+        copier.state.plan = copier.target.partitions;
+        copier.state.begin(copier.state.rest_of(spans));
+        copier.finish(&route(copier.state.plan)).await.map_err(stopped)?;
+        Ok((copier.state.records - before, copier.missed))
+    }
+
+    async fn count(&self, source: &Log, target: Option<Log>, spans: &[Span]) -> Outcome<u64> {
+        if let Some(target) = &target {
+            target::examine(source, target).await;
+        }
+        let route = Selection {
+            partitioner: self.partitioner,
+            partitions: target.map_or(source.partitions, |it| it.partitions),
+        };
+        let (mut records, progress) = (0, Progress::start("records read", true));
+        for span in spans {
+            let count = |batch: &BatchHeader, record: &Record<'_>| {
+                records += u64::from(route.target(0, span.0, batch, record).is_some());
+                progress.count();
+                Continue(())
+            };
+            source.scan(span.0, span.offsets(), count).await?;
+        }
+        Ok(records)
+    }
+
+    fn print(&self, records: u64, spans: &[Span]) -> Outcome {
+        let partitions =
+            spans.iter().map(|&Span(partition, start, end)| CopiedPartition { partition, start, end });
+        output::print(
+            self.format,
+            &Copied { records, dry_run: self.dry_run, partitions: partitions.collect() },
+            |it| {
+                let mut table = Table::new([("PARTITION", Right), ("START", Right), ("END", Right)]);
+                for it in &it.partitions {
+                    table.row([it.partition.to_string(), it.start.to_string(), it.end.to_string()]);
+                }
+                vec![table]
+            },
+        )?;
+        let verb = if self.dry_run { "would be copied" } else { "copied" };
+        complain!("{} {verb} from {} to {}", counted(records as usize, "record"), self.from.topic, self.to);
+        Ok(())
+    }
+}
+
+/// The journal of the copy that `words` describe.
+fn journal(target: &Log, words: &impl Serialize) -> Outcome<Journal> {
+    let sum = crc32(&serde_json::to_vec(&(target.id(), words)).expect("it has no maps"));
+    Journal::new(target, format!("milena-copy-{}-{sum:08x}", target.name))
+}
+
+fn identity(topic: &Log) -> (Option<String>, String, &str) {
+    (topic.client.metadata().cluster_id.clone(), topic.id(), &topic.name)
+}
+
+async fn tell_if_used(target: &Log) -> Outcome {
+    for partition in 0..target.partitions {
+        if !target.bounds(partition).await?.is_empty() {
+            complain!(
+                "note: topic {} has records already; this is a new copy, which follows them",
+                target.name
+            );
+            break;
+        }
+    }
+    Ok(())
+}
