@@ -45,7 +45,8 @@ UNAUDITED = """
 
     Report.Lag Report.Events Report.Host Report.Metrics Report.TopicLags Report.Traffic Report.ConfiguredTopics
     Report.Brokers Mirror.Check Mirror.Status Tier.Status Undo.Topics Undo.Offsets Verify.Start Verify.Progress
-    Verify.Quorum
+    TierLoss.TierCopies TierLoss.TakeOverEffects
+    Verify.Quorum Merge.Leaders Merge.Bounds Merge.Read Merge.Append Merge.Clients Merge.Align Merge.Hold
 
     topic/produce topic/repeat
 
@@ -77,6 +78,7 @@ DATA: Changes = {
     "AlterReplicaLogDirs": ("replica moves: t-0", "/.*/disk-[ab]"),
     "DeleteTopics": ("topic deleted: t", OUTLINE),
     "Undo.Restore": ("topic restored: u", "t id=.{22}"),
+    "Merge.Exchange": ("topic restored: u", "u id=.{22}"),
     "Undo.Purge": ("deleted topic erased: u", OUTLINE),
     "UpdateFeatures": ("feature set: streams.version to 0", "1"),
 }
@@ -144,6 +146,7 @@ STORE: Changes = {
     "Tier.RestoreTopic": ("topic (created|restored): t", None),
     "Tier.Repair": ("store repaired", "store id .*"),
     "Tier.TakeOver": ("store take-over", "store id .*"),
+    "TierLoss.KeepTierCopies": ("lost records given up: .*tiered-0.* below offset 1", "0"),
     "Tier.RestoreCluster": ("topic created: t", None),
     "Tier.RestoreWith": ("topic created: t", None),
     "Tier.Adopt": ("earlier store ids adopted", r"store id .*, earlier \[.+\]"),
@@ -257,6 +260,9 @@ def test_changes_of_topics_records_and_groups(node: Node) -> None:
     audit.ask("AlterReplicaLogDirs", 2, dirs=[{"path": str(other), "topics": [{"name": "t", "partitions": [0]}]}])
     audit.tool("DeleteTopics", "topic delete t")
     audit.tool("Undo.Restore", "topic restore t --as u")
+    run(node, "topic delete u")
+    make(node, "u", "f")
+    audit.tool("Merge.Exchange", "topic restore u")
     audit.tool("Undo.Purge", "topic delete u --purge")
     update = {"feature": "streams.version", "max_version_level": 0, "upgrade_type": 2}
     audit.ask("UpdateFeatures", 1, feature_updates=[update])
@@ -380,7 +386,7 @@ def test_changes_of_replicas_and_nodes(tmp_path: Path) -> None:
 
 @pytest.mark.full
 def test_changes_of_mirrors(tmp_path: Path) -> None:
-    with Broker(tmp_path / "main") as main, Broker(tmp_path / "standby") as standby:
+    with Broker(tmp_path / "main") as main, Broker(tmp_path / "standby", {"delete.topic.enable": "false"}) as standby:
         audit, mirror = Audit(standby, MIRRORS), Mirror(standby)
 
         def change(name: str, verb: str, flags: str = "") -> None:
@@ -429,6 +435,10 @@ def test_changes_of_the_store(tmp_path: Path) -> None:
         audit.tool("Tier.RestoreCluster", restore)
         tiers.backed_up(audit.node)
         audit.tool("Tier.Adopt", "tier adopt --yes")
+        make(audit.node, "tiered", "a", **tiers.TIERED)
+        tiers.wait_remote(audit.node, "tiered")
+        (tmp_path / "store").rename(tmp_path / "lost")
+        audit.tool("TierLoss.KeepTierCopies", "tier take-over --accept-loss")
     audit.check()
 
 

@@ -84,7 +84,9 @@ def test_command_that_destroys_names_the_cluster(milena):
     milena("profile", "use", "prod")
     milena("topic", "create", "old")
     done = milena("topic", "delete", "old")
-    assert (done.stdout, done.stderr) == ("topic old deleted\n", f"cluster: {milena.prod} (profile prod)\n")
+    cluster, way_back = done.stderr.splitlines()
+    assert (done.stdout, cluster) == ("topic old deleted\n", f"cluster: {milena.prod} (profile prod)")
+    assert way_back.startswith("note: `milena topic restore old`")
     assert milena("group", "delete", "none", code=1).stderr.startswith(f"cluster: {milena.prod} (profile prod)\n")
     assert "(profile prod)" in milena("consume", "of-prod", "-g", "billing", "-e").stderr
     assert milena("topic", "ls").stderr == ""

@@ -285,12 +285,14 @@ def test_no_request_sees_a_deleted_topic(node: Broker, topic: str) -> None:
 def test_flags_choose_among_topics_of_one_name(node: Broker, topic: str) -> None:
     for records in (["first"], ["second"], ["third"], []):
         make(node, topic, *records)
-        assert run(node, f"topic delete {topic}") == f"topic {topic} deleted\n"
+        told = rf"topic {topic} deleted\nnote: `milena topic restore {topic}` brings it back until \S+\n"
+        assert re.fullmatch(told, run(node, f"topic delete {topic}"))
     first, second, _, empty = deleted(node, topic, "topic_id")
     make(node, topic, "present")
-    assert "exists" in run(node, f"topic restore {topic}", code=1)
+    create(node, f"taken-{topic}")
+    assert "exists" in run(node, f"topic restore {topic} --as taken-{topic}", code=1)
     assert f"--id {second}" in run(node, f"topic restore {topic} --as {topic}-latest")
-    run(node, f"topic restore {topic} --id {first} --replace")
+    assert "with its 1 record;" in run(node, f"topic restore {topic} --id {first} --replace")
     run(node, f"topic restore {topic} --as {topic}-replaced")
     found = [read(node, topic + it) for it in ("", "-latest", "-replaced")]
     assert found == [[(0, "first")], [(0, "third")], [(0, "present")]]
@@ -337,9 +339,13 @@ def test_a_topic_without_a_leader_replaces_none(three: Cluster) -> None:
     three.create("t", assignment=[[3]])
     delete(node, "t")
     three.create("t", assignment=[[1]])
+    three.create("live", assignment=[[3]])
     take_down(three, 3)
     run(node, "cluster remove-voter 3")
-    assert "lose their replicas on broker 3 (t)" in run(node, "cluster unregister 3")
+    assert "replicas of topics that are offline (live)" in run(node, "cluster unregister 3", code=1)
+    run(node, "topic delete live --purge")
+    assert "deleted topics that are offline (t)" in run(node, "cluster unregister 3", code=1)
+    assert "lose their replicas on broker 3 (t)" in run(node, "cluster unregister 3 --accept-loss")
     assert "has no leader" in run(node, "topic restore t --replace", code=1)
 
 
@@ -512,7 +518,7 @@ def test_a_deletion_is_final_below_level_10(tmp_path: Path) -> None:
         assert "deletions are final" in run(node, "topic restore trimmed", code=1)
         assert "level" in run(node, "topic alter codecs --set milena.protected=true", code=1)
         run(node, "cluster upgrade finalize")
-        assert run(node, "topic delete codecs") == "topic codecs deleted\n" and deleted(node) == ["codecs"]
+        assert "brings it back" in run(node, "topic delete codecs") and deleted(node) == ["codecs"]
 
 
 def check_protected(code: int, message: str) -> None:

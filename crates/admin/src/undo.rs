@@ -110,10 +110,10 @@ pub async fn restore(
     let request = UndoRequest::Restore { id: topic.topic_id.clone(), name: name.to_owned(), replaces };
     match ask::<()>(client, Target::Any, request, &format!("restore topic {}", topic.name)).await {
         Ok(done) => done.map(|()| None).ok_or_else(|| Failure::new(NO_UNDO)),
-        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-            Err(Failure::new(format!("topic {name} exists; give another name with --as"))
-                .hint("a client may have created it again: stop its clients, and add --replace"))
-        }
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Err(Failure::new(format!(
+            "topic {name} exists; give another name with --as"
+        ))
+        .hint("without --as, `milena topic restore` adds the records of a topic that has taken the name")),
         // Alter on the cluster is enough for a topic in the store.
         Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) && topic.remote_bytes > 0 => {
             from_store().await.map(Some).map_err(|_| error.into())

@@ -1,6 +1,5 @@
 //! What `milena topic` does about deleted topics that can be restored.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
@@ -109,8 +108,6 @@ pub(crate) async fn tell_way_back(client: &Client, names: &[String], before: Opt
             (Some(it), _) if it.brokers.iter().any(|id| now.short_of_space.contains(id)) => {
                 complain!("warning: a disk is nearly full, so {name} can be erased at any moment");
             }
-            // Scripts hear only of what cannot be undone.
-            (Some(it), _) if !it.brokers.is_empty() && !std::io::stderr().is_terminal() => {}
             (Some(it), _) => {
                 let what = if it.brokers.is_empty() { "only its uploaded records" } else { "it" };
                 complain!(
@@ -138,14 +135,13 @@ pub(crate) async fn tell_absent_brokers(client: &Client) -> Outcome {
     Ok(())
 }
 
-/// Fails if this broker may have the last copy of a deleted topic that is offline.
-pub(crate) async fn check_none_offline_on(client: &Client, broker: i32) -> Outcome {
+/// Fails if this broker may have the last copy of a deleted topic that is offline. `consent` says how to give those up.
+pub(crate) async fn check_none_offline_on(client: &Client, broker: i32, consent: &str) -> Outcome {
     let kept = undo::topics_in_brief(client).await?.topics;
     let offline = kept.iter().filter(|it| it.offline > 0 && it.brokers.contains(&broker));
     let Some(names) = listed(offline.map(|it| &it.name)) else { return Ok(()) };
-    Err(Failure::new(format!("broker {broker} has replicas of deleted topics that are offline ({names})")).hint(
-        "start their brokers, or give them up with `milena topic delete NAME --purge --only-deleted`; then run this again",
-    ))
+    Err(Failure::new(format!("broker {broker} has replicas of deleted topics that are offline ({names})"))
+        .hint(format!("they may be the last ones: start their brokers and run this again, or give them up with {consent}")))
 }
 
 /// Names the deleted topics that lose a replica with this broker.

@@ -2,17 +2,19 @@
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
-use milena_admin::{live_brokers, tiers, time, undo};
-use milena_client::Client;
+use milena_admin::{TopicPartition, counted, live_brokers, offsets, tiers, time, undo};
+use milena_client::{Client, ClientOptions};
+use milena_reports::merge::CLIENT_ID;
 use milena_reports::tiers::{RestoreOptions, Restored, TierRequest};
 use milena_reports::transfer::Verdict;
-use milena_reports::undo::KeptTopics;
+use milena_reports::undo::{KeptTopic, KeptTopics};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, complain, printable};
 
-use crate::deleted;
+use crate::copy::log::Log;
 use crate::each::Each;
+use crate::{deleted, merge};
 
 const NOT_UPLOADED: &str = "any records from END on, which were not uploaded";
 
@@ -70,7 +72,7 @@ pub struct RestoreTopicArgs {
     /// Which of several deleted topics of this name; by default the latest that has records.
     #[arg(long, allow_hyphen_values = true)]
     id: Option<String>,
-    /// Delete a topic that has the name now, in the same step. Stop its clients first.
+    /// Delete a topic that has the name now, and leave its records out. Stop its clients first.
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -114,7 +116,10 @@ impl RestoreTopicArgs {
         if self.names.len() > 1 && (self.new_name.is_some() || self.id.is_some()) {
             return Err(Failure::new("--as and --id are for one topic"));
         }
-        let client = self.common.connection.open().await?;
+        let connection = &self.common.connection;
+        let options =
+            ClientOptions { client_id: CLIENT_ID.to_owned(), ..connection.open().await?.options().clone() };
+        let client = Client::connect(std::slice::from_ref(&connection.bootstrap_server), options).await?;
         let kept = undo::topics(&client, &live_brokers(&client)).await.unwrap_or_default();
         let (mut each, mut all, mut also_missing) = (Each::new(), Restored::default(), None);
         for name in &self.names {
@@ -147,29 +152,79 @@ impl RestoreTopicArgs {
             let request = TierRequest::RestoreTopic { name: name.to_owned(), new_name: new_name.to_owned() };
             return Ok((tiers::restore(client, request).await.map_err(|it| it.at(&place).hint(hint))?, true));
         };
+        // After another error than a missing topic, the broker refuses the restore and says why.
+        let find = async || Log::present(client, new_name, true).await.ok();
+        let (present, merges) = (find().await, new_name == name && !self.replace);
+        if let Some(present) = present.as_ref().filter(|_| merges || self.replace)
+            && self.is_done(kept, topic, present).await?
+        {
+            complain!("note: topic {name} is restored already; --id names another deleted one");
+            let whole = KeptTopic { partitions: present.partitions as usize, ..topic.clone() };
+            return Ok((deleted::restored(client, name, &whole).await, false));
+        }
+        let mut left_out = None;
         if self.replace {
-            if self.id.is_none()
-                && kept.topics.iter().rfind(|it| it.name == new_name).is_some_and(|it| it.is_replaced)
-            {
-                return Err(Failure::new(format!("topic {new_name} is the result of an earlier --replace"))
-                    .hint("--id names another one to take its place"));
-            }
             undo::check_replacement(client, kept, topic, new_name).await?;
+            if let Some(present) = &present {
+                left_out = offsets_in(present).await;
+                merge::abandon(client, topic, present).await;
+            }
         }
         deleted::tell_others(&kept.topics, topic);
-        if let Some(from_store) = undo::restore(client, topic, new_name, self.replace).await? {
-            return Ok((from_store, true));
+        match undo::restore(client, topic, new_name, self.replace).await {
+            Ok(Some(from_store)) => return Ok((from_store, true)),
+            Ok(None) if merges && kept.topics.iter().filter(|it| it.name == name).count() > 1 => {
+                // Without the right to that group there is no merge either.
+                let _ =
+                    async { merge::receipt(&Log::present(client, name, true).await?)?.save(&()).await }.await;
+            }
+            Ok(None) => {}
+            // A client can create the topic at any moment, so the plain restore comes first.
+            Err(failure) => match find().await.filter(|_| merges) {
+                None => return Err(failure),
+                Some(it) if it.id() == topic.topic_id => {}
+                Some(_) if topic.brokers.is_empty() => {
+                    return Err(failure.hint(format!(
+                        "add --as OTHER; `milena topic copy {name} OTHER` then adds the newer records"
+                    )));
+                }
+                Some(namesake) => merge::restore(topic, namesake).await?,
+            },
         }
         if let Some(warning) = topic.warning() {
             complain!("warning: {warning}");
         }
-        if self.replace {
+        if self.replace && present.is_some() {
+            let records = left_out.map_or("records".to_owned(), |it| counted(it as usize, "record"));
             complain!(
-                "note: if a topic had the name, its records return with `milena topic restore {new_name} --as OTHER`"
+                "note: the other topic is deleted with its {records}; `milena topic restore {new_name} --as OTHER` brings it back, and `milena topic copy OTHER {new_name}` appends them"
             );
         }
         Ok((deleted::restored(client, new_name, topic).await, false))
     }
+
+    /// Whether the present topic is the result of this command. Fails if it is that of a replacement.
+    async fn is_done(&self, kept: &KeptTopics, topic: &KeptTopic, present: &Log) -> Outcome<bool> {
+        let name = &present.name;
+        let latest =
+            if self.id.is_some() { Some(topic) } else { kept.topics.iter().rfind(|it| it.name == *name) };
+        match latest.filter(|it| it.is_replaced) {
+            Some(replaced) if !self.replace && merge::is_merged(replaced, present).await? => Ok(true),
+            _ if self.id.is_some() => Ok(false),
+            Some(_) => {
+                Err(Failure::new(format!("topic {name} is the result of an earlier --replace or restore"))
+                    .hint("--id names another one to take its place, and --as restores one beside it"))
+            }
+            None => Ok(!self.replace && merge::receipt(present)?.load::<()>().await?.is_some()),
+        }
+    }
+}
+
+/// `None` if a leader does not tell.
+async fn offsets_in(topic: &Log) -> Option<i64> {
+    let all = Vec::from_iter((0..topic.partitions).map(|it| TopicPartition::new(&topic.name, it)));
+    let sum = async |time| Some(offsets::all_at(&topic.client, &all, time).await.ok()?.values().sum::<i64>());
+    Some(sum(offsets::at::LATEST).await? - sum(offsets::at::EARLIEST).await?)
 }
 
 impl CommonArgs {

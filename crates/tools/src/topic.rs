@@ -20,7 +20,7 @@ use crate::{candidates, deleted};
 /// Partitions asked for at once.
 pub(crate) const PAGE: i32 = 2000;
 
-/// Topics: create, list, describe, alter, delete.
+/// Topics: create, list, describe, alter, delete, restore.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create topics.
@@ -36,6 +36,8 @@ pub enum TopicCommand {
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
     /// Bring a deleted topic back, with its records, settings and the groups' offsets.
+    ///
+    /// If a client has created the topic again, the records of that topic are added. Clients may keep running.
     Restore(RestoreTopicArgs),
 }
 

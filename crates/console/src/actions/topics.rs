@@ -89,7 +89,7 @@ pub(super) async fn restore<'a>(visit: &'a Visit<'_>) -> PageResult<ProposedActi
         undo::check_replacement(visit.client, &kept, &topic, new_name).await?;
     } else if topics::list(visit.client).await?.iter().any(|it| it.name == new_name) {
         return Err(PageError::invalid(format!(
-            "topic {new_name} exists; give another name, or have that topic deleted"
+            "topic {new_name} exists; give another name, or have that topic deleted. `milena topic restore {name}` keeps the records of both"
         )));
     }
     let mut arguments = arguments(name, params, &["id", "as"]);
