@@ -71,8 +71,10 @@ fn topics(state: &State, plan: &mut Plan) -> BTreeMap<String, kraft::Topic> {
                 None => incomplete.push(format!("{}-{index}", topic.name)),
             }
         }
-        topics
-            .insert(topic.name.to_string(), kraft::Topic { id: state.image.public_id(topic.id), partitions });
+        topics.insert(
+            topic.name.to_string(),
+            kraft::Topic { id: state.image.to_public(topic.id).0, partitions },
+        );
     }
     if !incomplete.is_empty() {
         let what = format!("no exported node is known to have all records of {}", some_of(incomplete));

@@ -10,7 +10,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::some_of;
 use milena_kraft::metadata::Metadata;
 use milena_log::{Checkpoint, DirEntryKind, LastShutdown, LogDir};
-use milena_metadata::{Image, names};
+use milena_metadata::{Image, PublicTopicId, names};
 use milena_records::{BatchHeader, Offset};
 use milena_transfer::{Kind, Plan};
 use milena_wire::Uuid;
@@ -93,7 +93,8 @@ pub(crate) fn check_whole(
 ) {
     let is_partial = |replica: &&Replica| {
         let topic = &metadata.topics[&replica.topic];
-        let Some(tier) = image.tiers().pointer(image.stored_id(topic.id), replica.partition) else {
+        let Some(tier) = image.tiers().pointer(image.to_stored(PublicTopicId(topic.id)), replica.partition)
+        else {
             return false;
         };
         let start = replica.offset(Checkpoint::LogStart).max(tier.start);
@@ -142,10 +143,9 @@ fn in_dir(
                 continue;
             }
         };
-        let same_id = metadata
-            .topics
-            .get(&topic)
-            .filter(|it| dir.topic_id(&folder.path).is_ok_and(|id| id.0 == image.stored_id(it.id).0));
+        let same_id = metadata.topics.get(&topic).filter(|it| {
+            dir.topic_id(&folder.path).is_ok_and(|id| id.0 == image.to_stored(PublicTopicId(it.id)).0)
+        });
         let Some(assigned) =
             same_id.and_then(|it| it.partitions.get(&partition)).filter(|it| it.replicas.contains(&node))
         else {

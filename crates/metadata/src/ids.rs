@@ -2,6 +2,19 @@
 
 use std::fmt;
 
+use milena_wire::Uuid;
+
+/// The id of a topic in requests and responses. Disks, replication and the Raft groups have its stored id, a plain
+/// [`Uuid`]; only [`crate::Image`] converts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PublicTopicId(pub Uuid);
+
+impl fmt::Display for PublicTopicId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
 macro_rules! ids {
     ($($(#[$doc:meta])* $name:ident($inner:ty);)*) => {
         $(

@@ -14,7 +14,7 @@ use crate::deleted_epochs::DeletedEpochs;
 use crate::deletion::Deletion;
 use crate::mirror::Mirrors;
 use crate::tier::Tiers;
-use crate::{Broker, BrokerId, DedicatedController, Partition, Record, Resource, names};
+use crate::{Broker, BrokerId, DedicatedController, Partition, PublicTopicId, Record, Resource, names};
 
 /// All metadata at one moment. Cloning costs a few reference counts; a changed copy shares what did not change.
 ///
@@ -42,7 +42,7 @@ pub struct Image {
     pub(crate) import_notes: OrdMap<Arc<str>, Arc<str>>,
     pub(crate) deleted_epochs: DeletedEpochs,
     pub(crate) deletions: OrdMap<Uuid, Arc<Deletion>>,
-    /// Stored and public ids that differ, in both directions.
+    /// Stored and public ids of topics that have had another name, in both directions.
     pub(crate) exchanged_ids: OrdMap<Uuid, Uuid>,
 }
 
@@ -51,7 +51,7 @@ pub struct Image {
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
-    /// Its id; a topic created again under the same name has another one (KIP-516). Clients get [`Image::public_id`].
+    /// Its id; a topic created again under the same name has another one (KIP-516). Clients get [`Image::to_public`].
     pub id: Uuid,
     /// Its partitions by number, without gaps.
     pub partitions: Vector<Arc<Partition>>,
@@ -159,18 +159,41 @@ impl Image {
 
     /// The id of a topic in requests and responses. It differs from the stored id after a restore under another name:
     /// clients that still have the former id would write to this topic when they mean the former name.
-    pub fn public_id(&self, stored_id: Uuid) -> Uuid {
-        self.exchanged_ids.get(&stored_id).copied().unwrap_or(stored_id)
+    pub fn to_public(&self, stored_id: Uuid) -> PublicTopicId {
+        PublicTopicId(self.exchanged_ids.get(&stored_id).copied().unwrap_or(stored_id))
     }
 
-    /// The inverse of [`Self::public_id`]. A former id gives one that no topic has.
-    pub fn stored_id(&self, public_id: Uuid) -> Uuid {
-        self.public_id(public_id)
+    /// The inverse of [`Self::to_public`]. A former id gives one that no topic has.
+    pub fn to_stored(&self, id: PublicTopicId) -> Uuid {
+        self.exchanged_ids.get(&id.0).copied().unwrap_or(id.0)
     }
 
     /// The topic that a request means by this id.
+    pub fn public_topic(&self, id: PublicTopicId) -> Option<&Topic> {
+        self.topic_by_id(self.to_stored(id))
+    }
+
+    /// Whether a topic has had another name, even if it has its first one again.
+    pub fn was_renamed(&self, stored_id: Uuid) -> bool {
+        self.exchanged_ids.contains_key(&stored_id)
+    }
+
+    /// The id of a topic in requests and responses.
+    #[deprecated = "use `to_public`"]
+    pub fn public_id(&self, stored_id: Uuid) -> Uuid {
+        self.to_public(stored_id).0
+    }
+
+    /// The id of a topic on the disks.
+    #[deprecated = "use `to_stored`"]
+    pub fn stored_id(&self, public_id: Uuid) -> Uuid {
+        self.to_stored(PublicTopicId(public_id))
+    }
+
+    /// The topic that a request means by this id.
+    #[deprecated = "use `public_topic`"]
     pub fn topic_by_public_id(&self, id: Uuid) -> Option<&Topic> {
-        self.topic_by_id(self.stored_id(id))
+        self.public_topic(PublicTopicId(id))
     }
 
     /// The partition `index` of the topic `id`.

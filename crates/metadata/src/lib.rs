@@ -37,7 +37,7 @@ pub use broker::{Broker, Endpoint};
 pub use command::{Command, TooEarly};
 pub use controller::DedicatedController;
 pub use delta::{Delta, PartitionChanged};
-pub use ids::{BrokerEpoch, BrokerId, PartitionEpoch};
+pub use ids::{BrokerEpoch, BrokerId, PartitionEpoch, PublicTopicId};
 pub use image::{Image, Topic};
 pub use move_cause::MoveCause;
 pub use partition::{LOST_DIRECTORY, Partition};

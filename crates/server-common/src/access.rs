@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_config::BrokerConfig;
-use milena_metadata::Image;
+use milena_metadata::{Image, PublicTopicId};
 use milena_security::{Authorizer, Client, Operation, ResourceType, super_users};
 use milena_wire::{Text, Uuid};
 use tracing::warn;
@@ -75,14 +75,14 @@ impl Access {
 
     /// The public id and the name of the topic with this stored id, if there is one.
     pub fn topic_for_client(&self, id: Uuid) -> Option<(Uuid, Text)> {
-        Some((self.view.image().public_id(id), self.topic_name(id)?))
+        Some((self.view.image().to_public(id).0, self.topic_name(id)?))
     }
 
     /// The name that decides on permissions for this public id. A hidden topic has one too: it may be restored before the
     /// request reaches its replica.
     pub fn name_for_permissions(&self, id: Uuid) -> Option<Text> {
         let image = self.view.image();
-        let id = image.stored_id(id);
+        let id = image.to_stored(PublicTopicId(id));
         let name = image.topic_by_id(id).map(|it| &*it.name).or_else(|| Some(&image.deletion(id)?.name));
         name.map(Into::into)
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, Guard};
-use milena_metadata::{Broker, BrokerId, Endpoint, Image, Topic};
+use milena_metadata::{Broker, BrokerId, Endpoint, Image, PublicTopicId, Topic};
 use milena_wire::Uuid;
 use tokio::sync::watch;
 
@@ -113,8 +113,14 @@ impl View {
     }
 
     /// The topic that a request means by this id.
+    pub fn public_topic(&self, id: PublicTopicId) -> Option<TopicSummary> {
+        self.image().public_topic(id).map(TopicSummary::of)
+    }
+
+    /// The topic that a request means by this id.
+    #[deprecated = "use `public_topic`"]
     pub fn topic_by_public_id(&self, id: Uuid) -> Option<TopicSummary> {
-        self.image().topic_by_public_id(id).map(TopicSummary::of)
+        self.public_topic(PublicTopicId(id))
     }
 
     /// The address of a broker for clients of a listener, if the broker is not fenced.

@@ -9,7 +9,7 @@ use super::{Kind, Record};
 use crate::Image;
 use crate::stored::{DecodeError, encoded, proto, uuid};
 
-/// A topic has a new id for clients; see [`Image::public_id`].
+/// A topic has a new id for clients; see [`Image::to_public`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublicIdSet {
     /// The topic's stored id.
@@ -19,7 +19,7 @@ pub struct PublicIdSet {
 }
 
 impl PublicIdSet {
-    /// The record of a topic whose two ids differ.
+    /// The record of a topic that has had another name.
     pub fn of(image: &Image, id: Uuid) -> Option<Record> {
         Some(Self { id, public_id: *image.exchanged_ids.get(&id)? }.into())
     }

@@ -31,7 +31,7 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
         }
         TopicRestored(it) => (
             format!("topic restored: {}", it.name),
-            before.deletion(it.id).map(|it| format!("{} id={}", it.name, before.public_id(it.id))),
+            before.deletion(it.id).map(|it| format!("{} id={}", it.name, before.to_public(it.id))),
         ),
         PartitionSet(it) => return partition(before, it),
         TierFolderSet(it) => {
@@ -117,7 +117,7 @@ fn outline(image: &Image, topic: &Topic) -> String {
     let settings = String::from_iter(settings.iter().map(|(name, value)| format!(" {name}={value}")));
     format!(
         "id={} partitions={} replicas={}{settings}",
-        image.public_id(topic.id),
+        image.to_public(topic.id),
         topic.partitions.len(),
         topic.replication_factor()
     )

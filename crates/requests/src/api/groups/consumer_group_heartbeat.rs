@@ -13,6 +13,7 @@ use milena_group::{
     TopicId, TopicPattern, by_topic,
 };
 use milena_levels::Ability;
+use milena_metadata::PublicTopicId;
 use milena_metadata::records::GROUP_VERSION;
 use milena_server_common::settings::Settings;
 use milena_server_common::view::View;
@@ -121,7 +122,9 @@ fn heartbeat(
         topics
             .iter()
             .flat_map(|it| {
-                it.partitions.iter().map(|index| (TopicId(image.stored_id(it.topic_id).0), *index))
+                it.partitions
+                    .iter()
+                    .map(|index| (TopicId(image.to_stored(PublicTopicId(it.topic_id)).0), *index))
             })
             .collect()
     });
@@ -144,7 +147,7 @@ fn heartbeat(
 
 fn accepted(view: &View, update: MemberUpdate) -> ConsumerGroupHeartbeatResponse {
     let topic = |(id, partitions): (TopicId, _)| TopicPartitions {
-        topic_id: view.image().public_id(Uuid(id.0)),
+        topic_id: view.image().to_public(Uuid(id.0)).0,
         partitions,
     };
     ConsumerGroupHeartbeatResponse {

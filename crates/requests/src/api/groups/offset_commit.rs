@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::Coordination;
 use milena_group::{CommitOffsets, OffsetToCommit};
+use milena_metadata::PublicTopicId;
 use milena_server_common::view::{TopicSummary, View};
 use milena_wire::ErrorCode;
 use milena_wire::offset_commit::{
@@ -84,7 +85,7 @@ fn resolve(
     topic: &OffsetCommitRequestTopic,
 ) -> Result<TopicSummary, ErrorCode> {
     if caller.version >= 10 {
-        view.topic_by_public_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
+        view.public_topic(PublicTopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId)
     } else {
         view.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
     }

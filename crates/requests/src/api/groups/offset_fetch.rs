@@ -11,6 +11,7 @@ use std::sync::Arc;
 use milena_coordinators::error_codes::group_code;
 use milena_coordinators::groups::Coordination;
 use milena_group::{Committed, Groups, TopicId};
+use milena_metadata::PublicTopicId;
 use milena_server_common::view::View;
 use milena_wire::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
@@ -117,7 +118,7 @@ fn everything(reading: &Reading<'_>, view: &View, group: &str) -> Vec<OffsetFetc
         let Some(name) = image.present_name(Uuid(id.0), name) else { continue };
         let topic = topics.entry(id).or_insert_with(|| OffsetFetchResponseTopics {
             name: name.into(),
-            topic_id: image.public_id(Uuid(id.0)),
+            topic_id: image.to_public(Uuid(id.0)).0,
             ..Default::default()
         });
         topic.partitions.push(reading.partition(group, id, partition, Some(committed)));
@@ -142,10 +143,12 @@ fn named(
             .find(|(id, name, ..)| image.present_name(Uuid(id.0), name) == Some(&topic.name))
     };
     let id = match by_id {
-        true => Some(image.stored_id(topic.topic_id)).filter(|id| image.deletion(*id).is_none()),
+        true => {
+            Some(image.to_stored(PublicTopicId(topic.topic_id))).filter(|id| image.deletion(*id).is_none())
+        }
         false => view.topic(&topic.name).map(|it| it.id).or_else(|| committed().map(|(id, ..)| Uuid(id.0))),
     };
-    let unknown = by_id && view.topic_by_public_id(topic.topic_id).is_none();
+    let unknown = by_id && view.public_topic(PublicTopicId(topic.topic_id)).is_none();
     let partitions = topic.partition_indexes.into_iter().map(|index| {
         let mut partition = match id.map(|id| TopicId(id.0)) {
             Some(id) => reading.partition(group, id, index, reading.groups.offset(group, id, index)),

@@ -63,7 +63,7 @@ async fn alter(
         responses.push(AlterShareGroupOffsetsResponseTopic {
             partitions: partitions.collect(),
             topic_name: topic.topic_name,
-            topic_id: found.map(|it| view.image().public_id(it.id)).unwrap_or_default(),
+            topic_id: found.map(|it| view.image().to_public(it.id).0).unwrap_or_default(),
         });
     }
     let refused = |refusal| explained(coordination, group, refusal);

@@ -55,7 +55,7 @@ async fn delete(
         let topic_id = id.as_ref().ok().copied();
         change.deleted.extend(topic_id.map(|id| TopicId(id.0)));
         let (error_code, error_message) = code_and_message(id.map(drop));
-        let topic_id = view.image().public_id(topic_id.unwrap_or_default());
+        let topic_id = view.image().to_public(topic_id.unwrap_or_default()).0;
         DeleteShareGroupOffsetsResponseTopic {
             topic_name: it.topic_name,
             topic_id,

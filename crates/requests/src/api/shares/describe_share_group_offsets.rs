@@ -81,7 +81,7 @@ async fn describe(
                 }
             }
         }
-        topic.topic_id = shares.partitions.view().image().public_id(topic.topic_id);
+        topic.topic_id = shares.partitions.view().image().to_public(topic.topic_id).0;
     }
     Ok(topics)
 }

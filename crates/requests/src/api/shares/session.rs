@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use milena_cluster::Explained;
-use milena_metadata::{BrokerId, Endpoint};
+use milena_metadata::{BrokerId, Endpoint, PublicTopicId};
 use milena_replica_manager::partitions::TopicRef;
 use milena_security::{Operation, ResourceType};
 use milena_share::{Acknowledgement, AcknowledgementBatch, Member, Refusal, SharePartitionId, Verdict};
@@ -79,7 +79,7 @@ impl MemberRequest {
         let session = &self.context.session;
         let name =
             session.access.has_rules().then(|| session.access.name_for_permissions(topic_id)).flatten();
-        let topic_id = self.shares().partitions.view().image().stored_id(topic_id);
+        let topic_id = self.shares().partitions.view().image().to_stored(PublicTopicId(topic_id));
         match name.is_none_or(|name| self.context.may(Operation::Read, ResourceType::Topic, &name)) {
             true => Ok(SharePartitionId { group: Arc::clone(&self.member.group), topic_id, partition }),
             false => Err(ErrorCode::TopicAuthorizationFailed),

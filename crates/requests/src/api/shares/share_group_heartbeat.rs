@@ -49,7 +49,7 @@ async fn heartbeat(
     let update = coordination.share_heartbeat(heartbeat).await;
     let update = update.map_err(|it| Explained::new(group_code(it.refusal), it.message))?;
     let topic = |(id, partitions): (TopicId, _)| TopicPartitions {
-        topic_id: view.image().public_id(Uuid(id.0)),
+        topic_id: view.image().to_public(Uuid(id.0)).0,
         partitions,
     };
     Ok(ShareGroupHeartbeatResponse {

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
-use milena_metadata::Refusal;
 use milena_metadata::decide::deletions;
 use milena_metadata::decide::topics::TopicToDelete;
+use milena_metadata::{PublicTopicId, Refusal};
 use milena_server_common::audit::Line;
 use milena_server_common::clock;
 use milena_wire::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -70,7 +70,7 @@ fn refuse(
     wanted.into_iter().partition(|topic| {
         let found = match &topic.name {
             Some(name) => image.topic(name),
-            None => image.topic_by_public_id(topic.id),
+            None => image.public_topic(PublicTopicId(topic.id)),
         };
         found.is_some_and(|topic| !mutations.allows(topic.partitions.len()))
     })

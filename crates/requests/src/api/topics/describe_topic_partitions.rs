@@ -136,7 +136,7 @@ fn found(
 ) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
         name: Some((&*topic.name).into()),
-        topic_id: image.public_id(topic.id),
+        topic_id: image.to_public(topic.id).0,
         is_internal: topic.is_internal(),
         partitions,
         topic_authorized_operations: caller.operations(true, ResourceType::Topic, &topic.name),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use milena_coordinators::transactions::TransactionCoordinator;
 use milena_group::{CommitInTransaction, OffsetToCommit, TopicId};
+use milena_metadata::PublicTopicId;
 use milena_server_common::settings::Settings;
 use milena_server_common::view::View;
 use milena_wire::ErrorCode;
@@ -26,8 +27,11 @@ pub(crate) async fn answer(
     let (mut topics, mut offsets, mut slots) = (Vec::new(), Vec::new(), Vec::new());
     let has_topic_ids = context.version >= 6;
     for topic in request.topics {
-        let found =
-            if has_topic_ids { view.topic_by_public_id(topic.topic_id) } else { view.topic(&topic.name) };
+        let found = if has_topic_ids {
+            view.public_topic(PublicTopicId(topic.topic_id))
+        } else {
+            view.topic(&topic.name)
+        };
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
             let index = asked.partition_index;
