@@ -1,4 +1,4 @@
-//! Deletions that can be undone: hides topics, restores them, and erases them. See [`crate::deletion`].
+//! Removes topics, restores them, and erases them; see [`crate::deletion`]. No other decision takes a topic away.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,51 @@ use milena_config::BrokerConfig;
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
-use super::mirrors::in_epoch;
+use super::mirrors::{in_epoch, removal};
 use super::tiers::EXPIRED;
 use super::topics::{self, DeletedTopic, TopicToDelete};
-use super::{Decision, Random};
+use super::{Decision, Random, protection};
 use crate::deletion::{Deletion, OwedMarker};
 use crate::records::{PublicIdSet, TierFolderSet, TopicDeleted, TopicHidden, TopicRestored};
 use crate::tier::{DeletedTier, TierFolder};
-use crate::{Image, Record, Refusal, Topic};
+use crate::{Image, PublicTopicId, Record, Refusal, Topic};
 
 /// Hidden partitions for each of `milena.undo.max.topics`. They take memory, and time in every failover.
 const PARTITIONS_PER_TOPIC: usize = 10;
+
+/// What becomes of the records of a topic that is removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Removal {
+    /// They stay for the undo, if the cluster has one.
+    Keep {
+        /// In milliseconds since 1970.
+        now_ms: i64,
+    },
+    /// They must stay, because a restored topic takes the name.
+    Replace {
+        /// In milliseconds since 1970.
+        now_ms: i64,
+    },
+    /// They are gone for good.
+    Erase,
+}
+
+/// Takes a topic away from its clients, unless it is protected.
+pub fn remove(
+    image: &Image,
+    config: &BrokerConfig,
+    topic: &Topic,
+    how: Removal,
+) -> Result<Vec<Record>, Refusal> {
+    protection::check_deletion(image, config, &topic.name)?;
+    match (how, can_hide(image, config, topic)) {
+        (Removal::Keep { now_ms }, true) => Ok(hide(image, topic, now_ms, false).collect()),
+        (Removal::Replace { now_ms }, true) => Ok(hide(image, topic, now_ms, true).collect()),
+        (Removal::Replace { .. }, false) => Err(Refusal::NotReplaceable(topic.name.to_string())),
+        (Removal::Keep { .. }, false) | (Removal::Erase, _) => Ok(vec![TopicDeleted { id: topic.id }.into()]),
+    }
+}
 
 /// As [`topics::delete`], but hides the topics where that is possible. Older ones give way to them.
 pub fn delete(
@@ -27,22 +61,23 @@ pub fn delete(
 ) -> Result<Decision<Vec<DeletedTopic>>, Refusal> {
     let answer = topics::delete(image, config, wanted)?.answer;
     let deleted = Vec::from_iter(
-        answer.iter().filter(|it| it.outcome.is_ok()).filter_map(|it| image.topic_by_public_id(it.id)),
+        answer
+            .iter()
+            .filter(|it| it.outcome.is_ok())
+            .filter_map(|it| image.public_topic(PublicTopicId(it.id))),
     );
     let older = Vec::from_iter(image.deletions().into_iter().map(|(_, topic)| topic));
     let candidates = older.iter().chain(deleted.iter().filter(|it| can_hide(image, config, it)));
     let kept = within_bounds(config, candidates.copied());
     let mut records = erase(image, older.iter().map(|it| it.id).filter(|id| !kept.contains(id))).records;
     for topic in deleted {
-        match kept.contains(&topic.id) {
-            true => records.extend(hide(image, topic, now_ms, false)),
-            false => records.push(TopicDeleted { id: topic.id }.into()),
-        }
+        let how = if kept.contains(&topic.id) { Removal::Keep { now_ms } } else { Removal::Erase };
+        records.extend(remove(image, config, topic, how)?);
     }
     Ok(Decision { records, answer })
 }
 
-/// Brings a hidden topic back as `name`. With another name it gets a new public id.
+/// Brings a hidden topic back as `name`. It has one public id for each name.
 pub fn restore(image: &Image, id: Uuid, name: &str, random: Random<'_>) -> Result<Decision<()>, Refusal> {
     let deletion = image.deletion(id).filter(|it| is_restorable(image, it));
     let (deletion, topic) = deletion.zip(image.stored_topic(id)).ok_or(Refusal::NotRestorable)?;
@@ -50,7 +85,8 @@ pub fn restore(image: &Image, id: Uuid, name: &str, random: Random<'_>) -> Resul
         return Err(Refusal::ProhibitedTopic(name.to_owned()));
     }
     topics::check_name(image, name, &BTreeMap::new())?;
-    if let Some(copy) = image.mirrors().unpromoted(id).filter(|it| it.name != name) {
+    if let Some(copy) = image.mirrors().unpromoted(id).filter(|it| it.name != name && !removal::has_left(it))
+    {
         return Err(Refusal::InvalidTopicName(format!(
             "A copy of the mirror {} returns only under its own name.",
             copy.mirror
@@ -67,12 +103,14 @@ pub fn restore(image: &Image, id: Uuid, name: &str, random: Random<'_>) -> Resul
     }
     let mut records = vec![TopicRestored { id, name: name.to_owned() }.into()];
     if name != deletion.name {
-        records.push(PublicIdSet { id, public_id: topics::topic_id(random) }.into());
+        let public_id = id_for_name(image, deletion, name).unwrap_or_else(|| topics::topic_id(random));
+        records.push(PublicIdSet { id, public_id }.into());
     }
     records.extend(next_epochs(topic, image.deleted_epochs.first_of(name)));
     records.extend(
         deletion.folder.map(|it| TierFolderSet(TierFolder { id: it, topic: id, deleted: None }).into()),
     );
+    records.extend(removal::promote_restored(&image.with(image.index(), &records), id));
     Ok(Decision { records, answer: () })
 }
 
@@ -86,13 +124,10 @@ pub fn replace(
 ) -> Result<Decision<()>, Refusal> {
     let mut records = Vec::new();
     if let Some(present) = image.topic(name) {
-        let deleted =
-            topics::delete(image, config, &[TopicToDelete { name: Some(name.to_owned()), id: Uuid::ZERO }])?;
-        deleted.answer.into_iter().try_for_each(|it| it.outcome)?;
-        if !can_hide(image, config, present) {
-            return Err(Refusal::NotReplaceable(name.to_owned()));
+        if !config.delete_topic_enable() {
+            return Err(Refusal::DeletionDisabled);
         }
-        records.extend(hide(image, present, now_ms, true));
+        records = remove(image, config, present, Removal::Replace { now_ms })?;
     }
     records.extend(restore(&image.with(image.index(), &records), id, name, random)?.records);
     Ok(Decision { records, answer: () })
@@ -127,14 +162,18 @@ pub fn expired(image: &Image, config: &BrokerConfig, now_ms: i64) -> Vec<Uuid> {
 }
 
 /// The oldest hidden topics that together free `needed` bytes of a disk. `bytes` is `None` for one that has nothing there.
-pub fn oldest(image: &Image, mut needed: u64, bytes: impl Fn(&Topic) -> Option<u64>) -> Vec<Uuid> {
-    let sizes = image.deletions().into_iter().filter_map(|(_, topic)| Some((topic.id, bytes(topic)?)));
-    let chosen = sizes.take_while(|(_, bytes)| {
-        let is_needed = needed > 0;
-        needed = needed.saturating_sub(*bytes);
-        is_needed
-    });
-    chosen.map(|(id, _)| id).collect()
+pub fn oldest(image: &Image, needed: u64, bytes: impl Fn(&Topic) -> Option<u64>) -> Vec<Uuid> {
+    let sizes = Vec::from_iter(image.deletions().into_iter().filter_map(|(_, it)| Some((it.id, bytes(it)?))));
+    let mut surplus = sizes.iter().map(|it| it.1).fold(0, u64::saturating_add).checked_sub(needed);
+    let mut chosen = Vec::new();
+    // From the newest on, a topic stays if the rest is enough.
+    for (id, bytes) in sizes.into_iter().rev() {
+        match surplus.and_then(|it| it.checked_sub(bytes)) {
+            Some(left) => surplus = Some(left),
+            None => chosen.insert(0, id),
+        }
+    }
+    chosen
 }
 
 /// Notes markers as owed or as written. Those of topics that are not hidden are left out.
@@ -149,6 +188,22 @@ pub fn note_markers(image: &Image, markers: &[(Uuid, OwedMarker)], are_owed: boo
         }
     }
     changed.into_values().map(|it| TopicHidden(it).into()).collect()
+}
+
+/// The public id of a hidden topic under another name; `None` if a mirror has given that id to another topic.
+///
+/// It is the present id, combined with the hashes of both names by exclusive or. So a name that returns gets its id back,
+/// and no former name is stored. The hash must be the same in every release.
+fn id_for_name(image: &Image, deletion: &Deletion, name: &str) -> Option<Uuid> {
+    const ODD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+    let number = |id: Uuid| u128::from_be_bytes(id.0);
+    let mix = |hash: u128, byte: u8| (hash ^ u128::from(byte)).wrapping_mul(ODD).rotate_left(64);
+    let hash = |name: &str| name.bytes().fold(number(deletion.id), mix);
+    // The first byte stays, so that the id's text does not begin with a dash.
+    let difference = (hash(&deletion.name) ^ hash(name)) >> 8;
+    let id = Uuid((number(image.to_public(deletion.id).0) ^ difference).to_be_bytes());
+    let is_free = image.stored_topic(id).is_none() && !image.exchanged_ids.contains_key(&id);
+    (id == deletion.id || is_free).then_some(id)
 }
 
 /// Internal topics are only copies of what the Raft groups have.

@@ -6,10 +6,11 @@ use milena_config::{BrokerConfig, Overrides, TopicConfig};
 use milena_levels::Ability;
 use milena_wire::Uuid;
 
+use crate::decide::deletions::{self, Removal};
 use crate::decide::partitions::{active, check_assignment};
-use crate::decide::{Decision, Random, configs, placement, protection, safe_default};
-use crate::records::{ConfigSet, PartitionSet, TopicCreated, TopicDeleted};
-use crate::{BrokerId, Image, Partition, Record, Refusal, Resource, names};
+use crate::decide::{Decision, Random, configs, placement, safe_default};
+use crate::records::{ConfigSet, PartitionSet, TopicCreated};
+use crate::{BrokerId, Image, Partition, PublicTopicId, Record, Refusal, Resource, Topic, names};
 
 /// The maximum number of partitions that one request may create, as in Kafka: it bounds the command.
 pub const MAX_PARTITIONS: usize = 10_000;
@@ -335,12 +336,16 @@ pub fn delete(
             Err(if topic.name.is_some() { Refusal::DuplicateTopicName } else { Refusal::DuplicateTopicId })
         } else {
             find_to_delete(image, topic, topics)
-                .and_then(|it| protection::check_deletion(image, config, &it.0).map(|()| it))
+                .and_then(|it| Ok((it, deletions::remove(image, config, it, Removal::Erase)?)))
         };
         answer.push(match found {
-            Ok((name, id)) => {
-                records.push(Record::TopicDeleted(TopicDeleted { id }));
-                DeletedTopic { name: Some(name), id: image.public_id(id), outcome: Ok(()) }
+            Ok((it, removal)) => {
+                records.extend(removal);
+                DeletedTopic {
+                    name: Some(it.name.to_string()),
+                    id: image.to_public(it.id).0,
+                    outcome: Ok(()),
+                }
             }
             Err(refusal) => DeletedTopic { name: topic.name.clone(), id: topic.id, outcome: Err(refusal) },
         });
@@ -348,25 +353,25 @@ pub fn delete(
     Ok(Decision { records, answer })
 }
 
-/// The name and id of the topic that the request refers to.
-fn find_to_delete(
-    image: &Image,
+/// The topic that the request refers to.
+fn find_to_delete<'a>(
+    image: &'a Image,
     topic: &TopicToDelete,
     all: &[TopicToDelete],
-) -> Result<(String, Uuid), Refusal> {
+) -> Result<&'a Topic, Refusal> {
     let found = match (&topic.name, topic.id) {
         (None, Uuid::ZERO) => return Err(Refusal::NeitherNameNorId),
         (Some(_), id) if !id.is_zero() => return Err(Refusal::NameAndId),
         (Some(name), _) => {
             let found = image.topic(name).ok_or(Refusal::UnknownTopic)?;
-            if all.iter().any(|other| other.name.is_none() && other.id == image.public_id(found.id)) {
+            if all.iter().any(|other| other.name.is_none() && other.id == image.to_public(found.id).0) {
                 return Err(Refusal::NameOfGivenId);
             }
             found
         }
-        (None, id) => image.topic_by_public_id(id).ok_or(Refusal::UnknownTopicId(id))?,
+        (None, id) => image.public_topic(PublicTopicId(id)).ok_or(Refusal::UnknownTopicId(id))?,
     };
-    Ok((found.name.to_string(), found.id))
+    Ok(found)
 }
 
 /// The name of [`TopicToDelete`] in release 0.5.0.
