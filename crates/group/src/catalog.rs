@@ -24,6 +24,14 @@ pub trait Catalog: Send + Sync {
     fn public_id(&self, id: TopicId) -> TopicId {
         id
     }
+    /// Whether clients may know a topic by a former id.
+    fn was_renamed(&self, id: TopicId) -> bool {
+        self.public_id(id) != id
+    }
+    /// Whether a topic is deleted, and can be restored.
+    fn is_hidden(&self, _id: TopicId) -> bool {
+        false
+    }
     /// Whether a client may describe a topic. `client_host` is an address with a leading slash.
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool;
     /// Differs between two catalogs of one broker if `may_describe` may differ.

@@ -86,7 +86,15 @@ impl Catalog for ImageCatalog {
     }
 
     fn public_id(&self, id: TopicId) -> TopicId {
-        TopicId(self.image.public_id(Uuid(id.0)).0)
+        TopicId(self.image.to_public(Uuid(id.0)).0.0)
+    }
+
+    fn was_renamed(&self, id: TopicId) -> bool {
+        self.image.was_renamed(Uuid(id.0))
+    }
+
+    fn is_hidden(&self, id: TopicId) -> bool {
+        self.image.deletion(Uuid(id.0)).is_some()
     }
 
     fn may_describe(&self, principal: &str, client_host: &str, topic: &str) -> bool {

@@ -59,7 +59,7 @@ impl Step<'_> {
         &self,
         mut partitions: impl Iterator<Item = &'a (TopicId, i32)>,
     ) -> bool {
-        partitions.any(|(id, _)| self.term.catalog.public_id(*id) != *id)
+        partitions.any(|(id, _)| self.term.catalog.was_renamed(*id))
     }
 
     /// Whether the target was computed from newer metadata than this broker has. Topics would seem deleted.

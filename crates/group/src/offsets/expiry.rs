@@ -6,6 +6,7 @@ use std::ops::Bound;
 use milena_bugs::{Bug, is_on};
 use milena_state::Changes;
 
+use crate::catalog::Catalog;
 use crate::classic::consumer_protocol::subscribed_topics;
 use crate::epochs::group::EpochGroup;
 use crate::groups::{Answer, Groups, StoredGroup};
@@ -60,10 +61,28 @@ impl Subscription {
 }
 
 impl Groups {
-    /// Whether expiry would remove anything from the group now. The check saves a proposal.
-    pub(crate) fn has_expired(&self, group: &str, now_ms: i64, retention_ms: i64) -> bool {
+    /// Whether expiry would remove anything from the group now, and nothing that its members need.
+    ///
+    /// The command goes by the names in the last commits, because each node has other metadata when it applies it. So the
+    /// group waits while members read such a topic under a new name, or may return to it after a restore.
+    pub(crate) fn has_expired(
+        &self,
+        group: &str,
+        now_ms: i64,
+        retention_ms: i64,
+        catalog: &dyn Catalog,
+    ) -> bool {
         let Some(entry) = self.entries.get(group) else { return false };
-        entry.is_unused() || !entry.expired(now_ms, retention_ms).is_empty()
+        let expired = entry.expired(now_ms, retention_ms);
+        if expired.is_empty() {
+            return entry.is_unused();
+        }
+        let Some((_, subscription)) = entry.membership.expiry_rule() else { return false };
+        let is_needed = |id| match catalog.topic_name(id) {
+            Some(name) => subscription.includes(id, name),
+            None => catalog.is_hidden(id) && !entry.membership.is_empty(),
+        };
+        !expired.into_iter().any(|(id, _)| is_needed(id))
     }
 
     /// Whether anything was written at `unix_ms` or later, by the clock of the coordinator of that time.

@@ -86,7 +86,7 @@ impl ExpiryScan {
             let is_at_rest = epochs.load(step, live, id)
                 || live.find(step, id).is_none_or(|it| is_at_rest(it))
                 || is_on(Bug::ExpireOffsetsInUse);
-            if is_at_rest && state.has_expired(id, now_ms, retention_ms) {
+            if is_at_rest && state.has_expired(id, now_ms, retention_ms, &*step.term.catalog) {
                 let revision = state.revision(id);
                 groups.push(stored::GroupAtRevision { group: id.to_owned(), revision });
             }

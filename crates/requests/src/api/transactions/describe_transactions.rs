@@ -1,23 +1,26 @@
 //! DescribeTransactions (65), version 0 (KIP-664): returns the state of transactional ids.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use milena_coordinators::error_codes::transaction_code;
 use milena_coordinators::transactions::TransactionCoordinator;
+use milena_metadata::Image;
+use milena_server_common::view::View;
 use milena_txn::Transaction;
 use milena_wire::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
-use milena_wire::{ErrorCode, Text};
+use milena_wire::{ErrorCode, Text, Uuid};
 
 use crate::api::context::Context;
 
 /// Returns one state per id; TRANSACTIONAL_ID_NOT_FOUND for an unknown one.
 pub(crate) async fn answer(
-    context: Context<TransactionCoordinator>,
+    context: Context<(TransactionCoordinator, Arc<View>)>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let coordinator = &context.parts;
+    let (coordinator, view) = &context.parts;
     let ids: Vec<&str> = request.transactional_ids.iter().map(|id| &**id).collect();
     let described = coordinator.describe(&ids).await;
     let states = request.transactional_ids.iter().enumerate().map(|(at, id)| {
@@ -27,7 +30,7 @@ pub(crate) async fn answer(
             Err(code) => Err(*code),
         };
         match outcome {
-            Ok(transaction) => state(id.clone(), transaction),
+            Ok(transaction) => state(&view.image(), id.clone(), transaction),
             Err(code) => TransactionState {
                 error_code: code.code(),
                 transactional_id: id.clone(),
@@ -38,10 +41,13 @@ pub(crate) async fn answer(
     DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() }
 }
 
-fn state(transactional_id: Text, transaction: &Transaction) -> TransactionState {
+fn state(image: &Image, transactional_id: Text, transaction: &Transaction) -> TransactionState {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (_, name, index) in transaction.partitions().iter() {
-        topics.entry(name).or_default().push(index);
+    for (id, name, index) in transaction.partitions().iter() {
+        // The name of a hidden topic may be another one's by now.
+        if let Some(name) = image.present_name(Uuid(id.0), name) {
+            topics.entry(name).or_default().push(index);
+        }
     }
     let topics = topics.into_iter().map(|(topic, partitions)| TopicData { topic: topic.into(), partitions });
     TransactionState {
