@@ -105,8 +105,12 @@ impl Image {
 
     /// The pointer to a partition's records in tiered storage, even if its topic is hidden.
     pub fn stored_pointer(&self, id: Uuid, index: i32) -> Option<&Arc<TierPointer>> {
-        let folder = self.tiers.folder_of(id).or_else(|| self.deletion(id)?.folder)?;
-        self.tiers.pointers.get(&(folder, index))
+        self.tiers.pointers.get(&(self.stored_folder(id)?, index))
+    }
+
+    /// A topic's folder in tiered storage, even if the topic is hidden.
+    pub fn stored_folder(&self, id: Uuid) -> Option<Uuid> {
+        self.tiers.folder_of(id).or_else(|| self.deletion(id)?.folder)
     }
 
     /// The present name of a topic that was stored elsewhere as `name`; `None` while it is hidden. A topic that this image

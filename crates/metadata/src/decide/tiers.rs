@@ -169,7 +169,7 @@ pub fn create_again(
 /// Gives a copy of a cluster leader epochs that its original does not use, so that their later records can be told apart.
 /// A mirror's records have the epochs of its source.
 pub fn skip_leader_epochs(image: &Image, topic: Uuid) -> Decision<()> {
-    let topic = image.topic_by_id(topic).filter(|it| image.mirrors().unpromoted(it.id).is_none());
+    let topic = image.stored_topic(topic).filter(|it| image.mirrors().unpromoted(it.id).is_none());
     let records = topic.into_iter().flat_map(|topic| {
         topic.iter().map(|(index, it)| {
             in_epoch(topic.id, index, it, LeaderEpoch(it.leader_epoch.0.saturating_add(EPOCH_MARGIN)))
