@@ -9,7 +9,7 @@ use milena_config::BrokerConfig;
 use milena_controller::levels;
 use milena_log::{LastShutdown, MetaProperties};
 use milena_metadata::decide::brokers::{self, Kept, Registration};
-use milena_metadata::decide::{directories, longest_log};
+use milena_metadata::decide::{directories, longest_log, protection};
 use milena_metadata::{BrokerEpoch, BrokerId, Endpoint, Image, Refusal};
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_wire::Uuid;
@@ -185,6 +185,7 @@ impl<'a> BrokerRegistration<'a> {
             if self.data_dirs.all().iter().any(|it| it.last_shutdown() != LastShutdown::Unclean) {
                 longest_log::compare_after_crash(image, self.id(), &mut registration);
             }
+            registration.records.extend(protection::keep_retention(image, self.config, self.id()));
             Ok(registration)
         };
         controller.change(register).await?;

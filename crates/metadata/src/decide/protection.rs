@@ -1,11 +1,64 @@
 //! `milena.protected`: refuses changes that would take records from a topic. Only the value `false` lifts it, because
 //! tools remove the settings that they have not made.
 
-use milena_config::{BrokerConfig, Layer, Overrides, TopicConfig};
+use milena_config::{BrokerConfig, Layer, Overrides, TopicConfig, describe};
 
-use crate::{Image, Refusal, Resource};
+use crate::records::ConfigSet;
+use crate::{BrokerId, Image, Record, Refusal, Resource};
 
 pub(crate) const SETTING: &str = "milena.protected";
+
+/// The defaults in the file of the broker that started last are stored as the settings of this topic. No client sees a
+/// hidden name.
+const FILE_DEFAULTS: &str = "~defaults";
+/// The settings that remove records, with the names of their defaults.
+const RETENTION: [(&str, &str); 5] = [
+    ("cleanup.policy", "log.cleanup.policy"),
+    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
+    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
+    ("retention.bytes", "log.retention.bytes"),
+    ("retention.ms", "log.retention.ms"),
+];
+
+/// Whether protection is in use, and [`keep_retention`] has nothing to compare a broker's file with yet.
+pub fn lacks_file_defaults(image: &Image) -> bool {
+    !image.configs.contains_key(&Resource::Topic(FILE_DEFAULTS.to_owned()))
+        && image.configs.values().any(|it| it.contains_key(SETTING))
+}
+
+/// Notes the defaults in a broker's file. An edit of the file cannot be refused, so a protected topic that would lose
+/// records by it gets the former value as a setting of its own.
+pub fn keep_retention(image: &Image, config: &BrokerConfig, broker: BrokerId) -> Vec<Record> {
+    let notes = Resource::Topic(FILE_DEFAULTS.to_owned());
+    let noted = image.overrides(&notes);
+    if noted.is_empty() && !lacks_file_defaults(image) {
+        return Vec::new();
+    }
+    let [shared, own] = [String::new(), broker.to_string()].map(|id| image.overrides(&Resource::Broker(id)));
+    let mut below_shared = Overrides::clone(&noted);
+    below_shared.extend(Overrides::clone(&shared));
+    let before = config.with_dynamic(&below_shared, &own);
+    let in_force = describe::topic_defaults(&config.with_dynamic(&shared, &own));
+    let in_file = describe::topic_defaults(&config.with_dynamic(&Overrides::new(), &Overrides::new()));
+    let mut records = Vec::new();
+    let mut set = |resource: &Resource, name: &str, value: Option<&String>| {
+        records.push(
+            ConfigSet { resource: resource.clone(), name: name.to_owned(), value: value.cloned() }.into(),
+        );
+    };
+    for (name, default) in RETENTION.into_iter().filter(|it| in_file.get(it.0) != noted.get(it.1)) {
+        set(&notes, default, in_file.get(name));
+        for topic in image.resources().filter(|it| matches!(it, Resource::Topic(_))) {
+            let now = image.overrides(topic);
+            let mut next = Overrides::from_iter(in_force.get(name).map(|it| (name.to_owned(), it.clone())));
+            next.extend(Overrides::clone(&now));
+            if loss((&now, &before), (&next, &before)).is_some() {
+                set(topic, name, noted.get(default));
+            }
+        }
+    }
+    records
+}
 
 pub(super) fn check_deletion(image: &Image, config: &BrokerConfig, topic: &str) -> Result<(), Refusal> {
     let settings = image.overrides(&Resource::Topic(topic.to_owned()));

@@ -4,11 +4,12 @@ use milena_levels::Level;
 use milena_wire::Uuid;
 
 use super::{Lab, config, numbers, sized, with_configs};
+use crate::decide::deletions::Removal;
 use crate::decide::topics::TopicToDelete;
-use crate::decide::{Decision, deletions};
+use crate::decide::{Decision, deletions, protection};
 use crate::deletion::OwedMarker;
-use crate::records::FeatureSet;
-use crate::{Refusal, Resource};
+use crate::records::{ConfigSet, FeatureSet};
+use crate::{BrokerId, Refusal, Resource};
 
 pub(super) const MARKER: OwedMarker = OwedMarker {
     partition: 0,
@@ -111,6 +112,10 @@ fn only_as_many_are_erased_as_time_and_space_demand() {
     for (needed, want) in [(0, &ids[..0]), (50, &ids[1..2]), (51, &ids[1..])] {
         assert_eq!(deletions::oldest(lab.image(), needed, |it| (it.id != ids[0]).then_some(50)), want);
     }
+    let bytes = |it: &crate::Topic| Some(if it.id == ids[1] { 100 } else { 1 });
+    for (needed, want) in [(1, &ids[..1]), (100, &ids[1..2]), (101, &ids[..2]), (500, &ids[..])] {
+        assert_eq!(deletions::oldest(lab.image(), needed, bytes), want);
+    }
 }
 
 #[test]
@@ -119,5 +124,57 @@ fn deletion_is_final_below_the_level_and_without_time() {
         lab.assign("a", &[&[1]]);
         let id = lab.hide("a", 0);
         assert_eq!(lab.image().stored_topic(id), None);
+    }
+}
+
+#[test]
+fn no_removal_takes_a_protected_topic() {
+    let mut lab = Lab::with_undo();
+    lab.create(&[with_configs("a", &[("milena.protected", Some("true"))])]).unwrap();
+    for how in [Removal::Keep { now_ms: 0 }, Removal::Replace { now_ms: 0 }, Removal::Erase] {
+        let removed = deletions::remove(lab.image(), &lab.config, lab.image().topic("a").unwrap(), how);
+        assert_eq!(removed, Err(Refusal::Protected { topic: "a".into(), act: "deletion" }));
+    }
+}
+
+#[test]
+fn each_name_of_a_topic_keeps_its_id() {
+    let mut lab = Lab::with_undo();
+    let a = lab.assign("a", &[&[1]]);
+    let [b, c, rest @ ..] = [("a", "b"), ("b", "c"), ("c", "a"), ("a", "b")].map(|(from, to)| {
+        lab.hide(from, 0);
+        lab.commit(deletions::restore(lab.image(), a, to, &mut || 7).unwrap());
+        let id = lab.image().to_public(a);
+        assert_eq!(&*lab.image().public_topic(id).unwrap().name, to);
+        id.0
+    });
+    assert!(a != b && b != c && c != a);
+    assert_eq!(rest, [a, b]);
+}
+
+#[test]
+fn protected_topic_keeps_only_the_defaults_that_an_edited_file_shortens() {
+    for (edit, dynamic_ms, want) in [
+        (("log.retention.hours", "1"), None, Some(("retention.ms", "604800000"))),
+        (("log.retention.hours", "1"), Some("3600000"), None),
+        (("log.retention.hours", "999"), None, None),
+        (("log.retention.bytes", "5"), None, Some(("retention.bytes", "-1"))),
+        (("log.cleanup.policy", "compact"), None, Some(("cleanup.policy", "delete"))),
+        (("log.cleaner.delete.retention.ms", "1"), None, None),
+    ] {
+        let mut lab = Lab::with_undo();
+        assert_eq!(protection::keep_retention(lab.image(), &lab.config, BrokerId(1)), []);
+        let (resource, value) = (Resource::Broker(String::new()), dynamic_ms.map(str::to_owned));
+        let records = vec![ConfigSet { resource, name: "log.retention.ms".into(), value }.into()];
+        lab.commit(Decision { records, answer: () });
+        lab.create(&[with_configs("a", &[("milena.protected", Some("true"))])]).unwrap();
+        let topic = Resource::Topic("a".into());
+        let mut settings = (*lab.image().overrides(&topic)).clone();
+        for file in [config(&[]), config(&[edit])] {
+            let records = protection::keep_retention(lab.image(), &file, BrokerId(1));
+            lab.commit(Decision { records, answer: () });
+        }
+        settings.extend(want.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert_eq!(*lab.image().overrides(&topic), settings, "{edit:?}");
     }
 }
