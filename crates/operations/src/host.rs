@@ -5,6 +5,7 @@ use milena_cluster::peer_security;
 use milena_listeners::peer::credentials::NodeProof;
 use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
+use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
 use milena_reports::{DirReport, HostAnswer, HostReport, StorageReport};
 use milena_requests::api::services::Services;
@@ -22,6 +23,15 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
     for dir in services.data_dirs.all() {
         let lengths = dir.health().standstills().iter().map(|it| it.as_millis() as u64).collect();
         answer.storage.standstills_ms.push((dir.root().display().to_string(), lengths));
+        // An append that hangs on the disk holds the lock of its log.
+        if dir.health().seen().is_none_or(|it| it.standstill.as_millis() < 100) {
+            let spare = SpareSpace::of(dir, &services.partitions);
+            answer.storage.spare_bytes.push((
+                dir.root().display().to_string(),
+                spare.uploaded,
+                spare.deleted,
+            ));
+        }
     }
     for replica in services.partitions.visible() {
         let files = replica.files_aside().into_iter().map(|it| it.display().to_string());

@@ -6,7 +6,8 @@ use std::time::Duration;
 use milena_cluster::{Cluster, Explained};
 use milena_coordinators::error_codes::group_code;
 use milena_metadata::decide::{deletions, tiers};
-use milena_metadata::{Image, Refusal};
+use milena_metadata::{Image, PublicTopicId, Refusal};
+use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::undo::{KeptChange, KeptOffset, KeptTopic, KeptTopics, UndoRequest};
 use milena_requests::api::context::Context;
 use milena_requests::api::services::Services;
@@ -64,7 +65,7 @@ fn topics(services: &Services, context: &Context) -> KeptTopics {
     topics.sort_by_key(|it| it.deleted_ms);
     topics.extend(image.deletions().into_iter().map(|(deletion, topic)| KeptTopic {
         name: deletion.name.clone(),
-        topic_id: image.public_id(topic.id).to_string(),
+        topic_id: image.to_public(topic.id).to_string(),
         partitions: topic.partitions.len(),
         offline: topic.partitions.iter().filter(|it| it.leader.is_none()).count(),
         deleted_ms: deletion.time_ms,
@@ -79,12 +80,13 @@ fn topics(services: &Services, context: &Context) -> KeptTopics {
         remote_bytes: deletion.folder.map_or(0, remote_bytes),
     }));
     topics.retain(|it| describes(context, &it.name));
+    let mut dirs = services.data_dirs.of_partitions().iter();
+    let is_short = services.data_dirs.are_short()
+        && dirs.any(|dir| SpareSpace::of(dir, &services.partitions).lacking_in(dir) > 0);
     KeptTopics {
         topics,
         why_final: image.undo_ms(&config).err().map(str::to_owned),
-        short_of_space: Vec::from_iter(
-            services.data_dirs.are_short().then_some(services.cluster.broker_id.0),
-        ),
+        short_of_space: Vec::from_iter(is_short.then_some(services.cluster.broker_id.0)),
         metadata_index: image.index(),
     }
 }
@@ -95,7 +97,7 @@ async fn restore(
     (id, name): (Uuid, &str),
     replaces: bool,
 ) -> Result<(), Explained> {
-    let id = cluster.committed.image().stored_id(id);
+    let id = cluster.committed.image().to_stored(PublicTopicId(id));
     let deletion = cluster.committed.image().deletion(id).filter(|it| describes(context, &it.name)).cloned();
     let deletion = deletion.ok_or_else(|| Explained::from(&Refusal::NotRestorable))?;
     check_topic(context, Operation::Read, &deletion.name)?;
@@ -162,12 +164,12 @@ async fn offsets(services: &Services, context: &Context, group: &str) -> Result<
     })))
 }
 
-fn describes(context: &Context, topic: &str) -> bool {
+pub(crate) fn describes(context: &Context, topic: &str) -> bool {
     context.session.access.shows(&context.session.client, Operation::Describe, ResourceType::Topic, topic)
 }
 
 /// As in CreateTopics and DeleteTopics, those two operations may also be allowed on the cluster.
-fn check_topic(context: &Context, operation: Operation, topic: &str) -> Result<(), Explained> {
+pub(crate) fn check_topic(context: &Context, operation: Operation, topic: &str) -> Result<(), Explained> {
     let on_cluster = || {
         context.session.access.shows(&context.session.client, operation, ResourceType::Cluster, CLUSTER_NAME)
     };

@@ -37,7 +37,7 @@ pub struct DataDirs {
     /// Held while a directory is chosen for a new partition, so that the next choice counts it.
     placing: Mutex<()>,
     pub(crate) move_queue: MoveQueue,
-    /// Logs whose files are being deleted.
+    /// Above zero while files of logs are being deleted.
     pub(crate) removals: AtomicUsize,
 }
 
@@ -226,7 +226,7 @@ impl DataDirs {
         failed
     }
 
-    /// Whether a directory is so full that deleted topics give way.
+    /// Whether a directory runs low on space.
     pub fn are_short(&self) -> bool {
         self.in_use().any(|dir| dir.health().level() >= SpaceLevel::Low)
     }

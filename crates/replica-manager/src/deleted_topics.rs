@@ -1,5 +1,6 @@
 //! Looks after the hidden topics: writes the markers that their logs lack, and has them erased when their time is over or
-//! a disk needs their space. Every broker does so, since only it knows its disks.
+//! a disk needs their space. Every broker does so, since only it knows its disks. Also notes the retention that protected
+//! topics have from this broker's file.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use milena_cluster::Cluster;
-use milena_disk::SpaceLevel;
-use milena_metadata::decide::{Decision, deletions};
+use milena_metadata::decide::{Decision, deletions, protection};
 use milena_metadata::deletion::OwedMarker;
 use milena_metadata::{Image, Topic};
 use milena_partition::Marker;
@@ -23,6 +23,7 @@ use tracing::warn;
 use crate::data_dir::DataDir;
 use crate::data_dirs::DataDirs;
 use crate::partitions::Partitions;
+use crate::spare_space::SpareSpace;
 
 /// Interval between looks at the disks, and between attempts to write a marker.
 const SHORT_PAUSE: Duration = Duration::from_millis(100);
@@ -30,8 +31,8 @@ const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 /// Longest wait for a marker to reach the in-sync replicas.
 const REPLICATION: Duration = Duration::from_secs(5);
-/// Hidden topics leave so many reserves of a disk free. That is where it warns; below two it slows producers.
-const FREE_RESERVES: u64 = 4;
+/// How long a disk may lack up to a reserve. The cache of downloads is emptied in that time.
+const GRACE: Duration = Duration::from_millis(1_500);
 
 /// The task. It sleeps while no topic is hidden.
 #[derive(Clone)]
@@ -47,7 +48,21 @@ pub struct DeletedTopics {
 impl DeletedTopics {
     /// Runs until the future is dropped.
     pub async fn run(self) {
-        tokio::join!(self.expire(), self.make_room(), self.write_markers());
+        tokio::join!(self.expire(), self.make_room(), self.write_markers(), self.note_file_defaults());
+    }
+
+    async fn note_file_defaults(&self) {
+        let decide = |image: &Image| {
+            let note = || protection::keep_retention(image, &self.cluster.settings(), self.cluster.broker_id);
+            let records = if protection::lacks_file_defaults(image) { note() } else { Vec::new() };
+            Ok::<_, Infallible>(Decision { records, answer: () })
+        };
+        loop {
+            self.next_round(SHORT_PAUSE, protection::lacks_file_defaults).await;
+            if self.cluster.controller.change(decide).await.is_ok() {
+                return;
+            }
+        }
     }
 
     async fn expire(&self) {
@@ -62,43 +77,54 @@ impl DeletedTopics {
     }
 
     async fn make_room(&self) {
+        let mut short_since = None;
         loop {
             self.next_round(SHORT_PAUSE, Image::has_deletions).await;
-            // Files that are being deleted may make enough room.
-            if self.data_dirs.removals.load(Ordering::Relaxed) > 0 {
-                continue;
-            }
             let this = self.clone();
-            let look = move || this.data_dirs.in_use().find_map(|dir| this.in_the_way(dir));
-            if let Some(ids) = task::blocking(look).await.flatten()
-                && let Some(topics) = listed(self.erase(|_| ids.clone()).await)
-            {
-                warn!(event = "disk", topics, "deleted topics are erased early: a disk needs their space");
+            let look =
+                move || this.data_dirs.in_use().filter_map(|dir| this.in_the_way(dir)).max_by_key(|it| it.1);
+            let Some((ids, is_urgent)) = task::blocking(look).await.flatten() else {
+                short_since = None;
+                continue;
+            };
+            if is_urgent || short_since.get_or_insert_with(Instant::now).elapsed() >= GRACE {
+                short_since = None;
+                if let Some(topics) = listed(self.erase(|_| ids.clone()).await) {
+                    warn!(
+                        event = "disk",
+                        topics, "deleted topics are erased early: a disk needs their space"
+                    );
+                }
             }
         }
     }
 
-    /// The hidden topics that must leave a directory, if there are any.
-    fn in_the_way(&self, dir: &DataDir) -> Option<Vec<Uuid>> {
-        let (health, (_, free)) = (dir.health(), dir.volume_bytes()?);
-        let needed = match (FREE_RESERVES * health.reserve_bytes()).saturating_sub(free as u64) {
-            // Without a reserve only a failed write tells.
-            0 if health.reserve_bytes() == 0 && health.level() == SpaceLevel::Full => 1,
-            0 => return None,
-            needed => needed,
-        };
+    /// The hidden topics that must leave a directory, if there are any, and whether it lacks more than a reserve.
+    fn in_the_way(&self, dir: &DataDir) -> Option<(Vec<Uuid>, bool)> {
+        if SpareSpace::default().lacking_in(dir) == 0 {
+            return None;
+        }
+        // In this order, a segment that is on its way out counts as spare or as free.
+        let spare = SpareSpace::of(dir, &self.partitions);
+        self.partitions.all().iter().filter(|it| dir.hosts(it)).for_each(|it| it.purge(i64::MAX));
+        if self.data_dirs.removals.load(Ordering::Relaxed) > 0 {
+            return None;
+        }
+        let needed = Some(spare.lacking_in(dir)).filter(|it| *it > 0)?;
         let closed = dir.closed_logs();
         let bytes = |topic: &Topic| {
             let here = self.partitions.of_topic(topic.id).into_iter().filter(|it| dir.hosts(it));
-            let bytes: u64 = here.map(|it| it.size_bytes()).sum();
+            let bytes: u64 =
+                here.map(|it| it.size_bytes().saturating_sub(it.removable_bytes().unwrap_or(0))).sum();
             // The size of a log that cannot be opened is not known. The next round sees what it has freed.
             if closed.iter().any(|it| it.0 == topic.id) { Some(needed) } else { (bytes > 0).then_some(bytes) }
         };
         let image = self.cluster.view.image();
         // Topics that are too small to end the warning stay for one more reserve.
         let all: u64 = image.deletions().iter().filter_map(|it| bytes(it.1)).sum();
-        let is_due = all >= needed || needed > health.reserve_bytes();
-        Some(deletions::oldest(&image, needed, bytes)).filter(|it| is_due && !it.is_empty())
+        let is_urgent = needed > dir.health().reserve_bytes();
+        (all > 0 && (all >= needed || is_urgent))
+            .then(|| (deletions::oldest(&image, needed, bytes), is_urgent))
     }
 
     /// Returns their names.

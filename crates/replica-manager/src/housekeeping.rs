@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt};
@@ -110,11 +111,13 @@ impl Housekeeping {
         // In every round: the disk of a tiered topic may hold only minutes of it.
         all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally(clock::for_ages()));
         let unix_ms = clock::unix_ms();
+        self.data_dirs.removals.fetch_add(1, Ordering::Relaxed);
         for replica in &all {
             // From this level on, removed segments are deleted without waiting for `file.delete.delay.ms`.
             let urgent = if replica.is_tiered() { SpaceLevel::Low } else { SpaceLevel::Full };
             replica.purge(if replica.disk_space() >= urgent { i64::MAX } else { unix_ms });
         }
+        self.data_dirs.removals.fetch_sub(1, Ordering::Relaxed);
         due.has_changes |= !touched.is_empty();
         if now >= due.checkpoint && std::mem::take(&mut due.has_changes) {
             self.data_dirs.checkpoint(&self.partitions);

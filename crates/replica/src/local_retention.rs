@@ -38,15 +38,7 @@ impl Replica {
 
     /// Removes the segments that are uploaded, and are beyond the local retention or must give way.
     pub fn retain_locally(&mut self, unix_ms: i64) -> Result<Vec<(Offset, Expired)>, Error> {
-        let Some(tier_end) = self.tier().map(|it| it.end) else { return Ok(Vec::new()) };
-        if self.agrees_with_tier() != Some(true) && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
-            return Ok(Vec::new());
-        }
-        let uploaded = if is_on(Bug::RemoveSegmentsBeforeCommit) { self.log_end() } else { tier_end };
-        let upper = uploaded.min(self.high_watermark());
-        // A snapshot that no truncation removes must have the producers of those segments.
-        let snapshot = self.log.snapshot_up_to(self.high_watermark()).unwrap_or(Offset::ZERO);
-        let upper = if self.high_watermark() == self.log_end() { upper } else { upper.min(snapshot) };
+        let Some(upper) = self.removable_end() else { return Ok(Vec::new()) };
         let limits = (self.config.local_retention().ms, self.local_bytes_to_keep());
         let producers = || self.producers.entries();
         let removed = match self.moves_to_tier() {
@@ -55,6 +47,27 @@ impl Replica {
         };
         self.settle_log_start();
         removed
+    }
+
+    /// The bytes of the uploaded segments that leave a disk which runs low; `None` if this log does not give way.
+    pub fn removable_bytes(&mut self) -> Option<u64> {
+        self.moves_to_tier().then(|| {
+            let (upper, segments) = (self.removable_end(), self.log.outline_from(self.local_start()));
+            segments.iter().take_while(|it| Some(it.end) <= upper).map(|it| it.bytes).sum()
+        })
+    }
+
+    /// The offset up to which segments may leave the disk.
+    fn removable_end(&mut self) -> Option<Offset> {
+        let tier_end = self.tier()?.end;
+        if self.agrees_with_tier() != Some(true) && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
+            return None;
+        }
+        let uploaded = if is_on(Bug::RemoveSegmentsBeforeCommit) { self.log_end() } else { tier_end };
+        let upper = uploaded.min(self.high_watermark());
+        // A snapshot that no truncation removes must have the producers of those segments.
+        let snapshot = self.log.snapshot_up_to(self.high_watermark()).unwrap_or(Offset::ZERO);
+        Some(if self.high_watermark() == self.log_end() { upper } else { upper.min(snapshot) })
     }
 
     /// Negative for no limit.

@@ -25,6 +25,8 @@ pub struct StorageReport {
     pub write_faults: Vec<WriteFault>,
     /// Each data directory with the lengths of its long standstills in the last minutes.
     pub standstills_ms: Vec<(String, Vec<u64>)>,
+    /// Each data directory with the bytes that leave it when it runs low: of uploaded segments, and of deleted topics.
+    pub spare_bytes: Vec<(String, u64, u64)>,
     /// A jump of the clock that deletion by age leaves out, and for how much longer.
     pub clock_delay_ms: Option<(i64, i64)>,
     /// Topic, partition and path of each file with records that were set aside.

@@ -29,7 +29,7 @@ const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
         process(*id, &host.report, out);
-        host.report.dirs.iter().for_each(|dir| disk(*id, dir, out));
+        host.report.dirs.iter().for_each(|dir| disk(*id, dir, &host.storage, out));
         storage(*id, &host.storage, out);
         was_full(found, *id, &host.report, out);
         unconfirmed_gaps(found, *id, out);
@@ -136,7 +136,7 @@ fn scrub(id: i32, host: &HostReport, out: &mut Diagnosis) {
     }
 }
 
-fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
+fn disk(id: i32, dir: &DirReport, storage: &StorageReport, out: &mut Diagnosis) {
     let name = format!("{} of broker {id}", dir.path);
     if dir.failed {
         let fix = "repair the disk or take it out of log.dirs, then restart the broker";
@@ -148,10 +148,20 @@ fn disk(id: i32, dir: &DirReport, out: &mut Diagnosis) {
         );
     }
     let (total, free) = (dir.total_bytes.unwrap_or(0), dir.free_bytes.unwrap_or(0));
-    if dir.level > 0 || nearly(Some(total.saturating_sub(free)), dir.total_bytes).is_some() {
+    let spare = storage.spare_bytes.iter().find(|it| it.0 == dir.path);
+    let (uploaded, deleted) = spare.map_or((0, 0), |it| (it.1, it.2));
+    // Uploaded segments leave without a loss.
+    if dir.level > 0 || nearly(Some(total.saturating_sub(free + uploaded)), dir.total_bytes).is_some() {
         let problem =
             format!("{name} has {} of {} MiB free; a full disk refuses producers", free >> 20, total >> 20);
-        out.add(Disk, "disk-space", problem, MORE_SPACE);
+        let fix = match (uploaded >> 20, deleted >> 20) {
+            (0, 0) => MORE_SPACE.to_owned(),
+            (uploaded, deleted) => format!(
+                "the broker first frees {uploaded} MiB of uploaded segments, then {deleted} MiB of deleted topics \
+                 (milena topic list --deleted); beyond that, {MORE_SPACE}"
+            ),
+        };
+        out.add(Disk, "disk-space", problem, &fix);
     }
     if !dir.stray_bytes.is_empty() {
         let (logs, bytes) =

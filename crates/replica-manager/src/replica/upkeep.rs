@@ -83,7 +83,7 @@ impl Replica {
             self.roll_for_tier(now_ms);
         }
         // With another store than its leader's, this broker could not read them any more.
-        if !self.remote.as_ref().is_some_and(|it| it.may_remove_local()) {
+        if !self.may_remove_local() {
             return;
         }
         let retained = self
@@ -97,6 +97,12 @@ impl Replica {
             }
             Err(error) => warn!(%error, "retention failed"),
         }
+    }
+
+    /// See [`milena_replica::Replica::removable_bytes`].
+    pub(crate) fn removable_bytes(&self) -> Option<u64> {
+        let may_remove = self.is_tiered().then(|| self.may_remove_local())?;
+        self.with(State::removable_bytes)?.map(|bytes| if may_remove { bytes } else { 0 })
     }
 
     /// Whether the disk is so low that topics which use the store make room.
