@@ -172,6 +172,13 @@ impl Log {
         self.removals
     }
 
+    /// Gives its descriptors back. The files are opened again on demand.
+    pub fn close_files(&self) {
+        for segment in &self.segments {
+            segment.forget(&self.storage);
+        }
+    }
+
     /// Settings in force.
     pub fn config(&self) -> &Arc<LogConfig> {
         &self.config
@@ -408,8 +415,6 @@ pub(crate) fn write_topic_id(
 
 impl Drop for Log {
     fn drop(&mut self) {
-        for segment in &self.segments {
-            segment.forget(&self.storage);
-        }
+        self.close_files();
     }
 }

@@ -16,6 +16,7 @@ use milena_log::apache::{IMPORTED, own_root};
 use milena_log::{LastShutdown, MetaProperties};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::data_dirs::DataDirs;
+use milena_requests::network::limits::connection_limit::within_file_limit;
 use milena_server_common::access::AccessError;
 use milena_server_common::clock;
 use tracing::{error, info, warn};
@@ -200,7 +201,7 @@ pub(crate) fn open_data_dirs(config: &BrokerConfig) -> Result<DataDirs, StartErr
     let is_apart = paths.len() == count;
     let all: Vec<&Path> = std::iter::once(&first).chain(&paths).map(PathBuf::as_path).collect();
     before_opening::check(config, &all)?;
-    let open_files = (config.open_files().max(16) as usize / (paths.len() + 1)).max(16);
+    let open_files = (within_file_limit(config.open_files().max(16) as usize) / (paths.len() + 1)).max(16);
     let first = open(&first, open_files)?;
     let (mut others, mut unusable) = (Vec::new(), Vec::new());
     let mut refused = None;

@@ -17,7 +17,7 @@ settings! { BrokerConfig part 9 MILENA:
     /// Bytes of the newest batches that were to be kept in memory.
     tail_cache_bytes: "milena.tail.cache.bytes", Long = 33_554_432, AtLeast(0), ReadOnly,
         Accepted("consumers at the tail read the page cache");
-    /// Files kept open over all partitions; the least recently used are closed and opened again on demand.
+    /// Files kept open over all partitions, within a quarter of the process's limit; others are opened on demand.
     open_files: "milena.open.files", Int = 1024, AtLeast(16), ReadOnly, Now;
     /// Bytes that are kept free on the data volume, a sixteenth of it at most: producers are refused with
     /// KAFKA_STORAGE_ERROR when less is left, slowed at twice that, and the log warns at four times. 0 lets them write

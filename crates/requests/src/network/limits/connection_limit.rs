@@ -36,12 +36,22 @@ pub struct ConnectionLimit {
 /// Permits one connection; released when dropped.
 pub(crate) struct ConnectionPermit(Arc<ConnectionLimit>);
 
+/// The descriptors that connections leave to a user that wants so many: at most a quarter of the process's limit.
+pub fn within_file_limit(wanted: usize) -> usize {
+    wanted.min(file_limit() / 4)
+}
+
+fn file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize)
+}
+
 impl ConnectionLimit {
     /// As many connections as the limit of open files allows besides the logs, which need at most `log_files` and get
     /// at most a quarter of the limit. A connection takes `each` descriptors.
     pub fn beside(log_files: usize, each: usize) -> Self {
-        let limit = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |limit| limit as usize);
-        Self::new(limit.saturating_sub(log_files.min(limit / 4) + OTHERS.min(limit / 4)) / each)
+        Self::new(
+            file_limit().saturating_sub(within_file_limit(log_files) + within_file_limit(OTHERS)) / each,
+        )
     }
 
     fn new(most: usize) -> Self {
