@@ -6,6 +6,8 @@ use std::sync::Mutex;
 use milena_reports::TimelineEvent;
 use tokio::sync::Notify;
 
+use super::changes::ERASURE;
+
 /// The backlog of this process, which also has only one log. It is never locked during I/O.
 pub(super) static BACKLOG: Mutex<Backlog> = Mutex::new(Backlog::new());
 /// Wakes the task that writes the backlog.
@@ -56,6 +58,10 @@ impl Backlog {
 
     /// Adds an event unless its kind has had too many. The first one too many says that others are left out.
     pub(super) fn push(&mut self, mut event: TimelineEvent) {
+        // A storm of deletions causes erasures, and nothing else tells what became of their topics.
+        if event.kind == "topic" && event.message.starts_with(ERASURE) {
+            return self.enqueue(Origin::Clients, event);
+        }
         let origin = Origin::of(&event.kind);
         let (began_ms, count) = self.minutes.entry(event.kind.clone()).or_insert((event.time_ms, 0));
         if (event.time_ms - *began_ms).abs() >= MINUTE_MS {
@@ -71,6 +77,10 @@ impl Backlog {
             }
             _ => return,
         }
+        self.enqueue(origin, event);
+    }
+
+    fn enqueue(&mut self, origin: Origin, mut event: TimelineEvent) {
         for text in event.details.values_mut().chain(&mut event.cause).chain([&mut event.message]) {
             if let Some((end, _)) = text.char_indices().nth(TEXT_LENGTH) {
                 *text = format!("{}...", &text[..end]);

@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 
 use milena_config::tables;
 use milena_metadata::records::{BrokerChanged, ConfigSet};
-use milena_metadata::{BrokerId, Image, Partition, Record, Resource};
+use milena_metadata::{BrokerId, Image, Partition, Record, Resource, names};
 use milena_reports::TimelineEvent;
+use milena_wire::Uuid;
 
 /// Partitions that an event names.
 const NAMED: usize = 10;
 /// Most ranges of partitions that it lists beside them.
 const RANGES: usize = 10_000;
+
+/// How the event begins that ends the undo of a topic.
+pub(super) const ERASURE: &str = "deleted topic";
 
 /// Kind, message and cause of an event.
 type Wording = (&'static str, String, Option<String>);
@@ -24,8 +28,12 @@ pub(super) fn describe(before: &Image, records: &[Record]) -> Vec<TimelineEvent>
         cause,
         ..Default::default()
     };
-    let single = records.iter().filter_map(|record| of_record(before, record));
-    let mut events: Vec<_> = single.map(|(kind, message)| event((kind, message, None))).collect();
+    let hides = records.iter().any(|it| matches!(it, Record::TopicHidden(_)));
+    let single = records.iter().filter_map(|record| match record {
+        Record::TopicDeleted(it) if hides => pushed_out(before, it.id),
+        _ => of_record(before, record).map(|(kind, message)| (kind, message, None)),
+    });
+    let mut events: Vec<_> = single.map(event).collect();
     let leaving: BTreeMap<_, _> = records.iter().filter_map(leaving_broker).collect();
     // A command may change a partition more than once.
     let (mut latest, mut shared) = (BTreeMap::new(), BTreeMap::<Wording, Vec<(&str, i32)>>::new());
@@ -55,6 +63,13 @@ pub(super) fn describe(before: &Image, records: &[Record]) -> Vec<TimelineEvent>
     events
 }
 
+/// A topic that is erased by the command that hides others.
+fn pushed_out(before: &Image, id: Uuid) -> Option<Wording> {
+    let name = before.deletion(id).map_or(&*before.stored_topic(id)?.name, |it| &it.name);
+    let cause = (!names::is_internal(name)).then_some("later deletions have reached milena.undo.max.topics");
+    Some(("topic", format!("{ERASURE} {name} erased"), cause.map(str::to_owned)))
+}
+
 fn ranges(mut partitions: Vec<(&str, i32)>) -> BTreeMap<String, Vec<[i32; 2]>> {
     partitions.sort_unstable();
     let mut ranges = BTreeMap::<String, Vec<[i32; 2]>>::new();
@@ -74,12 +89,15 @@ fn of_record(before: &Image, record: &Record) -> Option<(&'static str, String)> 
         }
         Record::TopicCreated(it) => ("topic", format!("topic {} created", it.name)),
         Record::TopicDeleted(it) => match before.deletion(it.id) {
-            Some(it) => ("topic", format!("deleted topic {} erased", it.name)),
+            Some(it) => ("topic", format!("{ERASURE} {} erased", it.name)),
             None => ("topic", format!("topic {} deleted", before.topic_by_id(it.id)?.name)),
         },
         Record::TopicHidden(it) => ("topic", format!("topic {} deleted", before.topic_by_id(it.0.id)?.name)),
         Record::TopicRestored(it) => {
             ("topic", format!("topic {} restored as {}", before.deletion(it.id)?.name, it.name))
+        }
+        Record::ConfigSet(ConfigSet { resource: Resource::Topic(name), .. }) if names::is_hidden(name) => {
+            return None;
         }
         Record::ConfigSet(it) => ("setting", setting(before, it)),
         Record::FeatureSet(it) => ("setting", format!("feature {} set to level {}", it.name, it.level)),
