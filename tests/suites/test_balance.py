@@ -246,7 +246,8 @@ def test_drain_keeps_the_last_replica_of_a_deleted_topic(tmp_path):
         assert "deleted topics that are offline (offline)" in run(first.address, "cluster drain 3", code=1)
         assert "offline~" in milena(cluster, "cluster balance")
         assert "1 broker fenced" in monitoring.milena(first, "cluster", "health", code=1).stdout
-        assert "replaced and forgotten" in milena(cluster, "cluster replace 3")
+        assert "--accept-loss" in run(first.address, "cluster replace 3", code=1)
+        assert "replaced and forgotten" in milena(cluster, "cluster replace 3 --accept-loss")
         assert "may be switched off" in milena(cluster, "cluster drain 2")
         cluster.brokers[2].stop()
         milena(cluster, "topic restore last-in-sync")

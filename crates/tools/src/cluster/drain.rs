@@ -53,6 +53,9 @@ pub struct ReplaceArgs {
     /// Begin although some replicas cannot be created anew.
     #[arg(long)]
     as_far_as_possible: bool,
+    /// Forget the broker although it may have the last replica of a deleted topic.
+    #[arg(long)]
+    accept_loss: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -69,7 +72,8 @@ impl DrainArgs {
         }
         let report = until_empty(&client, id).await?;
         // The balancer passes over them, because `replace` must not wait for a lost broker.
-        crate::deleted::check_none_offline_on(&client, id).await?;
+        let purge = "`milena topic delete NAME --purge --only-deleted`";
+        crate::deleted::check_none_offline_on(&client, id, purge).await?;
         pass_vote_on(&client, &report, id, self.connection.timeout).await?;
         crate::deleted::tell_left_on(&client, id).await?;
         say(format_args!(
@@ -105,6 +109,10 @@ impl ReplaceArgs {
         }
         begin(&client, id, self.as_far_as_possible).await?;
         let report = until_empty(&client, id).await?;
+        // Only now: the other topics need their replicas either way.
+        if !self.accept_loss {
+            crate::deleted::check_none_offline_on(&client, id, "--accept-loss").await?;
+        }
         pass_vote_on(&client, &report, id, self.connection.timeout).await?;
         crate::deleted::tell_left_on(&client, id).await?;
         match registered {

@@ -4,7 +4,9 @@ use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, TopicDescription};
 use milena_admin::voters::{self, VoterKey};
-use milena_client::Error;
+use milena_client::{Client, Error};
+use milena_metadata::names;
+use milena_reports::words::listed;
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::say;
 use milena_wire::ErrorCode;
@@ -16,6 +18,9 @@ pub struct MemberArgs {
     /// The broker's id.
     #[arg(value_name = "BROKER")]
     id: i32,
+    /// Forget the broker although it may have the last replica of a partition, also of a deleted topic.
+    #[arg(long, hide = true)]
+    accept_loss: bool,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -45,6 +50,9 @@ impl MemberArgs {
     /// Forgets a broker or a dedicated controller that will not come back.
     pub async fn unregister(self) -> Outcome {
         let client = self.connection.open().await?;
+        if !self.accept_loss {
+            check_no_last_replica(&client, self.id).await?;
+        }
         let as_broker = voters::unregister(&client, self.id).await;
         if as_broker.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::BrokerIdNotRegistered)) {
             match voters::unregister_controller(&client, self.id).await {
@@ -65,4 +73,18 @@ impl MemberArgs {
         let advice = if is_empty { "" } else { "; reassign the partitions that it held" };
         say(format_args!("broker {} is forgotten{advice}", self.id))
     }
+}
+
+/// A forgotten broker is eligible for no election, even if it comes back.
+async fn check_no_last_replica(client: &Client, id: i32) -> Outcome {
+    let mut topics = topics::describe_all(client).await?;
+    topics.retain(|topic| {
+        let mut offline = topic.partitions.iter().filter(|it| it.leader.is_none());
+        !names::is_internal(&topic.name) && offline.any(|it| it.replicas.contains(&id))
+    });
+    if let Some(names) = listed(topics.iter().map(|it| &it.name)) {
+        return Err(Failure::new(format!("broker {id} has replicas of topics that are offline ({names})"))
+            .hint("they may be the last ones: start their brokers, or give them up with --accept-loss"));
+    }
+    crate::deleted::check_none_offline_on(client, id, "--accept-loss").await
 }

@@ -46,6 +46,7 @@ pub enum ClusterCommand {
     /// Have a broker vote no longer; it stays as an observer.
     RemoveVoter(MemberArgs),
     /// Forget a broker that will not come back.
+    #[command(mut_arg("accept_loss", |it| it.hide(false)))]
     Unregister(MemberArgs),
     /// Show what the balancer does and why; pause or resume it.
     Balance(BalanceArgs),
