@@ -9,6 +9,7 @@ import time
 
 from harness import wire
 from harness.broker import KIND, MILENA, Broker, free_port
+from harness.renaming import first_name
 from harness.waiting import LIMIT, until
 from harness.wire import Peer, Refused
 
@@ -118,22 +119,15 @@ class Cluster:
 
     def create(self, topic, partitions=3, replication=3, assignment=None, **configs):
         assignments = [{"partition_index": p, "broker_ids": brokers} for p, brokers in enumerate(assignment or [])]
-        answer = self.ask(
-            "CreateTopics",
-            5,
-            topics=[
-                {
-                    "name": topic,
-                    "num_partitions": -1 if assignment else partitions,
-                    "replication_factor": -1 if assignment else replication,
-                    "assignments": assignments,
-                    "configs": [{"name": name.replace("_", "."), "value": str(value)} for name, value in configs.items()],
-                }
-            ],
-            timeout_ms=15_000,
-            validate_only=False,
-        )["topics"][0]
-        assert answer["error_code"] == 0, answer
+        new = {
+            "num_partitions": -1 if assignment else partitions,
+            "replication_factor": -1 if assignment else replication,
+            "assignments": assignments,
+            "configs": [{"name": name.replace("_", "."), "value": str(value)} for name, value in configs.items()],
+        }
+        with first_name(self.bootstrap, topic) as first:
+            answer = self.ask("CreateTopics", 5, topics=[new | {"name": first}], timeout_ms=15_000, validate_only=False)
+            assert answer["topics"][0]["error_code"] == 0, answer
         self.wait_whole(topic)
 
     def is_whole(self, topic):

@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from harness.cluster import MILENA, Cluster
 from harness.configs import alter
 from harness.inventory import COMPACTED
+from harness.renaming import first_name
 from harness.share_groups import ShareGroup
 from harness.waiting import until
 
@@ -127,8 +128,8 @@ class Writer:
         """The name of the new topic."""
         name = self.prefix + name
         named = {key.replace("_", "."): str(value) for key, value in configs.items()}
-        topic = NewTopic(name, partitions, self.replicas, config=named)
-        self.admin.create_topics([topic])[name].result(30)
+        with first_name(self.bootstrap, name) as first:
+            self.admin.create_topics([NewTopic(first, partitions, self.replicas, config=named)])[first].result(30)
         return name
 
     def producer(self, **settings: object) -> Producer:

@@ -10,12 +10,12 @@ from harness.mirrors import (
     committed,
     delete_records,
     read,
-    renew_id,
     settings_of,
     transactional,
     write,
 )
 from harness.monitoring import milena
+from harness.renaming import renamed
 from harness.waiting import LIMIT
 
 DELETED, PROTECTED, GROUP = "regretted", "protected", "slipped"
@@ -28,12 +28,12 @@ def add_slips(cluster: Cluster) -> dict[str, Any]:
     tool(cluster, f"{defaults} --add-config milena.undo.ms={36_500 * DAY_MS}")
     node = cluster.brokers[cluster.coordinator(GROUP)]
     for topic, settings in ((DELETED, {"max.message.bytes": 54321}), (PROTECTED, {"milena.protected": "true"})):
-        cluster.create(topic, 1, len(cluster.brokers), **settings)
+        with renamed(DELETED):
+            cluster.create(topic, 1, len(cluster.brokers), **settings)
         write(node, topic, *"abcde")
         commit(node, GROUP, topic, 3, f"in {topic}")
     begin(transactional(node, GROUP), DELETED, "aborted").abort_transaction(LIMIT)
     assert delete_records(cluster.brokers[cluster.leader(DELETED)], DELETED, 2) == 0
-    renew_id(node, DELETED)
     before = state(cluster)
     tool(cluster, f"group reset-offsets {GROUP} --topic {PROTECTED} --to start")
     tool(cluster, f"topic delete {DELETED}")

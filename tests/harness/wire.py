@@ -15,6 +15,7 @@ import lz4.frame
 import zstandard
 
 from harness import jar_messages
+from harness.renaming import first_name
 
 PACKAGES = [importlib.import_module(f"kafka.protocol.{name}") for name in ("admin", "consumer", "metadata", "producer")]
 
@@ -225,6 +226,7 @@ def fetch(peer, topic, offset, version=11, max_wait_ms=0, partition=0, max_bytes
 
 def create_topic(peer, name, partitions=1, replicas=1, configs=None, version=7, validate_only=False):
     configs = [{"name": key, "value": value} for key, value in (configs or {}).items()]
-    topic = {"name": name, "num_partitions": partitions, "replication_factor": replicas, "assignments": [], "configs": configs}
-    answer = peer.ask("CreateTopics", version, topics=[topic], timeout_ms=10_000, validate_only=validate_only)
+    topic = {"num_partitions": partitions, "replication_factor": replicas, "assignments": [], "configs": configs}
+    with first_name("{}:{}".format(*peer.socket.getpeername()), name) as first:
+        answer = peer.ask("CreateTopics", version, topics=[topic | {"name": first}], timeout_ms=10_000, validate_only=validate_only)
     return answer["topics"][0]

@@ -3,6 +3,7 @@
 
 import contextlib
 import re
+import struct
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,7 +13,8 @@ import pytest
 from confluent_kafka import Consumer
 from harness import tiers, wire
 from harness.broker import KIND, Broker
-from harness.mirrors import commit, committed, read, renew_id, write
+from harness.mirrors import begin, commit, committed, read, transactional, write
+from harness.renaming import renamed
 from harness.share_sessions import ACCEPT, fetch_fields, partition_fields
 from harness.waiting import until
 from test_undo import UNKNOWN_TOPIC_ID, ask, delete, deleted, make, run, topic_id
@@ -139,6 +141,56 @@ def test_a_member_that_has_missed_the_deletion_is_assigned_the_new_id(node: Brok
     former, new = rename(node)
     assert (first, until(assigned), assigned()) == ({former}, {new}, set())
     assert ids_in(ask(node, f"{kind}GroupDescribe", 1, group_ids=["g"])) == {new}
+    delete(node, "t-old")
+    run(node, "topic restore t-old --as t")
+    assert (topic_id(node, "t"), until(assigned)) == (former, {former})
+
+
+@pytest.mark.full
+def test_an_open_transaction_is_described_with_the_present_name(node: Broker) -> None:
+    def described() -> list[str]:
+        (state,) = ask(node, "DescribeTransactions", 0, transactional_ids=["x"])["transaction_states"]
+        return [it["topic"] for it in state["topics"]]
+
+    producer = begin(transactional(node, "x"), "t", "open")
+    assert described() == ["t"]
+    rename(node)
+    assert described() == ["t-old"]
+    delete(node, "t-old")
+    assert described() == []
+    producer.abort_transaction()
+
+
+@pytest.mark.full
+def test_offsets_expire_unless_members_read_the_renamed_topic_or_may_return_to_it(tmp_path: Path) -> None:
+    settings = {"offsets.retention.check.interval.ms": "100", "group.initial.rebalance.delay.ms": "0"}
+    with Broker(tmp_path, settings) as node:
+        make(node, "t", "a")
+        make(node, "hidden", "a")
+        for group, topic, reads in (("reads", "t", "t-old"), ("returns", "hidden", "other"), ("left", "t", "other")):
+            commit(node, group, topic, 0)
+            subscription = struct.pack(f">hih{len(reads)}si", 0, 1, len(reads), reads.encode(), -1)
+            offer = {"protocol_type": "consumer", "protocols": [{"name": "range", "metadata": subscription}]}
+            offsets = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": 1}]}]
+            ask(node, "OffsetCommit", 2, group_id=group, retention_time_ms=8_000, topics=offsets)
+            joined = ask(node, "JoinGroup", 0, group_id=group, session_timeout_ms=300_000, **offer)
+            sync = {key: joined[key] for key in ("member_id", "generation_id")}
+            ask(node, "SyncGroup", 0, group_id=group, **sync)
+            if group == "reads":
+                member = {"group_id": group, "member_id": joined["member_id"]}
+                rejoin = member | offer
+        delete(node, "hidden")
+        rename(node)
+        # Offsets expire only in a stable group.
+        joined = ask(node, "JoinGroup", 0, session_timeout_ms=300_000, **rejoin)
+        assert ask(node, "SyncGroup", 0, generation_id=joined["generation_id"], **member)["error_code"] == 0
+        until(lambda: committed(node, "left", "t-old")[0] == -1)
+        assert committed(node, "reads", "t-old")[0] == 1
+        node.stop()
+        node.settings["offsets.retention.check.interval.ms"] = "600000"
+        node.start()
+        run(node, "topic restore hidden")
+        assert committed(node, "returns", "hidden")[0] == 1
 
 
 @pytest.mark.full
@@ -163,8 +215,8 @@ def test_a_consumer_of_a_pattern_goes_on_under_the_new_name(node: Broker, protoc
 def test_a_backup_keeps_the_new_id(tmp_path: Path) -> None:
     settings = tiers.in_folder(tmp_path / "store") | tiers.BACKUP
     with Broker(tmp_path / "old", settings) as old:
-        make(old, "t", "a")
-        renew_id(old, "t")
+        with renamed("t"):
+            make(old, "t", "a")
         id = topic_id(old, "t")
     with Broker(tmp_path / "new", settings) as new:
         run(new, f"cluster restore --from {settings['milena.tier.store']}")
