@@ -8,8 +8,8 @@ import signal
 from typing import Any, NamedTuple
 
 import pytest
-from confluent_kafka import KafkaError, Producer
-from harness import mirrors, tiers, wire
+from confluent_kafka import Consumer, KafkaError, Producer
+from harness import mirrors, streams_groups, tiers, wire
 from harness.apache import CURRENT, LAST_OF_3, PREVIOUS, ApacheCluster
 from harness.apache_moves import (
     Producers,
@@ -25,12 +25,16 @@ from harness.apache_moves import (
     succeeds,
     to_apache,
     to_milena,
+    wait_loaded,
 )
 from harness.broker import KIND, Broker, free_port
 from harness.cluster import Cluster, Load, read_all, verdict
 from harness.drivers import BY_NAME
 from harness.golden import Writer, add_security, share_group, tool
 from harness.inventory import differences
+from harness.renaming import renamed
+from harness.streams_wire import StreamsPeer
+from harness.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="the command is Milena's")
 
@@ -66,9 +70,9 @@ def fill(cluster: Cluster) -> Producers:
 def filled(tmp_path_factory: pytest.TempPathFactory) -> Stopped:
     """One node with two disks that has a little of everything, and an open transaction."""
     with new_milena(tmp_path_factory.mktemp("milena"), disks=2) as cluster:
-        producers = fill(cluster)
+        with renamed(share_group(cluster).topic):
+            producers = fill(cluster)
         share_group(cluster).leave_unfinished()
-        mirrors.renew_id(cluster.brokers[1], share_group(cluster).topic)
         seen = everything(cluster)
         stop_one_by_one(cluster)
     return Stopped(cluster, seen, producers)
@@ -346,3 +350,96 @@ def test_there_and_back_twice(tmp_path):
             cluster.produce("segments", wire.batch())
             seen, epochs = everything(cluster), leader_epochs(cluster)
             stop_one_by_one(cluster)
+
+
+def apache_at_the_same_address(cluster: Cluster, folder: pathlib.Path) -> Cluster:
+    apache = to_apache(cluster, folder, CURRENT)
+    node = apache.brokers[1]
+    node.port, node.address = cluster.brokers[1].port, cluster.brokers[1].address
+    node.settings["controller.quorum.voters"] = f"1@127.0.0.1:{node.port + 1}"
+    return apache
+
+
+@pytest.mark.full
+def test_members_of_every_protocol_and_a_transaction_in_a_renamed_topic_go_on(tmp_path):
+    def take(value):
+        for it in members:
+            record = until(lambda it=it: it.poll(0.1))
+            assert (record.error(), record.value()) == (None, value)
+
+    shape = streams_groups.topology(streams_groups.subtopology(0, ["t"]))
+    with new_milena(tmp_path / "milena") as cluster:
+        node = cluster.brokers[1]
+        for name in ("t", "former"):
+            mirrors.create(node, name)
+        usual = {"bootstrap.servers": node.address, "auto.offset.reset": "earliest", "reconnect.backoff.max.ms": 500}
+        members = [Consumer(usual | {"group.id": it, "group.protocol": it}) for it in ("classic", "consumer")]
+        for it in members:
+            it.subscribe(["t"])
+        mirrors.write(node, "t", "before")
+        take(b"before")
+        for it in members:
+            it.commit(asynchronous=False)
+        with StreamsPeer(node.address) as peer:
+            thread = streams_groups.Member(peer, "app", shape)
+        lasting = {"transactional.id": "till", "transaction.timeout.ms": 600_000}
+        producer = Producer({"bootstrap.servers": node.address} | lasting)
+        producer.init_transactions(LIMIT)
+        mirrors.begin(producer, "former", "paid")
+        succeeds("topic", "delete", "former", "-b", node.address)
+        succeeds("topic", "restore", "former", "--as", "present", "-b", node.address)
+        stop_one_by_one(cluster)
+    for release, named in (("3.9", ["app", "consumer"]), ("4.0", ["app"]), ("4.2", [])):
+        said = succeeds("export", "--for", release, "--to", tmp_path / release, *dirs_of(node))
+        assert sorted(re.findall(r"the protocol of group (\w+)", said)) == named
+
+    with apache_at_the_same_address(cluster, tmp_path) as apache:
+        wait_loaded(apache, "app")
+        with StreamsPeer(node.address) as thread.peer:
+            # After this error, and not after GROUP_ID_NOT_FOUND, Java's clients join again.
+            assert thread.ask()["error_code"] == KafkaError.UNKNOWN_MEMBER_ID
+            thread = streams_groups.Member(thread.peer, "app", shape)
+            until(lambda: thread.beat() and thread.active)
+        wait_loaded(apache, "consumer")
+        answer = apache.ask("ConsumerGroupHeartbeat", 1, group_id="consumer", member_id="java", member_epoch=1)
+        assert answer["error_code"] == KafkaError.UNKNOWN_MEMBER_ID
+
+        def have_joined():
+            assert [it.poll(0.1) for it in members] == [None, None]
+            return (
+                len(re.findall("(?m)^(classic|consumer) .*Stable", succeeds("group", "list", "-b", node.address))) == 2
+            )
+
+        until(have_joined)
+        mirrors.write(node, "t", "after")
+        take(b"after")
+        for it in members:
+            it.close()
+        producer.commit_transaction(LIMIT)
+        until(lambda: mirrors.read(node, "present") == [(0, "paid")])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("end", [Broker.stop, Broker.kill])
+def test_apache_kafka_reads_an_interim_snapshot_of_the_producers(tmp_path, end):
+    """Such a snapshot has an entry for each of a producer's last five batches. Apache Kafka's have only the last."""
+
+    def send(sequence):
+        return producers.produce(0, wire.batch(records=[(b"k", bytes(300_000))], producer=(id, 0, sequence)), None)
+
+    with new_milena(tmp_path / "milena") as cluster:
+        producers = Producers(cluster)
+        producers.begin()
+        id = producers.new_id()
+        assert [send(it) for it in range(5)] == [1, 2, 3, 4, 5]
+        snapshot = pathlib.Path("lasting-0", f"{6:020}.snapshot")
+        until((dirs_of(cluster.brokers[1])[0] / snapshot).exists)
+        end(cluster.brokers[1])
+    apache = to_apache(cluster, tmp_path, CURRENT)
+    entries = int.from_bytes((dirs_of(apache.brokers[1])[0] / snapshot).read_bytes()[6:10], "big")
+    assert entries == 6
+    with apache:
+        producers.go_on(apache)
+        assert [send(it) for it in (4, 5)] == [5, 6]
+        assert "Failed to load producer snapshot" not in apache.brokers[1].said()
+        assert_no_complaint(apache)

@@ -55,8 +55,13 @@ pub(crate) fn translate(state: &State, release: Release, now_ms: i64) -> Outcome
             GroupType::Share => share_groups.push((id, generation)),
             // Kafka makes a group that only commits offsets by itself.
             _ if protocol_type.is_empty() => {}
-            // Kafka keeps the offsets of an empty classic group from this time on, but those of an empty consumer group
-            // only from their commit on. The first member that returns gives the group its type again.
+            // A running member gives up if it finds a group of another type.
+            GroupType::Consumer if release.has_groups(group_type) => {
+                offsets.push(id, Group::Consumer { epoch: generation }.to_entry(id))?;
+            }
+            GroupType::Streams if release.has_groups(group_type) => {
+                offsets.push(id, Group::Streams { epoch: generation }.to_entry(id))?;
+            }
             GroupType::Classic | GroupType::Consumer | GroupType::Streams => {
                 let is_streams = group_type == GroupType::Streams;
                 let protocol_type =
@@ -71,7 +76,7 @@ pub(crate) fn translate(state: &State, release: Release, now_ms: i64) -> Outcome
             add_share_group(state, (id, epoch), &mut offsets, &mut starts, now_ms)?;
         }
     }
-    add_offsets(state, &mut offsets)?;
+    add_offsets(state, &mut offsets, now_ms)?;
     let topics = [offsets, transactions_topic(state)?, starts];
     Ok(topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect())
 }
@@ -163,7 +168,7 @@ fn fitting(id: &str, entry: Option<Entry>) -> Outcome<Entry> {
     })
 }
 
-fn add_offsets(state: &State, topic: &mut InternalTopic) -> Outcome {
+fn add_offsets(state: &State, topic: &mut InternalTopic, now_ms: i64) -> Outcome {
     // `None` for an offset of a topic that is deleted.
     let entry = |group: &str, topic: milena_group::TopicId, partition, it: &milena_group::Committed| {
         let topic = state.image.topic_by_id(Uuid(topic.0))?.name.to_string();
@@ -171,7 +176,11 @@ fn add_offsets(state: &State, topic: &mut InternalTopic) -> Outcome {
             offset: it.offset,
             leader_epoch: it.leader_epoch,
             metadata: it.metadata.clone(),
-            commit_time_ms: it.commit_time_ms,
+            // Kafka counts the retention in an empty group of these types from the commit, not from the last member.
+            commit_time_ms: match state.groups.group_type(group) {
+                Some(GroupType::Consumer | GroupType::Streams) => now_ms,
+                _ => it.commit_time_ms,
+            },
             expire_time_ms: it.expire_time_ms,
             topic_id: None,
             record_offset: 0,
@@ -201,8 +210,10 @@ fn transactions_topic(state: &State) -> Outcome<InternalTopic> {
     }
     for (id, it) in state.transactions.iter() {
         let mut partitions: Vec<(String, Vec<i32>)> = (it.partitions().topics())
-            .filter(|(topic_id, _, _)| state.image.topic_by_id(Uuid(topic_id.0)).is_some())
-            .map(|(_, name, indexes)| (name.to_owned(), indexes.iter().copied().collect()))
+            .filter_map(|(topic_id, _, indexes)| {
+                let topic = state.image.topic_by_id(Uuid(topic_id.0))?;
+                Some((topic.name.to_string(), indexes.iter().copied().collect()))
+            })
             .collect();
         let offsets = with_offsets.remove(&it.producer().producer_id);
         partitions.extend(offsets.map(|indexes| (groups::TOPIC.to_owned(), indexes.into_iter().collect())));
@@ -265,7 +276,7 @@ fn add_share_group(
                 continue;
             };
             let key =
-                ShareKey { group: group.to_owned(), topic_id: state.image.public_id(topic.id), partition };
+                ShareKey { group: group.to_owned(), topic_id: state.image.to_public(topic.id).0, partition };
             let start = SharePartition { state_epoch: 0, start_offset, ranges: 0 };
             starts.push(&key.coordinator_key(), start.to_entry(&key, now_ms))?;
             begun.entry((key.topic_id, topic.name.to_string())).or_default().push(partition);

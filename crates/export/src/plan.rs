@@ -50,6 +50,15 @@ pub(crate) fn of(state: &State, release: Release) -> Plan {
         };
         plan.leave_out(Kind::ShareProgress, format!("{what}: {}", some_of(shares)));
     }
+    for (group, group_type, ..) in state.groups.generations() {
+        if group_type != GroupType::Share && !release.has_groups(group_type) {
+            let what = format!(
+                "the protocol of group {group}, which Apache Kafka {release} lacks; restart its members with \
+                 group.protocol=classic"
+            );
+            plan.leave_out(Kind::Offsets, what);
+        }
+    }
     let mirrored = image.topics().filter(|it| image.mirrors().unpromoted(it.id).is_some());
     let mirrored = Vec::from_iter(mirrored.map(|it| &it.name));
     if !mirrored.is_empty() {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum;
 use milena_config::tables::RETIRED_TOPIC_SETTINGS;
+use milena_group::GroupType;
 use milena_metadata::Resource;
 
 /// The oldest release that starts on an export.
@@ -58,6 +59,16 @@ impl Release {
     /// The level of a feature that it keeps. Kafka does not start on a level that it does not know.
     pub fn feature_level(self, name: &str, level: i16) -> i16 {
         if name == "share.version" && self < Self::V4_4 { level.min(1) } else { level }
+    }
+
+    /// Whether it serves the members of such groups.
+    pub fn has_groups(self, group_type: GroupType) -> bool {
+        match group_type {
+            GroupType::Classic => true,
+            GroupType::Consumer => self.keeps_feature("group.version"),
+            GroupType::Streams => self.keeps_feature("streams.version"),
+            GroupType::Share => self.has_share_groups(),
+        }
     }
 
     pub fn has_share_groups(self) -> bool {
