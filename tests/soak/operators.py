@@ -61,8 +61,15 @@ def change_default(world, draw):
     world.site.do("kafka-configs", "--alter", "--broker-defaults", "--add-config", f"{name}={value}")
 
 
-@operator(BESIDE_A_FAULT, lambda has: "standby" not in has)
+def standby_keeps_up(world: World) -> bool:
+    """The standby of an earlier release follows no deletion."""
+    return not world.standby or offers("mirror resync", "--accept-loss")
+
+
+@operator(BESIDE_A_FAULT)
 def create_topic_again(world, draw):
+    if not standby_keeps_up(world):
+        return SKIPPED
     world.stop_clients(lambda it: it.ledger.name == "clicks")
     world.change(lambda it: it.delete_topics(["clicks"]), KafkaError.UNKNOWN_TOPIC_OR_PART)
     world.deleted.append(world.ledgers["clicks"])
@@ -85,10 +92,9 @@ def delete_by_mistake(world: World, draw: random.Random, meanwhile: Callable[[],
     if is_name_taken:
         world.create(ledger)
     meanwhile()
-    # A mirror takes a topic with a new id for another one.
-    if is_name_taken and draw.random() < 0.5 and not world.standby:
-        # All later steps meet a topic whose id for clients is not the stored one.
+    if is_name_taken and draw.random() < 0.5 and standby_keeps_up(world):
         restore_deleted(site, "renamed", ledger.name, id)
+        time.sleep(draw.choice([0, 3]))
         restore_deleted(site, ledger.name, "renamed", delete_for_now(world, "renamed"), "--replace")
     else:
         restore_deleted(site, ledger.name, ledger.name, id, *["--replace"] * is_name_taken)
@@ -384,6 +390,38 @@ def fail_over(world, draw):
     world.accept_loss(since, is_consistent)
     world.start_clients()
     fail_back(world, draw, "--accept-loss")
+
+
+@operator(ALONE, lambda has: "standby" in has)
+def resync(world, draw):
+    """A protected copy outlives its topic, until the operator gives it up."""
+    if not standby_keeps_up(world):
+        return SKIPPED
+    standby = world.standby
+
+    def expect_obstacles(*wanted: str) -> None:
+        (status,) = json.loads(standby.run("mirror", "status", world.mirror, "--format", "json"))
+        found = re.findall(r"clicks \((.*?)\)", str(status["failover"]["obstacles"]))
+        ids = [it["source_id"] for it in status["topics"] if it["name"] == "clicks"]
+        is_settled = "anew" in str(status["topics"]) if wanted else ids == present_ids(world.site, "clicks")
+        expect(is_settled and found == list(wanted), status)
+
+    def expect_refusal() -> None:
+        try:
+            said = standby.run("mirror", "resync", world.mirror)
+        except Failed as refusal:
+            said = str(refusal)
+        expect("is protected" in said, said)
+
+    insist("the copy catches up", expect_obstacles)
+    standby.do("topic", "alter", "clicks", "--set", "milena.protected=true")
+    create_topic_again(world, draw)
+    world.start_clients()
+    insist("a protected topic loses nothing", lambda: expect_obstacles("failed"))
+    insist("a protected topic loses nothing", expect_refusal)
+    standby.do("topic", "alter", "clicks", "--set", "milena.protected=false")
+    standby.do("mirror", "resync", world.mirror)
+    insist("the copy catches up", expect_obstacles)
 
 
 @operator(ALONE, lambda has: "standby" in has)
