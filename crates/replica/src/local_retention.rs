@@ -60,7 +60,9 @@ impl Replica {
     /// The offset up to which segments may leave the disk.
     fn removable_end(&mut self) -> Option<Offset> {
         let tier_end = self.tier()?.end;
-        if self.agrees_with_tier() != Some(true) && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
+        // A follower with a full disk cannot catch up first.
+        let agrees = (self.gives_way() && self.is_prefix_of_tier()) || self.agrees_with_tier() == Some(true);
+        if !agrees && !is_on(Bug::RemoveSegmentsOfOtherHistory) {
             return None;
         }
         let uploaded = if is_on(Bug::RemoveSegmentsBeforeCommit) { self.log_end() } else { tier_end };
@@ -68,6 +70,14 @@ impl Replica {
         // A snapshot that no truncation removes must have the producers of those segments.
         let snapshot = self.log.snapshot_up_to(self.high_watermark()).unwrap_or(Offset::ZERO);
         Some(if self.high_watermark() == self.log_end() { upper } else { upper.min(snapshot) })
+    }
+
+    /// Whether the log ends before the tier does, with a record of the leader epoch that the tier has there.
+    fn is_prefix_of_tier(&self) -> bool {
+        let last = self.log_end() + -1;
+        let longer = self.tier().filter(|it| self.log_end() < it.end);
+        let in_tier = longer.and_then(|it| it.epochs.iter().rfind(|(_, start)| *start <= last));
+        in_tier.is_some_and(|(epoch, _)| self.log.epochs().epoch_of(last) == Some(*epoch))
     }
 
     /// Negative for no limit.
