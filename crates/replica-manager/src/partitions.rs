@@ -303,9 +303,18 @@ impl Partitions {
         retried.push_back(RetriedBatch { topic: topic_kept, index, batch, at_ms });
         drop(retried);
         // The partition may have been added at the same time.
-        if let Some(replica) = self.replica(topic, index) {
+        if let Some(replica) = self.replica(&self.next_attempt(topic), index) {
             self.pass_retried(&replica);
         }
+    }
+
+    /// Where a producer sends a refused batch again: after a deletion, to the topic that gets the name. A replaced topic is
+    /// left out, because the restored one would keep its producers waiting for a gap that no retry fills.
+    fn next_attempt(&self, topic: &TopicRef) -> TopicRef {
+        let TopicRef::Id(id) = topic else { return topic.clone() };
+        let image = self.view.image();
+        let deletion = image.deletion(image.to_stored(PublicTopicId(*id))).filter(|it| !it.is_replaced);
+        deletion.map_or(TopicRef::Id(*id), |it| TopicRef::Name(it.name.as_str().into()))
     }
 
     fn pass_retried(&self, replica: &Replica) {
@@ -313,7 +322,7 @@ impl Partitions {
         let mut of_it = Vec::new();
         self.retried.lock().unwrap().retain(|it| {
             let is_here = it.index == replica.index
-                && match &it.topic {
+                && match &self.next_attempt(&it.topic) {
                     TopicRef::Name(name) => **name == *replica.topic,
                     TopicRef::Id(id) => self.view.image().to_stored(PublicTopicId(*id)) == replica.topic_id,
                 };
