@@ -277,8 +277,15 @@ class Load(contextlib.ExitStack):
         found = by_key(broker, self.topic)
         assert wanted - {(key, number) for key, each in found.items() for _, number in each} == set()
         for key, each in found.items():
-            first = list(dict.fromkeys(each)) if key.partition("-")[0] == may_repeat else each
-            assert len({it[0] for it in each}) == 1 and first == sorted(set(each)), (key, each)
+            name, numbers = key.partition("-")[0], [it[1] for it in each]
+            assert len({it[0] for it in each}) == 1 and (name == may_repeat or len(set(each)) == len(each)), (key, each)
+            if numbers != sorted(numbers):
+                # Without idempotence a retry reorders the records before any topic has them. Their acknowledgements tell.
+                told, rest = (
+                    [it[1] for it in self.acknowledged.get(name, []) if it[0] == key and it in wanted],
+                    iter(numbers),
+                )
+                assert told and all(it in rest for it in told), (key, numbers, told)
         until(
             lambda: {name: len(wanted - it) for name, it in self.consumed.items()},
             meets=lambda it: not any(it.values()),
