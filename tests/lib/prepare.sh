@@ -269,3 +269,4 @@ prepare_garage() { prepare_store garage garage=2.2.0; }
 prepare_minio() { prepare_store minio minio-server=2025.01.20.14.49.07; }
 
 source "$repo/tests/testcontainers/prepare.sh"
+source "$repo/tests/apache/prepare.sh"
