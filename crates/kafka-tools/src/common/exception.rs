@@ -65,6 +65,8 @@ impl Exception {
         let mut message = format!("{name} is not a recognized option");
         if name == "zookeeper" {
             message.push_str("; Kafka 4 has no ZooKeeper, use --bootstrap-server localhost:9092");
+        } else if name == "bootstrap-controller" {
+            message.push_str("; brokers answer for controllers, use --bootstrap-server");
         }
         Exception::jopt("UnrecognizedOptionException", &message)
     }

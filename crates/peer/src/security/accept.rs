@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use milena_quorum::NodeId;
 use milena_transport::{Accepted, Stream};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::greeting::{Answer, Greeting};
+use super::kafka_client;
 use super::open::MATERIAL;
 use super::{Credentials, PeerSecurity};
 use crate::descriptor::closed_first;
@@ -38,6 +40,8 @@ enum Refused {
          milena.peer.secret on all nodes"
     )]
     Certificate(NodeId),
+    #[error("it speaks Kafka's protocol; clients must use a listener of a broker")]
+    Kafka,
     #[error("{0}")]
     Broken(#[from] io::Error),
 }
@@ -72,6 +76,12 @@ impl PeerSecurity {
             let (stream, node) = self.greet(accepted, credentials).await?;
             return Ok(Some(PeerStream::accepted(stream, Some(node), None)));
         }
+        if first[0] == kafka_client::FIRST_BYTE {
+            let mut stream = accepted.open().await?;
+            stream.read_u8().await?;
+            let _ = kafka_client::refuse(stream).await;
+            return Err(Refused::Kafka);
+        }
         if !mode.accepts_plain() {
             return Err(Refused::Plain);
         }
@@ -90,7 +100,12 @@ impl PeerSecurity {
             Credentials::Certificates(certificates) => certificates.server(),
         };
         let mut stream = accepted.open_tls(config).await?;
-        let Greeting { node, proofs } = Greeting::receive(&mut stream).await?;
+        let first = [stream.read_u8().await?];
+        if first[0] == kafka_client::FIRST_BYTE {
+            let _ = kafka_client::refuse(stream).await;
+            return Err(Refused::Kafka);
+        }
+        let Greeting { node, proofs } = Greeting::receive(&mut first.as_slice().chain(&mut stream)).await?;
         let answer = match credentials {
             Credentials::Secrets(secrets, _) => {
                 let material = stream.keying_material(MATERIAL).ok_or(Refused::Secret(node))?;

@@ -7,6 +7,7 @@
 mod accept;
 mod certificates;
 mod greeting;
+mod kafka_client;
 mod links;
 mod mode;
 mod open;
