@@ -166,3 +166,21 @@ def test_bundle_has_its_files_and_no_secret(guarded, tmp_path):
     settings = json.loads(files["broker-1/settings.json"])
     assert (settings["super.users"]["value"], settings["milena.bootstrap.user"]["value"]) == ("User:admin", "[hidden]")
     assert "password of user jill set" in files["events.json"]
+
+
+def test_log_levels_change_until_the_next_start(tmp_path):
+    with Broker(tmp_path) as node:
+
+        def loggers(*words, code=0):
+            return milena(node, "kafka-configs", "--broker-logger", 1, *words, code=code)
+
+        assert "does not exist" in loggers("--alter", "--add-config", "root=DEBUG,zookeeper=INFO", code=1).stderr
+        assert "root=INFO" in loggers("--describe").stdout and "DEBUG" not in node.log.read_text()
+        loggers("--alter", "--add-config", "root=ERROR,kafka.network.SocketServer=DEBUG")
+        until(lambda: "connection ended" in node.log.read_text())
+        loggers("--alter", "--delete-config", "kafka.network.SocketServer")
+        until(lambda: "log level changed: kafka.network.SocketServer=inherited" in node.log.read_text())
+        assert "kafka.network.SocketServer=ERROR" in loggers("--describe").stdout
+        node.stop()
+        node.start()
+        assert "root=INFO" in loggers("--describe").stdout

@@ -22,6 +22,7 @@ pub use milena_reports as reports;
 pub use milena_server_common::events::log_lines::{
     is_event, note_dropped_line, note_log_line, note_unread_output,
 };
+pub use milena_server_common::log_levels::LogLevels;
 pub use milena_server_common::task::cores;
 pub use node::formation::{FormingError, Refusal as FormingRefusal};
 pub use node::restart::restart_with;

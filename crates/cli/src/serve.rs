@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use milena_broker::Server;
+use milena_broker::{LogLevels, Server, with_moved_targets};
 use milena_config::load::Loaded;
 use milena_tool_common::output::complain;
 use milena_tool_common::platform;
@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer};
+use tracing_subscriber::{EnvFilter, Layer, reload};
 
 use crate::broker_settings::{self, SettingsArgs};
 use crate::{console, exposure, log_output, rest};
@@ -95,8 +95,13 @@ fn raise_open_files_limit() {
 /// Writes log lines to standard output from now on. Those that are events reach the timeline whatever the filter is.
 pub fn start_logging(format: LogFormat) {
     let filter = std::env::var("MILENA_LOG").ok().or_else(rust_log);
-    let filter = milena_broker::with_moved_targets(&filter.unwrap_or_else(default_log));
-    let filter = EnvFilter::new(format!("{QUIET_HEARTBEATS},{filter}"));
+    let text = format!("{QUIET_HEARTBEATS},{}", filter.unwrap_or_else(default_log));
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(with_moved_targets(&text)));
+    LogLevels::install(
+        &text,
+        with_moved_targets,
+        Box::new(move |text| drop(handle.reload(EnvFilter::new(text)))),
+    );
     // A report of a failed write would go to standard error, and panic if that fails too.
     let lines = tracing_subscriber::fmt::layer().log_internal_errors(false).with_writer(log_output::start());
     let lines = match format {

@@ -9,6 +9,7 @@ pub mod client_traffic;
 pub mod clock;
 pub mod events;
 pub mod latencies;
+pub mod log_levels;
 pub mod memory;
 pub mod memory_budget;
 pub mod meters;

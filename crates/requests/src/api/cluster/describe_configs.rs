@@ -12,10 +12,8 @@ use milena_wire::describe_configs::{
     DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
+use super::loggers::{self, BROKER_LOGGER};
 use crate::api::context::Context;
-
-/// Resource type of a broker's loggers, which have no settings in the metadata.
-const BROKER_LOGGER: i8 = 8;
 
 /// Whether the request names `__consumer_offsets`, which must be created first.
 pub(crate) fn creates_topic(cluster: &Cluster, request: &DescribeConfigsRequest) -> bool {
@@ -44,6 +42,10 @@ pub(crate) fn answer(
     let cluster = &context.parts;
     let image = cluster.view.image();
     let results = request.resources.iter().map(|asked| match entries(cluster, &image, asked) {
+        Ok(entries) if asked.resource_type == BROKER_LOGGER => DescribeConfigsResult {
+            configs: loggers::describe().filter(|it| is_wanted(asked, &it.name)).collect(),
+            ..found(&request, asked, entries)
+        },
         Ok(entries) => found(&request, asked, entries),
         Err(error) => DescribeConfigsResult {
             error_code: error.code.code(),
@@ -64,7 +66,6 @@ fn entries(
     let name = asked.resource_name.to_string();
     let config = cluster.settings();
     if asked.resource_type == BROKER_LOGGER {
-        // Log levels are set by the environment, not by this API.
         return own_id(cluster, &name).map(|()| Vec::new());
     }
     let unknown = || Explained::from(&Refusal::UnknownResourceType(asked.resource_type));
@@ -95,7 +96,7 @@ fn entries(
 }
 
 /// Only the broker itself can describe its settings.
-fn own_id(cluster: &Cluster, name: &str) -> Result<(), Explained> {
+pub(super) fn own_id(cluster: &Cluster, name: &str) -> Result<(), Explained> {
     let expected = cluster.broker_id;
     match name.parse::<i32>() {
         Err(_) => {

@@ -10,6 +10,8 @@ use milena_wire::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 
+use super::describe_configs::own_id;
+use super::loggers::{self, BROKER_LOGGER};
 use crate::api::context::Context;
 
 /// The request has no time-out; Kafka's tools wait this long.
@@ -20,34 +22,46 @@ pub(crate) async fn answer(
     context: Context<Arc<Cluster>>,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let cluster = &context.parts;
-    let alterations: Vec<_> = request.resources.iter().map(alteration).collect();
+    let (of_loggers, others): (Vec<_>, Vec<_>) =
+        request.resources.iter().map(alteration).partition(|it| it.target.code == BROKER_LOGGER);
+    let mut responses = Vec::from_iter(of_loggers.into_iter().map(|it| {
+        let alter = |()| loggers::alter(&context.actor(), &it.operations, request.validate_only);
+        let error = own_id(&context.parts, &it.target.name).and_then(alter).err();
+        result(it.target, error)
+    }));
+    if !others.is_empty() {
+        responses.extend(alter_metadata(&context.parts, others, request.validate_only).await);
+    }
+    IncrementalAlterConfigsResponse { responses, ..Default::default() }
+}
+
+async fn alter_metadata(
+    cluster: &Cluster,
+    alterations: Vec<Alteration>,
+    validate_only: bool,
+) -> Vec<AlterConfigsResourceResponse> {
     let operations = alterations.iter().filter(|it| it.target.code == peer_security::BROKER);
     let mut operations = operations.flat_map(|it| &it.operations);
     if let Some((_, code, value)) = operations.find(|(name, ..)| name == peer_security::SETTING) {
         let value = value.as_deref().filter(|_| *code == 0);
         if let Some(refusal) = peer_security::refusal(&cluster.members, &cluster.view.image(), value).await {
-            let responses =
-                alterations.into_iter().map(|it| result(it.target, Some(refusal.clone()))).collect();
-            return IncrementalAlterConfigsResponse { responses, ..Default::default() };
+            return alterations.into_iter().map(|it| result(it.target, Some(refusal.clone()))).collect();
         }
     }
     let settings = cluster.settings().clone();
-    let outcome = context
-        .parts
+    let outcome = cluster
         .change(TIMEOUT_MS, |image| {
             let receiver = cluster.broker_id;
-            Ok(configs::alter_incrementally(image, &settings, receiver, &alterations, request.validate_only))
+            Ok(configs::alter_incrementally(image, &settings, receiver, &alterations, validate_only))
         })
         .await;
-    let responses = match outcome {
+    match outcome {
         Ok(answer) => answer
             .into_iter()
             .map(|(target, outcome)| result(target, outcome.as_ref().err().map(Explained::from)))
             .collect(),
         Err(error) => alterations.into_iter().map(|it| result(it.target, Some(error.clone()))).collect(),
-    };
-    IncrementalAlterConfigsResponse { responses, ..Default::default() }
+    }
 }
 
 fn alteration(resource: &AlterConfigsResource) -> Alteration {

@@ -10,6 +10,7 @@ pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_quorum;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
+mod loggers;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
