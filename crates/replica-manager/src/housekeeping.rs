@@ -49,6 +49,7 @@ pub struct Housekeeping {
 /// When each kind of work is due.
 struct NextRuns {
     retention: Instant,
+    producers: Instant,
     checkpoint: Instant,
     /// Whether a replica has changed since the last checkpoint.
     has_changes: bool,
@@ -66,8 +67,11 @@ impl Housekeeping {
         let this = Arc::new(self);
         let now = Instant::now();
         let initial = Duration::from_millis(this.settings.broker().log_initial_task_delay_ms() as u64);
+        let producers =
+            Duration::from_millis(this.settings.broker().producer_id_expiration_check_interval_ms() as u64);
         let mut due = NextRuns {
             retention: now + initial,
+            producers: now + producers,
             checkpoint: now,
             has_changes: false,
             snapshots: HashMap::new(),
@@ -75,7 +79,7 @@ impl Housekeeping {
             idle_logs: now,
             next_idle_log: 0,
         };
-        let mut pause = LONGEST_PAUSE;
+        let mut pause = initial.min(producers).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -108,6 +112,11 @@ impl Housekeeping {
             self.retain(&all, config.producer_id_expiration_ms().into());
             due.retention = now + millis(config.log_retention_check_interval_ms());
         }
+        if now >= due.producers {
+            let (now_ms, after_ms) = (clock::unix_ms_for_ages(), config.producer_id_expiration_ms().into());
+            all.iter().for_each(|it| it.expire_producers(now_ms, after_ms));
+            due.producers = now + millis(config.producer_id_expiration_check_interval_ms().into());
+        }
         // In every round: the disk of a tiered topic may hold only minutes of it.
         all.iter().filter(|it| it.is_tiered()).for_each(|it| it.retain_locally(clock::for_ages()));
         let unix_ms = clock::unix_ms();
@@ -127,6 +136,8 @@ impl Housekeeping {
             self.data_dirs.close_idle_files();
             due.idle_files = now + IDLE_FILES;
         }
+        let next = due.retention.min(due.producers).saturating_duration_since(Instant::now());
+        let pause = pause.min(next.max(SHORTEST_PAUSE));
         let is_tiering = touched.iter().any(|it| it.is_tiered())
             || all.iter().any(|it| it.is_tiered() && it.is_short_of_space());
         (due, if is_short || is_tiering { pause.min(LOW_SPACE_PAUSE) } else { pause })

@@ -49,6 +49,11 @@ impl Replica {
         Ok(self.log_start())
     }
 
+    /// Forgets the producers that have been idle for `after_ms`.
+    pub fn expire_producers(&mut self, unix_ms: i64, after_ms: i64) {
+        self.producers.expire(unix_ms, after_ms);
+    }
+
     /// Removes expired producers and segments. Returns the base offsets of those segments, each with the reason.
     pub fn retain(
         &mut self,

@@ -29,7 +29,7 @@ settings! { BrokerConfig part 5 TRANSACTIONS:
     /// How long an idle producer id is remembered, with the sequence numbers that make retries safe.
     producer_id_expiration_ms: "producer.id.expiration.ms", Int = 86_400_000, AtLeast(1), ClusterWide, Now;
     /// How often forgotten producer ids are looked for.
-    producer_id_expiration_check_interval_ms: "producer.id.expiration.check.interval.ms", Int = 600_000, AtLeast(1), ReadOnly, Accepted("looked for together with retention: log.retention.check.interval.ms");
+    producer_id_expiration_check_interval_ms: "producer.id.expiration.check.interval.ms", Int = 600_000, AtLeast(1), ReadOnly, Now;
     /// Pause before a partition's leader adds it again to a transaction whose producer still ends its last one. The coordinator answers as soon as that is over, so the pause is rarely taken.
     add_partitions_to_txn_retry_backoff_ms: "add.partitions.to.txn.retry.backoff.ms", Int = 20, AtLeast(1), ReadOnly, Now;
     /// Longest that a batch waits at its leader for its producer's last transaction to end; afterwards the client must

@@ -76,6 +76,11 @@ impl Replica {
         }
     }
 
+    /// Forgets the producers that have been idle for `after_ms`.
+    pub(crate) fn expire_producers(&self, now_ms: i64, after_ms: i64) {
+        self.with(|state| state.expire_producers(now_ms, after_ms));
+    }
+
     /// Removes uploaded segments that are beyond the local retention.
     pub(crate) fn retain_locally(&self, clock: AgeClock) {
         let now_ms = self.time_for_limit(clock, self.config.load().local_retention().ms);
