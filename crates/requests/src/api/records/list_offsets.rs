@@ -17,6 +17,9 @@ use milena_wire::list_offsets::{
 
 use crate::api::context::{Caller, Context};
 
+/// The replica id with which a tool asks a follower too.
+const DEBUGGING_REPLICA: i32 = -2;
+
 /// Handles each partition separately.
 pub(crate) async fn answer(
     context: Context<Arc<Partitions>>,
@@ -34,6 +37,9 @@ pub(crate) async fn answer(
         for asked in &topic.partitions {
             let found = match duplicates.contains(&(topic.name.to_string(), asked.partition_index)) {
                 true => Err(ErrorCode::InvalidRequest),
+                false if request.replica_id == DEBUGGING_REPLICA && matches!(asked.timestamp, -2 | -1) => {
+                    of_any_replica(partitions, &reference, asked)
+                }
                 false => one(partitions, &context, &reference, asked, read_committed).await,
             };
             responses.push(found.unwrap_or_else(|code| failed(asked.partition_index, code)));
@@ -81,6 +87,19 @@ async fn one(
         leader_epoch: found.leader_epoch,
         ..Default::default()
     })
+}
+
+/// The start or the end of this broker's log.
+fn of_any_replica(
+    partitions: &Partitions,
+    topic: &TopicRef,
+    asked: &ListOffsetsPartition,
+) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
+    let partition_index = asked.partition_index;
+    let replica = partitions.find(topic, partition_index)?;
+    let offset = replica.look(|it| if asked.timestamp == -1 { it.log_end() } else { it.log_start() });
+    let offset = offset.ok_or(ErrorCode::NotLeaderOrFollower)?.0;
+    Ok(ListOffsetsPartitionResponse { partition_index, offset, ..Default::default() })
 }
 
 /// The query for a timestamp in a request of this version.

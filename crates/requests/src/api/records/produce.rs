@@ -386,7 +386,8 @@ fn role(batch: &[u8]) -> ClientRole {
 fn may_write(caller: &Caller, topic: &TopicProduceData) -> bool {
     let name = || caller.session.topic_named(&topic.name, topic.topic_id);
     !caller.session.access.has_rules()
-        || name().is_none_or(|name| caller.may(Operation::Write, ResourceType::Topic, &name))
+        || name()
+            .is_none_or(|name| name.is_empty() || caller.may(Operation::Write, ResourceType::Topic, &name))
 }
 
 /// The replica, unless its topic is internal and the client may not write to it.
@@ -449,7 +450,14 @@ fn against_schema(replica: &Replica, records: &[(i32, String)]) -> PartitionProd
 }
 
 fn refused(index: i32, replica: &Replica, refusal: ProduceRefusal) -> PartitionProduceResponse {
-    let mut response = failed(index, refusal.code(), refusal.message());
+    let message = match refusal.code() {
+        // Kafka's words; the errors of the records have the times.
+        ErrorCode::InvalidTimestamp => {
+            Some("One or more records have been rejected due to invalid timestamp".to_owned())
+        }
+        _ => refusal.message(),
+    };
+    let mut response = failed(index, refusal.code(), message);
     if refusal.is_about_content() {
         response.log_start_offset = replica.log_start().0;
     }

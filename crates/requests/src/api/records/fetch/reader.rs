@@ -45,9 +45,6 @@ pub(super) struct Wanted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ReadOptions {
     pub(super) read_committed: bool,
-    /// False before version 10. Then topics with `compression.type` zstd return an error; other topics return what
-    /// their producers sent, as in Apache Kafka.
-    knows_zstd: bool,
     /// False before version 6. Such a client does not know KAFKA_STORAGE_ERROR; after NOT_LEADER_OR_FOLLOWER it looks
     /// for another leader.
     knows_storage_errors: bool,
@@ -84,7 +81,6 @@ impl Reader {
         let rack = zone.rack(&request.rack_id).filter(|_| caller.version >= 11);
         let options = ReadOptions {
             read_committed: request.isolation_level == 1,
-            knows_zstd: caller.version >= 10,
             knows_storage_errors: caller.version >= 6,
             from_follower: rack.is_some() && (has_rack || rack == config.rack()),
             nearby: rack
@@ -151,9 +147,6 @@ impl Reader {
             Err(code @ ErrorCode::TopicAuthorizationFailed) => return failed(plan.index, *code),
             Err(code) => return self.with_leader(topic, failed(plan.index, *code)),
         };
-        if !self.options.knows_zstd && replica.is_stored_as_zstd() {
-            return failed(plan.index, ErrorCode::UnsupportedCompressionType);
-        }
         let from = FetchFrom {
             max_bytes: plan.from.max_bytes.min(limit),
             from_follower: self.options.from_follower,
