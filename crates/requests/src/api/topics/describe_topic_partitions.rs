@@ -161,7 +161,8 @@ fn partition(
         replica_nodes: ids(&partition.replicas),
         isr_nodes: ids(&partition.isr),
         eligible_leader_replicas: Some(ids(&partition.elr)),
-        last_known_elr: Some(ids(&partition.last_known_elr)),
+        // Kafka names only the last leader.
+        last_known_elr: Some(Vec::from_iter(partition.last_known_elr.first().map(|id| id.0))),
         offline_replicas: partition.replicas.iter().filter(is_offline).map(|id| id.0).collect(),
     }
 }

@@ -281,7 +281,11 @@ fn partition(
         _ => ErrorCode::LeaderNotAvailable,
     };
     let leader = partition.leader.filter(|_| error == ErrorCode::None);
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+    // A client of version 0 expects an address for each replica.
+    let is_named = |id: &&BrokerId| caller.version > 0 || endpoint(**id) == Some(true);
+    let lacks_one = leader.is_some() && !partition.replicas.iter().all(|id| is_named(&id));
+    let error = if lacks_one { ErrorCode::ReplicaNotAvailable } else { error };
+    let ids = |brokers: &[BrokerId]| brokers.iter().filter(is_named).map(|id| id.0).collect();
     let is_offline = |id: &&BrokerId| endpoint(**id).is_none() || partition.is_lost(**id);
     let offline = partition.replicas.iter().filter(is_offline);
     MetadataResponsePartition {
