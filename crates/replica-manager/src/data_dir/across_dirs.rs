@@ -20,7 +20,9 @@ impl DataDir {
 
     /// Whether `path` means this directory. After an import, the directory lies within the configured one.
     pub fn is_at(&self, path: &Path) -> bool {
-        path == self.root() || (self.root().starts_with(path) && own_root(path) == self.root())
+        path == self.root()
+            || std::path::absolute(self.root()).is_ok_and(|it| it == path)
+            || (self.root().starts_with(path) && own_root(path) == self.root())
     }
 
     /// Whether a setting such as `cordoned.log.dirs` names this directory.

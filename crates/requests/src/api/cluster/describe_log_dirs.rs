@@ -61,7 +61,7 @@ fn describe(dir: &DataDir, asked: &[Arc<Replica>], moves: &[Arc<DirMove>]) -> De
     let (total_bytes, usable_bytes) = dir.volume_bytes().unwrap_or((-1, -1));
     DescribeLogDirsResult {
         error_code: ErrorCode::None.code(),
-        log_dir: dir.root().display().to_string().into(),
+        log_dir: absolute(dir.root()).into(),
         topics: topics.collect(),
         total_bytes,
         usable_bytes,
@@ -85,7 +85,7 @@ fn future(DirMove { replica, copied_bytes, .. }: &DirMove) -> DescribeLogDirsPar
 fn failed(dir: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult {
         error_code: ErrorCode::KafkaStorageError.code(),
-        log_dir: dir.display().to_string().into(),
+        log_dir: absolute(dir).into(),
         total_bytes: -1,
         usable_bytes: -1,
         ..Default::default()
@@ -95,4 +95,8 @@ fn failed(dir: &Path) -> DescribeLogDirsResult {
 fn is_asked(request: &DescribeLogDirsRequest, replica: &Replica) -> bool {
     let Some(topics) = &request.topics else { return true };
     topics.iter().any(|it| *it.topic == *replica.topic && it.partitions.contains(&replica.index))
+}
+
+fn absolute(dir: &Path) -> String {
+    std::path::absolute(dir).as_deref().unwrap_or(dir).display().to_string()
 }
