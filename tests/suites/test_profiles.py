@@ -1,5 +1,5 @@
 # suite: dev, part tools, beside others
-"""Profiles choose the cluster of a command; `serve --port`; `consume` on a terminal."""
+"""Profiles choose the cluster of a command; `serve --port`; `consume` in a group and on a terminal."""
 
 import json
 import os
@@ -169,3 +169,21 @@ def test_consume_on_a_terminal_says_that_it_waits(milena, words, said):
     os.close(terminal)
     assert ("waiting for new" in shown and said in shown) if said else "waiting" not in shown
     assert "waiting" not in milena(*words).stderr
+
+
+def test_consume_commits_only_what_it_printed(milena, tmp_path):
+    with Broker(tmp_path / "broker") as broker, open("/dev/full", "w") as full:
+
+        def run(line):
+            return milena(*line.split(), "-b", broker.address).stdout.split()
+
+        run("topic create orders -p 2")
+        for partition, value in ("0a", "0b", "0c", "1d"):
+            run(f"produce orders -p {partition} -v {value}")
+        run("group reset-offsets billing --to 1 --topic orders:0")
+        assert run("consume orders -g billing -n 1") == ["b"]
+        assert run("group export-offsets billing") == ["orders,0,2"]
+        rest = "consume orders -g billing --from-beginning -e"
+        assert subprocess.call([MILENA, *rest.split(), "-b", broker.address], stdout=full, timeout=60) == 1
+        assert sorted(run(rest)) == ["c", "d"]
+        assert run("group export-offsets billing") == ["orders,0,3", "orders,1,1"]

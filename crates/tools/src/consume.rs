@@ -23,6 +23,7 @@ use milena_tool_common::record::template::RecordFormat;
 
 use crate::candidates;
 use crate::decoding::RecordWriter;
+use crate::group_source::GroupSource;
 
 /// Read records.
 #[derive(Debug, Args)]
@@ -43,7 +44,7 @@ pub struct ConsumeArgs {
     /// Partitions of every topic named.
     #[arg(short, long, value_name = "NUMBERS", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Read as a member of this group and commit what was read.
+    /// Read as a member of this group and commit what was printed.
     #[arg(short, long, value_name = "GROUP", add = candidates::groups())]
     group: Option<String>,
     /// Read as a member of this share group and accept what was printed. The group's settings say where it begins.
@@ -163,9 +164,9 @@ impl ConsumeArgs {
         if ends.as_ref().is_some_and(BTreeMap::is_empty) {
             return Ok(());
         }
-        let options = GroupOptions::new(group);
+        let options = GroupOptions { auto_commit: None, ..GroupOptions::new(group) };
         let consumer = Consumer::subscribe(client, self.consumer_options(), options, topics);
-        self.read(client, consumer, ends).await
+        self.read(client, GroupSource::new(consumer, ends.clone().unwrap_or_default()), ends).await
     }
 
     async fn read_in_share_group(&self, client: &Client, group: &str) -> Outcome {

@@ -14,6 +14,7 @@ pub mod doctor;
 mod each;
 pub mod explain;
 pub mod group;
+mod group_source;
 pub mod health;
 mod merge;
 pub mod mirror;

@@ -159,6 +159,7 @@ async fn hand_on(
     fetched: &[Fetched],
     count: &mut u64,
 ) -> Result<(), Stopped> {
+    let mut outcome = Ok(());
     'batches: for (at, batch) in fetched.iter().enumerate() {
         let header = batch.header();
         let (timestamp_type, leader_epoch) = (header.timestamp_type(), header.partition_leader_epoch.0);
@@ -182,7 +183,8 @@ async fn hand_on(
             };
             if let Err(error) = sink.prepare(&consumed).await {
                 consumer.go_back(batch, record.offset.0, &fetched[at + 1..]);
-                return Err(Stopped::Output(error));
+                outcome = Err(Stopped::Output(error));
+                break 'batches;
             }
             sink.take(&consumed).map_err(Stopped::Output)?;
             *count += 1;
@@ -190,7 +192,7 @@ async fn hand_on(
     }
     sink.flush().map_err(Stopped::Output)?;
     consumer.confirm();
-    Ok(())
+    outcome
 }
 
 impl Source for Consumer {
