@@ -80,6 +80,32 @@ def test_properties_file_wins_over_the_login_of_a_profile(milena, tmp_path):
     assert topics(milena, "--profile", "prod", "--command-config", "client.properties") == ["of-prod"]
 
 
+def test_cluster_of_a_properties_file_is_never_ignored(milena, tmp_path):
+    text, file = f"bootstrap.servers = {milena.test} \n", ["--command-config", "test.properties"]
+    (tmp_path / "test.properties").write_text(text)
+    assert topics(milena, *file) == ["of-test"]
+    milena("profile", "use", "prod")
+    assert topics(milena, *file) == topics(milena, MILENA_COMMAND_CONFIG=file[1]) == ["of-test"]
+    assert topics(milena, *file, "--profile", "test") == ["of-test"]
+    delete = ["topic", "delete", "of-prod", "--if-exists", *file]
+    assert milena(*delete).stderr == f"cluster: {milena.test} (file test.properties)\n"
+    assert "but profile prod names" in milena(*delete, "--profile", "prod", code=1).stderr
+    for variable in ({"MILENA_PROFILE": "prod"}, {"MILENA_BOOTSTRAP_SERVERS": milena.prod}):
+        assert f"test.properties names {milena.test}, but" in milena(*delete, code=1, **variable).stderr
+    (tmp_path / "prod.properties").write_text(f"bootstrap.servers={milena.prod}")
+    assert topics(milena, "--command-config", "prod.properties", "-b", milena.test) == ["of-test"]
+    # Within one cluster, a copy onto itself would be refused.
+    copy = ["topic", "copy", "of-prod", "of-prod", "--dry-run", "--to-command-config"]
+    milena(*copy, "test.properties")
+    assert "has no bootstrap.servers" in milena(*copy, "/dev/null", code=1).stderr
+
+
+def test_pipe_gives_both_cluster_and_login(milena, tmp_path):
+    login = f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config={JAAS}"
+    command, text = [MILENA, "topic", "ls", "--command-config=/dev/stdin"], f"{login}\nbootstrap.servers={milena.prod}"
+    assert "of-prod" in subprocess.check_output(command, input=text, env={"HOME": str(tmp_path)}, text=True, timeout=60)
+
+
 def test_command_that_destroys_names_the_cluster(milena):
     milena("profile", "use", "prod")
     milena("topic", "create", "old")

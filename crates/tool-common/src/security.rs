@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_client::{Login, Security};
@@ -12,13 +13,16 @@ use milena_security::jaas::{JaasFile, JaasModule};
 use crate::output::complain;
 use crate::outside::{Outside, read_text, variables};
 
+/// The file that [`addresses_in`] has read. It may be a pipe, which cannot be read again for the login.
+static LOADED: OnceLock<(PathBuf, BTreeMap<String, String>)> = OnceLock::new();
+
 /// How connections are encrypted, and as whom the command logs in. A password never stands on the command line, where
 /// other users of the machine could read it.
 #[derive(Debug, Clone, Default, clap::Args, serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 #[command(next_help_heading = "Connection")]
 pub struct SecurityArgs {
-    /// Properties file of a Kafka client: security.protocol, sasl.mechanism, sasl.jaas.config, ssl.*.
+    /// Properties file of a Kafka client: bootstrap.servers, security.protocol, sasl.mechanism, sasl.jaas.config, ssl.*.
     #[arg(long, value_name = "FILE", env = "MILENA_COMMAND_CONFIG")]
     pub(crate) command_config: Option<PathBuf>,
     /// Log in as this user.
@@ -115,6 +119,9 @@ fn login_module(
 
 /// Reads a client's properties file, with the values of its config providers.
 pub fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {
+    if let Some((_, found)) = LOADED.get().filter(|it| it.0.as_path() == path) {
+        return Ok(found.clone());
+    }
     let name = path.display().to_string();
     let text = read_text(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
     let mut found = properties::parse(&name, &text).map_err(|error| Failure::new(error.to_string()))?;
@@ -123,6 +130,19 @@ pub fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {
     }
     providers::resolve(&mut found, &Outside).map_err(|error| Failure::new(error.to_string()))?;
     Ok(found)
+}
+
+/// The brokers that a client's properties name, separated by commas.
+pub fn addresses(properties: &BTreeMap<String, String>) -> Option<String> {
+    let addresses: String = properties.get("bootstrap.servers")?.split_whitespace().collect();
+    (!addresses.is_empty()).then_some(addresses)
+}
+
+/// The brokers that the file of `--command-config` names.
+pub(crate) fn addresses_in(path: &Path) -> Outcome<Option<String>> {
+    let found = load(path)?;
+    LOADED.get_or_init(|| (path.to_owned(), found.clone()));
+    Ok(addresses(&found))
 }
 
 /// The content of a file, without the end of its line.

@@ -1,7 +1,8 @@
 //! Gives `--profile` to every command that connects to a cluster. A profile replaces the defaults of the other flags, so
-//! flags and variables win over it.
+//! flags and variables win over it. So does a client's file that names another cluster.
 
 use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
@@ -9,9 +10,11 @@ use milena_admin::failure::{Failure, Outcome};
 
 use super::{Profile, Profiles};
 use crate::output::printable;
+use crate::security;
 
 /// The ids of arguments.
 const BOOTSTRAP: &str = "bootstrap_server";
+const FILE: &str = "command_config";
 const PROFILE: &str = "profile";
 /// `milena health --ready` asks the broker of this machine.
 const THIS_MACHINE: &str = "ready";
@@ -20,7 +23,7 @@ const THIS_MACHINE: &str = "ready";
 pub struct Parsed {
     /// Its arguments.
     pub matches: ArgMatches,
-    /// The cluster in words, if a profile applies or could be taken to.
+    /// The cluster in words, if a file names it, or if a profile applies or could be taken to.
     pub cluster: Option<String>,
     /// Whether a flag or variable has replaced the profile's addresses.
     pub is_redirected: bool,
@@ -48,7 +51,14 @@ pub fn parse(command: Command, arguments: &[OsString]) -> Outcome<Parsed> {
     while let Some((_, below)) = last.subcommand() {
         last = below;
     }
-    let Some(Choice { name, profile }) = choose(&matches, last)? else {
+    let choice = choose(&matches, last)?;
+    if let Some((path, addresses)) = named_by_file(&matches, last, choice.as_ref())? {
+        let cluster = Some(printable(&format!("{addresses} (file {})", path.display())));
+        let addresses: &'static str = addresses.leak();
+        let matches = with_default(command, BOOTSTRAP, OsStr::new(addresses)).get_matches_from(arguments);
+        return Ok(Parsed { matches, cluster, is_redirected: false });
+    }
+    let Some(Choice { name, profile }) = choice else {
         return Ok(Parsed { matches, cluster: None, is_redirected: false });
     };
     let address = last.get_one::<String>(BOOTSTRAP).cloned().unwrap_or_default();
@@ -74,10 +84,6 @@ struct Choice {
 
 /// Only the flag applies a profile to a command with addresses of its own: a login must not reach another cluster unasked.
 fn choose(first: &ArgMatches, last: &ArgMatches) -> Outcome<Option<Choice>> {
-    let has = |matches: &ArgMatches, id: &str| matches.ids().any(|it| it == id);
-    let is_typed = |matches: &ArgMatches, id| {
-        has(matches, id) && matches.value_source(id) == Some(ValueSource::CommandLine)
-    };
     let typed = [last, first].into_iter().find(|it| is_typed(it, PROFILE));
     if !has(last, BOOTSTRAP) || is_typed(last, THIS_MACHINE) {
         return typed.map_or(Ok(None), |_| Err(Failure::new("this command takes no --profile")));
@@ -95,15 +101,46 @@ fn choose(first: &ArgMatches, last: &ArgMatches) -> Outcome<Option<Choice>> {
     Ok(Some(Choice { profile: Some(profiles.get(&name)?.clone()), name }))
 }
 
+/// The client's file and its addresses, if they replace those of the current profile or the default. Fails if the user
+/// has also named another cluster, unless with `-b`.
+fn named_by_file<'a>(
+    first: &ArgMatches,
+    last: &'a ArgMatches,
+    choice: Option<&Choice>,
+) -> Outcome<Option<(&'a Path, String)>> {
+    if !has(last, BOOTSTRAP) || is_typed(last, BOOTSTRAP) || is_typed(last, THIS_MACHINE) {
+        return Ok(None);
+    }
+    let Ok(Some(path)) = last.try_get_one::<PathBuf>(FILE) else { return Ok(None) };
+    let variable = last.get_one::<String>(BOOTSTRAP).filter(|_| is_given(last, BOOTSTRAP));
+    // The two variables rank as their flags do.
+    if variable.is_some() && !is_typed(last, FILE) {
+        return Ok(None);
+    }
+    let Some(addresses) = security::addresses_in(path)? else { return Ok(None) };
+    let (source, others) = match (variable, choice) {
+        (Some(others), _) => ("MILENA_BOOTSTRAP_SERVERS".to_owned(), others),
+        (_, Some(Choice { name, profile: Some(profile) })) if has(first, PROFILE) || has(last, PROFILE) => {
+            (format!("profile {name}"), &profile.bootstrap_server)
+        }
+        _ => return Ok(Some((path.as_path(), addresses))),
+    };
+    if others.split(',').any(|other| addresses.split(',').any(|it| it == other.trim())) {
+        return Ok(None);
+    }
+    Err(Failure::new(format!("{} names {addresses}, but {source} names {others}", path.display()))
+        .hint("choose the cluster with -b HOST:PORT"))
+}
+
 /// The values of a profile by the ids of their arguments, without those that would undo a given one.
 fn defaults(profile: &Profile, is_given: impl Fn(&str) -> bool) -> Vec<(&'static str, &OsStr)> {
     let mut values = vec![(BOOTSTRAP, profile.bootstrap_server.as_ref())];
     // The other flags win over such a file.
-    if !is_given("command_config") {
+    if !is_given(FILE) {
         let security = &profile.security;
         let password_file = security.password_file.as_ref().filter(|_| !is_given("user"));
         let files = [
-            ("command_config", security.command_config.as_ref()),
+            (FILE, security.command_config.as_ref()),
             ("ca", security.ca.as_ref()),
             ("password_file", password_file),
         ];
@@ -127,4 +164,12 @@ fn connects(command: &Command) -> bool {
 
 fn is_given(matches: &ArgMatches, id: &str) -> bool {
     matches.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue)
+}
+
+fn is_typed(matches: &ArgMatches, id: &str) -> bool {
+    has(matches, id) && matches.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+fn has(matches: &ArgMatches, id: &str) -> bool {
+    matches.ids().any(|it| it == id)
 }

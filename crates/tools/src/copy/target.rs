@@ -9,7 +9,7 @@ use milena_admin::topics::{self, NewTopic};
 use milena_client::{Client, ClientOptions, Security};
 use milena_tool_common::output::complain;
 use milena_tool_common::profiles::Profiles;
-use milena_tool_common::security::{from_properties, load};
+use milena_tool_common::security::{addresses, from_properties, load};
 use milena_wire::ErrorCode;
 use tokio::time::{Instant, sleep};
 
@@ -33,8 +33,8 @@ pub(super) struct TargetArgs {
     /// Its brokers. The login of the source is not sent there.
     #[arg(long, value_name = "HOST:PORT")]
     to_bootstrap_server: Option<String>,
-    /// Properties file of a Kafka client, with the encryption and the login for these brokers.
-    #[arg(long, value_name = "FILE", requires = "to_bootstrap_server")]
+    /// Properties file of a Kafka client, with the encryption and the login. Its bootstrap.servers is the default for the brokers.
+    #[arg(long, value_name = "FILE")]
     to_command_config: Option<PathBuf>,
     /// The cluster of this profile.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["to_bootstrap_server", "to_command_config"])]
@@ -49,11 +49,16 @@ impl TargetArgs {
                 let profile = Profiles::load()?.get(name)?.clone();
                 (profile.bootstrap_server, profile.security.read()?)
             }
-            (_, Some(address), Some(file)) => {
-                (address.clone(), from_properties(&load(file)?).map_err(Failure::new)?)
+            (_, address, Some(file)) => {
+                let properties = load(file)?;
+                let address = address.clone().or_else(|| addresses(&properties)).ok_or_else(|| {
+                    Failure::new(format!("{} has no bootstrap.servers", file.display()))
+                        .hint("add --to-bootstrap-server HOST:PORT")
+                })?;
+                (address, from_properties(&properties).map_err(Failure::new)?)
             }
             (_, Some(address), None) => (address.clone(), Security::default()),
-            (None, None, _) => return Ok(source.clone()),
+            (None, None, None) => return Ok(source.clone()),
         };
         let connected =
             Client::connect(&[address], ClientOptions { security, ..source.options().clone() }).await;
