@@ -15,7 +15,7 @@ import urllib.request
 
 import confluent_kafka
 import pytest
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 from harness.broker import KIND, MILENA, REPO, free_port
 from harness.cluster import read_all
 from harness.producing import send
@@ -135,6 +135,24 @@ def test_no_record_is_lost_with_a_leader_that_is_killed_stopped_or_paused(start)
         write(dev.ready["nodes"][successor - 1]["bootstrap"], "t", range(step * 20 + 10, step * 20 + 20))
         assert dev.do(f"{cure} {leader}")["message"] == f"node {leader} is ready"
     assert values(dev.ready["bootstrap"], "t") == list(range(60))
+
+
+@pytest.mark.parametrize(("words", "kept"), [([], 1), (["--set", "log.retention.hours=1"], 0)])
+def test_old_records_stay_unless_the_user_sets_a_retention(start, words, kept):
+    bootstrap = start("-n", 1, "--topic", "dated:1", *words).ready["bootstrap"]
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.create_topics([NewTopic("short", 1, config={"retention.ms": "60000"})])["short"].result(30)
+    producer = confluent_kafka.Producer({"bootstrap.servers": bootstrap})
+
+    def count(topic):
+        command = [MILENA, "consume", topic, "-o", "start", "-e", "-b", bootstrap]
+        return len(subprocess.check_output(command, timeout=60).split())
+
+    # After the second removal, a whole round of retention has seen the first topic.
+    for topic in ("dated", "short", "short"):
+        assert set(send(producer, topic, [{"value": "1", "timestamp": 1704067200000}], partition=0)) == {None}
+        until(lambda: count("short") == 0, "retention has run")
+    assert count("dated") == kept
 
 
 def test_nodes_start_one_by_one_after_all_were_killed(start):

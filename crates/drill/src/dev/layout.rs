@@ -17,9 +17,11 @@ use crate::port::{LOOPBACK, Port};
 const USUAL_PORT: u16 = 9092;
 
 /// The user's settings win over these.
-const DEFAULTS: [&str; 7] = [
+const DEFAULTS: [&str; 8] = [
     // A node waits for a majority for as long as a person or a debugger takes.
     "initial.broker.registration.timeout.ms=2147483647",
+    // Tests write records with old times. The settings in minutes and milliseconds win over this one.
+    "log.retention.hours=-1",
     // A test does not fill a disk, and should not wait for minutes.
     "milena.disk.ballast.bytes=0",
     "log.initial.task.delay.ms=0",
