@@ -155,6 +155,20 @@ def test_old_records_stay_unless_the_user_sets_a_retention(start, words, kept):
     assert count("dated") == kept
 
 
+def test_printed_addresses_outlive_any_one_node(start):
+    dev = start("--topic", "orders:1")
+    # Each fault hits the node that answers at that time.
+    for node, fault, cure in [(1, "kill", "start"), (2, "pause", "resume"), (1, "stop", "start")]:
+        with socket.create_connection(("127.0.0.1", int(dev.ready["http"].split(":")[-1])), timeout=30) as idle:
+            assert json.loads(get(dev.ready["http"] + "/topics")) == ["orders"]
+            dev.do(f"{fault} {node}")
+            assert idle.recv(1) == b""
+        assert get(dev.ready["registry"] + "/subjects") == "[]"
+        assert json.loads(get(dev.ready["http"] + "/topics")) == ["orders"]
+        assert "orders" in get(dev.ready["console"] + "/console/topics")
+        dev.do(f"{cure} {node}")
+
+
 def test_nodes_start_one_by_one_after_all_were_killed(start):
     dev = start("--topic", "t:1")
     write(dev.ready["bootstrap"], "t", range(10))

@@ -42,23 +42,26 @@ const PLACING: [&str; 7] = [
     "milena.http.security",
 ];
 
-/// A node's ports for HTTP.
+/// The ports for HTTP of a node, or of the proxy.
 pub struct HttpPorts {
     pub console: Port,
     pub registry: Port,
     pub records: Port,
 }
 
-/// The places of all nodes. For a person, the first node gets the usual ports for HTTP if they are free.
+/// For a person, the proxy gets the usual ports if they are free.
+pub fn proxy_ports(args: &DevArgs) -> Outcome<HttpPorts> {
+    http_ports(!args.json && args.port.is_none_or(|it| it == USUAL_PORT))
+}
+
+/// The places of all nodes.
 pub fn places(args: &DevArgs, directory: &Directory) -> Outcome<(Vec<Place>, Vec<HttpPorts>)> {
     let first = args.port.unwrap_or(if args.json { 0 } else { USUAL_PORT });
     // These come first, or the kernel could give one of them away as a free port.
     let client_ports: Vec<Port> =
         (0..args.brokers).map(|nth| client_port(first, nth)).collect::<Outcome<_>>()?;
     let place = |(id, client_port)| {
-        let is_usual = id == 1 && first == USUAL_PORT && !args.json;
-        let port = |usual| Port::of(if is_usual { usual } else { 0 }).or_else(|_| Port::any());
-        let http = HttpPorts { console: port(9644)?, registry: port(8081)?, records: port(8082)? };
+        let http = http_ports(false)?;
         let listeners = [("http", &http.console), ("registry", &http.registry), ("rest", &http.records)];
         let place = Place {
             wrapper: Vec::new(),
@@ -74,6 +77,11 @@ pub fn places(args: &DevArgs, directory: &Directory) -> Outcome<(Vec<Place>, Vec
         Ok((place, http))
     };
     (1..).zip(client_ports).map(place).collect()
+}
+
+fn http_ports(is_usual: bool) -> Outcome<HttpPorts> {
+    let port = |usual| Port::of(if is_usual { usual } else { 0 }).or_else(|_| Port::any());
+    Ok(HttpPorts { console: port(9644)?, registry: port(8081)?, records: port(8082)? })
 }
 
 fn client_port(first: u16, nth: u16) -> Outcome<Port> {

@@ -17,6 +17,7 @@ use super::DevArgs;
 use super::directory::Directory;
 use super::input::{Action, Order};
 use super::layout::{self, HttpPorts};
+use super::proxy::Proxy;
 use crate::access::Access;
 use crate::cluster;
 use crate::nodes::{Node, Nodes};
@@ -46,6 +47,7 @@ pub struct LocalCluster {
     /// Dropped before `directory`, which waits for that.
     pub nodes: Nodes,
     pub http_ports: Vec<HttpPorts>,
+    pub proxy: Proxy,
     states: Vec<State>,
     /// `None` until a node has answered.
     cluster_id: Option<String>,
@@ -75,6 +77,7 @@ impl LocalCluster {
             states: vec![State::Running; nodes.list.len()],
             cluster_id: None,
             began: Instant::now(),
+            proxy: Proxy::start(layout::proxy_ports(args)?, &http_ports)?,
             nodes,
             http_ports,
             directory,
@@ -112,7 +115,9 @@ impl LocalCluster {
         self.report_deaths();
         match order {
             Order::Node(action, node) => {
-                Ok(Done { message: format!("node {node} {}", self.act(action, node).await?), node })
+                let done = self.act(action, node).await;
+                self.proxy.choose(self.running());
+                Ok(Done { message: format!("node {node} {}", done?), node })
             }
             Order::Leader { topic, partition } => {
                 let node = self.leader(&topic, partition).await?;
@@ -121,11 +126,12 @@ impl LocalCluster {
         }
     }
 
-    /// Says which nodes have ended by themselves.
+    /// Says which nodes have ended by themselves, and takes the proxy off them.
     pub fn report_deaths(&mut self) {
         while let Some(death) = self.next_death() {
             complain!("warning: {death}");
         }
+        self.proxy.choose(self.running());
     }
 
     /// Stops the nodes in order if their data is kept. Dropping kills them.
@@ -146,6 +152,10 @@ impl LocalCluster {
         let at = self.nodes.list.iter().position(|it| it.id == id);
         let at =
             at.ok_or_else(|| Failure::new(format!("there is no node {id}: the nodes are 1 to {count}")))?;
+        if matches!(action, Action::Stop) {
+            // The node closes its ports some time before it ends.
+            self.proxy.choose(self.running().filter(|it| *it != at));
+        }
         let (node, state) = (&mut self.nodes.list[at], &mut self.states[at]);
         let refused = |why: String| Err(Failure::new(format!("node {id} {why}")));
         match (action, *state) {

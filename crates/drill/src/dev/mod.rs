@@ -5,6 +5,7 @@ mod input;
 mod layout;
 mod local_cluster;
 mod output;
+mod proxy;
 
 use std::path::PathBuf;
 use std::pin::pin;

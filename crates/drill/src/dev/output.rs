@@ -15,9 +15,9 @@ pub fn announce(cluster: &LocalCluster, args: &DevArgs) -> Outcome {
     if args.json {
         return say(format_args!("{}", addresses(cluster)));
     }
-    let (bootstrap, first) = (&cluster.nodes.access.bootstrap, &cluster.http_ports[0]);
+    let (bootstrap, ports) = (&cluster.nodes.access.bootstrap, &cluster.proxy.ports);
     let (brokers, all) = (counted(bootstrap.len(), "broker"), bootstrap.join(","));
-    let (console, registry, records) = (url(&first.console), url(&first.registry), url(&first.records));
+    let (console, registry, records) = (url(&ports.console), url(&ports.registry), url(&ports.records));
     let directory = cluster.directory.path.display();
     let fate = if cluster.directory.is_kept() { "kept" } else { "removed" };
     let (topic, creation) = match args.topics.first() {
@@ -72,9 +72,9 @@ fn addresses(cluster: &LocalCluster) -> serde_json::Value {
     let nodes: Vec<_> = nodes.collect();
     json!({
         "bootstrap": cluster.nodes.access.bootstrap.join(","),
-        "registry": nodes[0]["registry"],
-        "http": nodes[0]["http"],
-        "console": nodes[0]["console"],
+        "registry": url(&cluster.proxy.ports.registry),
+        "http": url(&cluster.proxy.ports.records),
+        "console": url(&cluster.proxy.ports.console),
         "nodes": nodes,
         "logs": cluster.directory.path.to_string_lossy(),
     })
