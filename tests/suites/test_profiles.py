@@ -213,3 +213,8 @@ def test_consume_commits_only_what_it_printed(milena, tmp_path):
         assert subprocess.call([MILENA, *rest.split(), "-b", broker.address], stdout=full, timeout=60) == 1
         assert sorted(run(rest)) == ["c", "d"]
         assert run("group export-offsets billing") == ["orders,0,3", "orders,1,1"]
+
+
+def test_help_is_also_a_command(milena):
+    for words in ([], ["consume"], ["topic", "delete"]):
+        assert milena("help", *words).stdout == milena(*words, "--help").stdout

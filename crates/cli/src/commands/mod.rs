@@ -27,7 +27,7 @@ const READING: [&str; 10] =
 
 /// Kafka in one small binary: broker, metadata quorum and tools.
 #[derive(Debug, Parser)]
-#[command(name = "milena", version, after_help = apache_tools(), disable_help_subcommand = true)]
+#[command(name = "milena", version, after_help = apache_tools())]
 pub enum Milena {
     Serve(serve::ServeArgs),
     Dev(dev::DevArgs),
