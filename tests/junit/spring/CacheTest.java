@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertSame;
 
 import java.nio.file.Files;
+import java.util.Map;
 import milena.junit.Cluster;
 import milena.junit.MilenaTest;
 import org.junit.jupiter.api.ClassOrderer;
@@ -12,6 +13,7 @@ import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestClassOrder;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.core.env.Environment;
@@ -25,7 +27,13 @@ class CacheTest {
     static class Application {}
 
     @SpringBootTest(classes = Application.class, properties = {
-        "spring.kafka.bootstrap-servers=replaced", "spring.kafka.producer.bootstrapServers=replaced"})
+        "spring.kafka.bootstrap-servers=replaced", "spring.kafka.producer.bootstrapServers=replaced",
+        "spring.kafka.admin.properties.bootstrap.servers=replaced",
+        "spring.kafka.admin.properties.schema.registry.url=replaced",
+        "spring.kafka.producer.properties[bootstrap.servers]=replaced",
+        "spring.kafka.producer.properties[schema.registry.url]=${UNSET_REGISTRY}",
+        "spring.kafka.consumer.properties.schema.registry.url=mock://kept",
+        "shop.bootstrap-servers=replaced", "shop.url=kept"})
     @MilenaTest(topics = "t:1")
     abstract static class Base {}
 
@@ -41,6 +49,14 @@ class CacheTest {
             Binder binder = Binder.get(environment);
             assertEquals(kafka.bootstrap(), binder.bind("spring.kafka.producer.bootstrap-servers", String.class).get());
             assertEquals(kafka.registry(), environment.getProperty("milena.registry"));
+            var strings = Bindable.mapOf(String.class, String.class);
+            var addresses = Map.of("bootstrap.servers", kafka.bootstrap(), "schema.registry.url", kafka.registry());
+            assertEquals(addresses, binder.bind("spring.kafka.admin.properties", strings).get());
+            assertEquals(addresses, binder.bind("spring.kafka.producer.properties", strings).get());
+            assertEquals(Map.of("schema.registry.url", "mock://kept"),
+                    binder.bind("spring.kafka.consumer.properties", strings).get());
+            assertEquals(Map.of("bootstrap-servers", kafka.bootstrap(), "url", "kept"),
+                    binder.bind("shop", strings).get());
         }
     }
 
