@@ -258,5 +258,7 @@ def test_failback_saves_the_committed_records_behind_an_open_transaction(main, s
     _open = begin(transactional(main, "dead"), "t", "open")
     begin(transactional(main, "till"), "t", "paid").commit_transaction(LIMIT)
     write(main, "t", "plain")
+    wrong_way = mirror.run("failback", "--source", main.address, "--save", "--accept-loss", *QUICKLY, code=1)
+    assert "this site has taken over t" in wrong_way.stderr
     Mirror(main).run("failback", "--source", standby.address, "--save", *QUICKLY)
     assert read(standby, "t.saved", "read_uncommitted") == [(0, "paid"), (1, "plain")]

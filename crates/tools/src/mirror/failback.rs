@@ -89,6 +89,9 @@ impl FailbackArgs {
             own_topics(&here, &mirror).await?.into_iter().partition(|it| theirs.contains_key(&it.name));
         let copies: Vec<_> = mirrors::list(&source).await?.into_iter().flat_map(|it| it.topics).collect();
         check_taken_over((&here, &ours), (&source, &theirs), &copies)?;
+        if self.save {
+            check_direction(&here, &ours, &theirs).await?;
+        }
 
         let (before, began) = (bounds(&here, ours.iter()).await?, Instant::now());
         let related = ours
@@ -137,7 +140,7 @@ impl FailbackArgs {
             None if format == Format::Json => Ok(()),
             None if dry_run => say(format_args!("\nnothing was changed")),
             None => say(format_args!(
-                "\nmirror {name} created; when its lag is small, stop the clients and run `milena mirror promote {name}`"
+                "\nmirror {name} created; to move here when its lag is small, stop the clients and run `milena mirror promote {name}`"
             )),
         }
     }
@@ -188,7 +191,6 @@ fn check_taken_over(
 ) -> Outcome {
     let hint = "--bootstrap-server names the old site, and --source the site that has taken over";
     // Two sites may have been given the same cluster id, but a copy is far ahead in its leader epochs.
-    let epoch = |it: &TopicDescription| it.partitions.first().and_then(|it| it.leader_epoch).unwrap_or(0);
     let is_same = |it: &TopicDescription| {
         it.id == theirs[&it.name].id && (epoch(it) - epoch(&theirs[&it.name])).abs() < LEAST_EPOCH_DISTANCE
     };
@@ -203,6 +205,31 @@ fn check_taken_over(
                 .hint(hint))
         }
     }
+}
+
+/// Refuses to replace the site that has taken over last. Its own records would not stop a command that saves them.
+async fn check_direction(
+    here: &Client,
+    ours: &[TopicDescription],
+    theirs: &BTreeMap<String, TopicDescription>,
+) -> Outcome {
+    let ahead = ours.iter().filter(|it| epoch(it) - epoch(&theirs[&it.name]) >= LEAST_EPOCH_DISTANCE);
+    let ahead = BTreeSet::from_iter(ahead.map(|it| theirs[&it.name].id.to_string()));
+    for mirror in mirrors::list(here).await? {
+        let taken =
+            some_of(mirror.topics.iter().filter(|it| ahead.contains(&it.source_id)).map(|it| &it.name));
+        if !taken.is_empty() {
+            return Err(Failure::new(format!("this site has taken over {taken} from the source, and is the newer one")).hint(format!(
+                "exchange --source and --bootstrap-server; if the source has stayed in service, run `milena mirror delete {}` here first",
+                mirror.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn epoch(topic: &TopicDescription) -> i32 {
+    topic.partitions.first().and_then(|it| it.leader_epoch).unwrap_or(0)
 }
 
 /// Whether one topic may be a copy of the other. Otherwise equal leader epochs mean nothing.
