@@ -5,7 +5,7 @@ pub(crate) mod journal;
 pub(crate) mod log;
 pub(crate) mod partitioner;
 mod saving;
-mod target;
+pub(crate) mod target;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::Continue;

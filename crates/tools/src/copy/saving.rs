@@ -3,6 +3,7 @@
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics;
 use milena_client::Client;
+use milena_tool_common::output::complain;
 
 use super::copier::{Copier, Span, State};
 use super::log::Log;
@@ -41,5 +42,11 @@ pub(crate) async fn save(
     copier.finish(&route).await?;
     copier.state.begin(copier.state.rest_of(spans));
     copier.finish(&route).await?;
+    if copier.missed > 0 {
+        complain!(
+            "warning: retention has removed {} offsets of {topic} before they were saved",
+            copier.missed
+        );
+    }
     Ok(copier.state.records)
 }

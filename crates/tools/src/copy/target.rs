@@ -83,17 +83,22 @@ pub(super) async fn design(client: &Client, name: &str, source: &Log) -> Outcome
     let own =
         settings.into_iter().filter(|it| it.source != Source::DEFAULT && INHERITED.contains(&&*it.name));
     let times = ("message.timestamp.type".to_owned(), "CreateTime".to_owned());
+    Ok(NewTopic {
+        name: name.to_owned(),
+        partitions: source.partitions,
+        replication_factor: replication_factor(client, source).await?,
+        assignment: Vec::new(),
+        configs: own.filter_map(|it| Some((it.name, it.value?))).chain([times]).collect(),
+    })
+}
+
+/// That of the source, as far as the target has brokers. In place of one replica it is the target's default.
+pub(crate) async fn replication_factor(client: &Client, source: &Log) -> Outcome<i16> {
     let described = source.client.refresh(&[&source.name]).await?;
     let replicas =
         described.topic(&source.name).and_then(|it| it.partitions.iter().map(|it| it.replicas.len()).min());
     let replicas = replicas.unwrap_or(1).min(client.metadata().brokers.len());
-    Ok(NewTopic {
-        name: name.to_owned(),
-        partitions: source.partitions,
-        replication_factor: if replicas > 1 { replicas as i16 } else { -1 },
-        assignment: Vec::new(),
-        configs: own.filter_map(|it| Some((it.name, it.value?))).chain([times]).collect(),
-    })
+    Ok(if replicas > 1 { replicas as i16 } else { -1 })
 }
 
 pub(super) async fn create(client: &Client, topic: &NewTopic) -> Outcome<Log> {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::copy::copier::Span;
 use crate::copy::log::Log;
+use crate::copy::target::replication_factor;
 
 /// Ends the name of a topic with saved records.
 pub(super) const SAVED: &str = ".saved";
@@ -37,7 +38,7 @@ pub(super) async fn save(here: &Client, source: &Client, topic: &str, spans: &[S
     let saved = NewTopic {
         name: format!("{topic}{SAVED}"),
         partitions: log.partitions,
-        replication_factor: -1,
+        replication_factor: replication_factor(source, &log).await?,
         assignment: Vec::new(),
         configs: settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     };
@@ -47,7 +48,7 @@ pub(super) async fn save(here: &Client, source: &Client, topic: &str, spans: &[S
     }
     let records = crate::copy::save((here, topic), (source, &saved.name), spans).await?;
     complain!(
-        "saved {} of {topic} in topic {} at the source",
+        "saved {} of {topic} in topic {} at the source; ACLs for the name {topic} do not cover it",
         counted(records as usize, "record"),
         saved.name
     );
