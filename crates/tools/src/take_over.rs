@@ -48,19 +48,15 @@ pub(crate) async fn run(client: &Client, accepts_loss: bool) -> Outcome {
                 "group {group} waits at lost offsets; stop its consumers first, so that it can be moved to the first surviving records"
             );
         }
+        if !plan.losses.is_empty() {
+            complain!(
+                "a standby may still have these records, and would drop them too; save them there first with `milena topic copy`"
+            );
+        }
         consent::ask()?;
     }
-    let waiting = waiting_groups(client, &plan.kept).await?;
-    // First, because followers remove old segments again after the take-over.
-    for some in plan.kept.chunks(AT_ONCE) {
-        let done = tiers::ask_about_loss::<()>(client, None, &TierLossRequest::KeepTierCopies(some.to_vec()))
-            .await?;
-        done.ok_or_else(|| {
-            Failure::new("the coordinator runs an earlier release").hint("finish the upgrade")
-        })?;
-    }
-    plan.losses.iter().try_for_each(|it| say(format_args!("dropped: {}", printable(it))))?;
-    for (group, offsets) in waiting {
+    // Before the drop: a second run after an interruption would find no loss.
+    for (group, offsets) in waiting_groups(client, &plan.kept).await? {
         match group_offsets::commit(client, &group, &offsets).await {
             Ok(()) => say(format_args!("group {} goes on with the first surviving records", printable(&group)))?,
             Err(error) => plan.left.push(format!(
@@ -69,6 +65,15 @@ pub(crate) async fn run(client: &Client, accepts_loss: bool) -> Outcome {
             )),
         }
     }
+    // Before the take-over, after which followers remove old segments again.
+    for some in plan.kept.chunks(AT_ONCE) {
+        let done = tiers::ask_about_loss::<()>(client, None, &TierLossRequest::KeepTierCopies(some.to_vec()))
+            .await?;
+        done.ok_or_else(|| {
+            Failure::new("the coordinator runs an earlier release").hint("finish the upgrade")
+        })?;
+    }
+    plan.losses.iter().try_for_each(|it| say(format_args!("dropped: {}", printable(it))))?;
     let done: String =
         tiers::send(client, TierRequest::TakeOver { is_confirmed: accepts_loss || must_ask }).await?;
     say(format_args!("{}", printable(&done)))?;
