@@ -188,7 +188,19 @@ impl RestoreTopicArgs {
                         "add --as OTHER; `milena topic copy {name} OTHER` then adds the newer records"
                     )));
                 }
-                Some(namesake) => merge::restore(topic, namesake).await?,
+                Some(namesake) => {
+                    merge::restore(topic, namesake).await?;
+                    let earlier = kept.topics.iter().take_while(|it| *it != topic);
+                    if let Some(it) = earlier
+                        .filter(|it| it.name == name && it.may_have_records() && !it.is_replaced)
+                        .last()
+                    {
+                        complain!(
+                            "warning: the topic was deleted before, and lacks those records; `milena topic restore {name} --id {}` puts them in front",
+                            it.topic_id
+                        );
+                    }
+                }
             },
         }
         if let Some(warning) = topic.warning() {

@@ -128,7 +128,11 @@ impl Clients {
             let software = if software.is_empty() { "unknown library" } else { software };
             lines.insert(format!("restart: {kind} {id:?} at {host} ({}): {why}", printable(software)));
         }
-        if lines.is_empty() {
+        if !self.members.is_empty() {
+            complain!(
+                "note: a consumer that assigns its partitions itself must restart; it is not named if it has the client id and address of a group's member"
+            );
+        } else if lines.is_empty() {
             complain!("note: no client that uses the new topic needs a restart");
         }
         lines.iter().for_each(|line| complain!("{line}"));

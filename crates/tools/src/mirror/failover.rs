@@ -8,7 +8,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::group_offsets::OffsetKind;
 use milena_admin::mirrors::{self, MirrorLag};
 use milena_admin::offsets::{self, at};
-use milena_admin::{counted, groups, share_offsets, some_of};
+use milena_admin::{counted, groups, share_offsets, some_of, undo};
 use milena_client::Client;
 use milena_reports::mirrors::{MirrorChange, MirrorStatus, PartitionProgress, TopicStatus};
 use milena_tool_common::output::Align::{Left, Right};
@@ -119,6 +119,13 @@ impl FailoverArgs {
         let search = warn_of_deleted_input(&client, failover.topics.iter().map(|it| it.name).collect());
         if !matches!(tokio::time::timeout(SEARCH_TIMEOUT, search).await, Ok(Ok(()))) {
             complain!("warning: not all groups could be checked for offsets below the log start offset");
+        }
+        let kept = undo::topics_in_brief(&client).await.unwrap_or_default().topics;
+        if !kept.is_empty() {
+            let names = some_of(BTreeSet::from_iter(kept.iter().map(|it| &it.name)));
+            complain!(
+                "note: deleted topics are kept here for a while ({names}); `milena topic restore TOPIC --as OTHER` brings one back"
+            );
         }
         let topics = counted(failover.topics.len(), "topic");
         match (self.format, self.dry_run) {
