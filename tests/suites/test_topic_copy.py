@@ -549,6 +549,23 @@ def test_no_batch_overtakes_one_that_was_sent_to_the_deleted_topic(node: Broker,
 
 
 @pytest.mark.full
+def test_a_removed_member_may_ask_again_for_its_offsets(node: Broker, topic: str) -> None:
+    def error() -> int:
+        topics = [{"name": topic, "partition_indexes": [0]}]
+        asked = {"group_id": topic, "member_id": "removed", "member_epoch": 1, "topics": topics}
+        return ask(node, "OffsetFetch", 9, groups=[asked])["groups"][0]["error_code"]
+
+    unknown_member_id, coordinator_load_in_progress = 25, 14
+    make(node, topic, "a")
+    joining = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": [topic], "topic_partitions": []}
+    assert ask(node, "ConsumerGroupHeartbeat", 1, group_id=topic, member_id="other", **joining)["error_code"] == 0
+    assert error() == unknown_member_id
+    delete(node, topic)
+    make(node, topic, "b")
+    assert error() == coordinator_load_in_progress
+
+
+@pytest.mark.full
 def test_a_removed_member_cannot_commit_in_the_restored_topic(node: Broker, topic: str) -> None:
     def commit(member: str, at: int) -> int:
         topics = [{"name": topic, "partitions": [{"partition_index": 0, "committed_offset": at}]}]

@@ -99,7 +99,14 @@ fn one_group(
     if let Err(refusal) =
         reading.groups.check_fetch(&asked.group_id, asked.member_id.as_deref(), asked.member_epoch)
     {
-        let error_code = group_code(refusal).code();
+        // A restore removes members, and Java's consumer takes UNKNOWN_MEMBER_ID here for fatal.
+        let code = match group_code(refusal) {
+            ErrorCode::UnknownMemberId if asked.topics.iter().flatten().any(|it| was_deleted(view, it)) => {
+                ErrorCode::CoordinatorLoadInProgress
+            }
+            code => code,
+        };
+        let error_code = code.code();
         return OffsetFetchResponseGroup { group_id: asked.group_id, error_code, ..Default::default() };
     }
     let topics = match asked.topics {
@@ -109,6 +116,14 @@ fn one_group(
         }
     };
     OffsetFetchResponseGroup { group_id: asked.group_id, topics, ..Default::default() }
+}
+
+/// Whether a deleted topic had this name or id.
+fn was_deleted(view: &View, asked: &OffsetFetchRequestTopics) -> bool {
+    let image = view.image();
+    let id = image.to_stored(PublicTopicId(asked.topic_id));
+    let name = image.topic_by_id(id).map_or(&*asked.name, |it| &*it.name);
+    image.deletions().iter().any(|(it, _)| it.id == id || it.name == name)
 }
 
 fn everything(reading: &Reading<'_>, view: &View, group: &str) -> Vec<OffsetFetchResponseTopics> {
