@@ -234,6 +234,7 @@ def test_way_back_needs_no_step_for_protected_topics_and_dead_members(main, stan
     back.run("promote", *QUICKLY)
     assert [mirrors.committed(main, it, "t")[0] for it in groups] == [2, 2]
     assert "is protected" in milena(main, "topic", "delete", "t", code=1).stderr
+    assert "or failback" in milena(main, "topic", "restore", "t", code=1).stderr
     milena(main, "topic", "restore", "t", "--as", "before")
     assert read(main, "t") == read(main, "before") == ABC
 

@@ -223,10 +223,10 @@ impl RestoreTopicArgs {
         match latest.filter(|it| it.is_replaced) {
             Some(replaced) if !self.replace && merge::is_merged(replaced, present).await? => Ok(true),
             _ if self.id.is_some() => Ok(false),
-            Some(_) => {
-                Err(Failure::new(format!("topic {name} is the result of an earlier --replace or restore"))
-                    .hint("--id names another one to take its place, and --as restores one beside it"))
-            }
+            Some(_) => Err(Failure::new(format!(
+                "topic {name} is the result of an earlier --replace, restore or failback"
+            ))
+            .hint("--id names another one to take its place, and --as restores one beside it")),
             None => Ok(!self.replace && merge::receipt(present)?.load::<()>().await?.is_some()),
         }
     }

@@ -85,7 +85,9 @@ fn remove(
         Record::from(ConfigSet { resource, name: protection::SETTING.to_owned(), value: None })
     });
     let image = image.with(image.index(), passed_on.as_slice());
-    deletions::remove(&image, config, ours, Removal::Keep { now_ms }).map_err(|refusal| {
+    // The copy has the same records, so a restore must not add them to these.
+    let how = if can_undo { Removal::Replace { now_ms } } else { Removal::Erase };
+    deletions::remove(&image, config, ours, how).map_err(|refusal| {
         let why = match refusal {
             Refusal::Protected { .. } if can_undo => format!(
                 "it is protected only here; run `milena topic alter {topic} --set milena.protected=true` at the source"
