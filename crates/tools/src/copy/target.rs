@@ -16,12 +16,13 @@ use tokio::time::{Instant, sleep};
 use super::log::Log;
 
 /// The settings that decide which records a topic takes and keeps. Every Kafka knows them.
-const INHERITED: [&str; 7] = [
+const INHERITED: [&str; 8] = [
     "cleanup.policy",
     "compression.type",
     "delete.retention.ms",
     "max.message.bytes",
     "min.compaction.lag.ms",
+    "min.insync.replicas",
     "retention.bytes",
     "retention.ms",
 ];
@@ -97,7 +98,14 @@ pub(crate) async fn replication_factor(client: &Client, source: &Log) -> Outcome
     let described = source.client.refresh(&[&source.name]).await?;
     let replicas =
         described.topic(&source.name).and_then(|it| it.partitions.iter().map(|it| it.replicas.len()).min());
-    let replicas = replicas.unwrap_or(1).min(client.metadata().brokers.len());
+    let (wanted, running) = (replicas.unwrap_or(1), client.metadata().brokers.len());
+    if running < wanted {
+        complain!(
+            "warning: topic {} has {wanted} replicas, but only {running} brokers of the target run",
+            source.name
+        );
+    }
+    let replicas = wanted.min(running);
     Ok(if replicas > 1 { replicas as i16 } else { -1 })
 }
 
