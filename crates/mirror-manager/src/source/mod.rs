@@ -178,6 +178,10 @@ impl Source {
         };
         let answer = self.ask(target, request, i16::MAX).await?;
         check_cluster(&self.cluster_id, answer.cluster_id.as_deref().unwrap_or_default())?;
+        // A Kafka with ZooKeeper answers so after its start, and would seem to have deleted all topics.
+        if answer.brokers.is_empty() {
+            return Err(MirrorError::Unavailable("a broker of the source has no metadata yet".to_owned()));
+        }
         let named =
             answer.topics.into_iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic)));
         Ok(Layout(named.collect()))
