@@ -220,7 +220,13 @@ class MinIO:
 
     def create_bucket(self) -> None:
         login = ["--aws-sigv4", f"aws:amz:{REGION}:s3", "--user", f"{KEY}:{SECRET}"]
-        request = ["-X", "PUT", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"http://127.0.0.1:{self.port}/{BUCKET}"]
+        request = [
+            "-X",
+            "PUT",
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+            f"http://127.0.0.1:{self.port}/{BUCKET}",
+        ]
         until(lambda: subprocess.run(["curl", "-sf", "--noproxy", "*", *login, *request], check=False).returncode == 0)
 
     def lose_drive(self) -> None:

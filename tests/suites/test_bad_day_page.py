@@ -135,7 +135,9 @@ def test_cluster_is_lost(tmp_path, minio):
         with Application(new.bootstrap) as second:
             second.wait_acked()
             if (adopted := follow("The cluster is lost", 1, new, code=None)).returncode:
-                unfinished = [tuple(map(int, it)) for it in re.findall(r"orders-(\d) from offset (\d+)", adopted.stderr)]
+                unfinished = [
+                    tuple(map(int, it)) for it in re.findall(r"orders-(\d) from offset (\d+)", adopted.stderr)
+                ]
                 assert unfinished and not set(unfinished) & set(safe.values()), adopted.stderr
                 milena(new.brokers[1], "tier", "adopt", "--accept-loss")
             uploaded(new, second)
@@ -162,7 +164,9 @@ def test_bucket_is_lost(tmp_path, minio):
             app.wait_acked()
             starts = [first_on_disk(it) for it in range(3)]
             lost = [f"offsets 0 to {start - 1} of orders-{index}" for index, start in enumerate(starts)]
-            assert re.findall("lost: (.*)", follow("The bucket is lost", 0, cluster, answer="no", code=1).stderr) == lost
+            assert (
+                re.findall("lost: (.*)", follow("The bucket is lost", 0, cluster, answer="no", code=1).stderr) == lost
+            )
             app.wait_acked()
             assert re.findall("dropped: (.*)", follow("The bucket is lost", 0, cluster).stdout) == lost
             until(lambda: all(first_on_disk(index) > start for index, start in enumerate(starts)))

@@ -209,5 +209,7 @@ def test_apaches_tool_learns_at_once_that_controllers_serve_no_clients(tmp_path,
     tool = [*jvm.java("128m", jvm.CURRENT), "-cp", jvm.libraries(jvm.CURRENT)]
     tool += ["org.apache.kafka.tools.MetadataQuorumCommand", "--command-config", tmp_path / "client"]
     with Cluster(tmp_path, count=1) as cluster:
-        said = run(*tool, "--bootstrap-controller", f"127.0.0.1:{cluster.brokers[1].port + 1}", "describe", "--status", code=1)
+        said = run(
+            *tool, "--bootstrap-controller", f"127.0.0.1:{cluster.brokers[1].port + 1}", "describe", "--status", code=1
+        )
     assert "use --bootstrap-server" in said.stderr and "Timeout" not in said.stderr
