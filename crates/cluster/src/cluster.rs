@@ -6,7 +6,7 @@ use std::time::Duration;
 use arc_swap::Guard;
 use milena_config::BrokerConfig;
 use milena_disk::{Health, SpaceLevel};
-use milena_metadata::decide::{Decision, topics};
+use milena_metadata::decide::{Decision, protection, topics};
 use milena_metadata::names::OFFSETS;
 use milena_metadata::{BrokerId, Image, Refusal};
 use milena_quorum::GroupHandle;
@@ -90,8 +90,13 @@ impl Cluster {
     pub async fn change<T>(
         &self,
         timeout_ms: i32,
-        decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
+        mut decide: impl FnMut(&Image) -> Result<Decision<T>, Refusal>,
     ) -> Result<T, Explained> {
+        let decide = |image: &Image| {
+            let mut decision = decide(image)?;
+            protection::add_file_defaults(image, &self.settings(), self.broker_id, &mut decision.records);
+            Ok::<_, Refusal>(decision)
+        };
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
         // A client with a time-out of 0 does not wait for the result, but still wants the change.
         let agreed = tokio::time::timeout(timeout.max(SHORTEST), self.controller.change(decide)).await;

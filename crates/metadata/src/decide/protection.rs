@@ -26,6 +26,16 @@ pub fn lacks_file_defaults(image: &Image) -> bool {
         && image.configs.values().any(|it| it.contains_key(SETTING))
 }
 
+/// Adds the first note of [`keep_retention`] to the `records` that protect a topic: the broker may stop at once.
+pub fn add_file_defaults(image: &Image, config: &BrokerConfig, broker: BrokerId, records: &mut Vec<Record>) {
+    if records.iter().any(|it| matches!(it, Record::ConfigSet(it) if it.name == SETTING)) {
+        let next = image.with(image.index(), records);
+        if lacks_file_defaults(&next) {
+            records.extend(keep_retention(&next, config, broker));
+        }
+    }
+}
+
 /// Notes the defaults in a broker's file. An edit of the file cannot be refused, so a protected topic that would lose
 /// records by it gets the former value as a setting of its own.
 pub fn keep_retention(image: &Image, config: &BrokerConfig, broker: BrokerId) -> Vec<Record> {

@@ -40,6 +40,9 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
             let bytes: u64 = before.tiers().pointers_in(it.0.id).map(|it| it.bytes).sum();
             (format!("records in the store {verb}: {}", deleted.name), Some(format!("{bytes} bytes")))
         }
+        ConfigSet(it) if matches!(&it.resource, Resource::Topic(name) if milena_metadata::names::is_hidden(name)) => {
+            return None;
+        }
         ConfigSet(it) => (
             format!("setting {}: {} of {:?}", verb(it.value.is_some()), it.name, it.resource),
             Some(shown_value(it, before.overrides(&it.resource).get(&it.name))),
