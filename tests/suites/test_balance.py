@@ -175,6 +175,9 @@ def test_cluster_grows_from_one_broker_to_four_and_loses_one(cluster):
         cluster.brokers[lost].kill()
         wait(cluster, lambda: balanced(cluster) == {lost: 0} | dict.fromkeys(left, 18))
         assert any('cause="dead"' in line for line in decisions(cluster))
+        if lost == 1:
+            assert "offline (placed)" in milena(cluster, "cluster replace 1", code=1)
+            milena(cluster, "topic delete placed --purge --only-deleted")
         assert milena(cluster, f"cluster replace {lost}").endswith(f"broker {lost} is replaced and forgotten\n")
         assert sorted(balanced(cluster)) == voters(cluster) == left
 
