@@ -46,15 +46,17 @@ impl Deletions {
             self.whole_at = Some(Instant::now());
             return Ok(());
         }
-        let is_confirmed = confirm(source, &gone).await?;
-        // A source that starts on empty disks can have its former cluster id, but neither a topic nor a connection.
-        survey.may_have_lost_all =
-            !others.iter().any(|it| it.source_id != Uuid::ZERO && has(&survey.layout, it))
-                && Some(source.client.connected_at(Target::Any, ApiKey::Metadata).await?) > self.whole_at;
+        let all_agree = confirm(source, &gone).await?;
+        // A broker that has just started can answer before it has read all its metadata.
+        let may_have_restarted =
+            Some(source.client.connected_at(Target::Any, ApiKey::Metadata).await?) > self.whole_at;
+        // A source that starts on empty disks can have its former cluster id, but no topic.
+        survey.may_have_lost_all = may_have_restarted
+            && !others.iter().any(|it| it.source_id != Uuid::ZERO && has(&survey.layout, it));
         for it in gone.iter().filter(|it| self.unknown.contains_key(&it.name)) {
-            if is_confirmed && it.source_id != Uuid::ZERO {
+            if all_agree && !may_have_restarted && it.source_id != Uuid::ZERO {
                 survey.topics.deleted.insert(it.name.clone());
-            } else if survey.may_have_lost_all && !survey.topics.deleted.contains(&it.name) {
+            } else if may_have_restarted && !survey.topics.deleted.contains(&it.name) {
                 return Err(MirrorError::Unavailable(format!("the source has no topic {}", it.name)));
             }
         }
