@@ -40,7 +40,8 @@ fn line(before: &Image, record: &Record) -> Option<Line> {
             let bytes: u64 = before.tiers().pointers_in(it.0.id).map(|it| it.bytes).sum();
             (format!("records in the store {verb}: {}", deleted.name), Some(format!("{bytes} bytes")))
         }
-        ConfigSet(it) if matches!(&it.resource, Resource::Topic(name) if milena_metadata::names::is_hidden(name)) => {
+        ConfigSet(it) if matches!(&it.resource, Resource::Topic(name) if milena_metadata::names::is_hidden(name)) =>
+        {
             return None;
         }
         ConfigSet(it) => (
