@@ -10,7 +10,7 @@ use milena_partition::{EpochEnd, Origin};
 use milena_records::{BatchHeader, HeaderError, LeaderEpoch, Offset, StoredBatch};
 use tracing::{error, warn};
 
-use crate::{FollowStep, Now, Replica};
+use crate::{FollowStep, HeaderRead, Now, Read, Replica};
 
 /// What a leader asks its source for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -356,7 +356,9 @@ impl Replica {
             return Ok(CopyStep::TruncatedInTier(to));
         }
         if !permits.truncate {
-            return Ok(CopyStep::Truncated(to));
+            // Only whole batches are cut off.
+            let batch = HeaderRead(to).complete(self).ok().flatten();
+            return Ok(CopyStep::Truncated(batch.map_or(to, |it| it.base_offset.min(to))));
         }
         self.copy_state().cut_in = Some(self.leader_epoch());
         Ok(match self.truncate(to, Reason::Request, now)? {
