@@ -1,0 +1,53 @@
+//! Runs the tasks of requests on one thread while the load is light, and on all threads otherwise.
+//!
+//! A replicated request passes a dozen tasks. Tokio wakes another thread whenever two are ready, which costs more than
+//! most of them do. So they wait in one queue, which a single task of Tokio empties. A watcher on another runtime gives
+//! them to all threads when one is not enough, or is blocked.
+//!
+//! On any runtime but that of [`start`], tasks are ordinary tasks of Tokio.
+
+mod queue;
+#[cfg(test)]
+mod tests;
+mod watcher;
+
+use std::sync::OnceLock;
+
+use milena_critical::Task;
+use tokio::runtime::Handle;
+
+use crate::queue::Queue;
+
+static QUEUE: OnceLock<&Queue> = OnceLock::new();
+
+/// Schedules the tasks of `data` for the rest of the process. The watcher runs on `control`, which must never block.
+pub fn start(data: &Handle, control: &Handle) {
+    if data.metrics().num_workers() > 1 {
+        QUEUE.get_or_init(|| {
+            let queue = Queue::start(data);
+            control.spawn(milena_critical::task("scheduler", watcher::watch(queue)));
+            queue
+        });
+    }
+}
+
+/// Runs `work` in the background. Its panic ends only itself.
+pub fn spawn(runtime: &Handle, work: Task) {
+    match queue_of(runtime) {
+        Some(queue) => queue.spawn(work).detach(),
+        None => drop(runtime.spawn(work)),
+    }
+}
+
+/// Runs `work` for the calling task, which gets its panic. If the caller is dropped, `work` is dropped soon after; a panic
+/// in that aborts the process.
+pub async fn scheduled(work: Task) {
+    match queue_of(&Handle::current()) {
+        Some(queue) => queue.spawn(work).await,
+        None => work.await,
+    }
+}
+
+fn queue_of(runtime: &Handle) -> Option<&'static Queue> {
+    QUEUE.get().copied().filter(|it| it.runtime.id() == runtime.id())
+}
