@@ -14,6 +14,7 @@ pub mod balance;
 mod control;
 mod control_calls;
 mod descriptor;
+mod executor;
 pub mod history;
 mod identity;
 mod line;

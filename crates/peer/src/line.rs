@@ -1,5 +1,6 @@
 //! One connection to one node for one purpose; it reconnects with increasing pauses.
 
+use crate::executor::Executor;
 use crate::network::{PeerConfig, Purpose};
 use crate::purpose::Connector;
 use crate::security::PeerSecurity;
@@ -51,6 +52,7 @@ impl Line {
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
         let endpoint = endpoint.map_err(|error| self.unreachable(&format!("address {address}: {error}")))?;
         let channel = endpoint
+            .executor(Executor)
             .connect_timeout(config.connect_timeout)
             .http2_keep_alive_interval(config.keep_alive)
             .keep_alive_timeout(config.keep_alive)

@@ -9,7 +9,6 @@ use milena_quorum::NodeId;
 use milena_transport::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
-use tonic::transport::server::Connected;
 
 use crate::security::Counted;
 
@@ -25,7 +24,7 @@ pub(crate) const IDLE_PING: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct PeerStream {
     stream: Stream,
-    caller: Caller,
+    pub(crate) caller: Caller,
     _counted: Option<Counted>,
     _ending: Option<EndedWithMode>,
 }
@@ -72,14 +71,6 @@ fn tune(stream: &Stream) {
     ];
     if let Some(error) = results.into_iter().find_map(Result::err) {
         tracing::debug!(%error, "option of a connection between nodes not set");
-    }
-}
-
-impl Connected for PeerStream {
-    type ConnectInfo = Caller;
-
-    fn connect_info(&self) -> Caller {
-        self.caller
     }
 }
 

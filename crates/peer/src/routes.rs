@@ -2,7 +2,9 @@
 //!
 //! tonic's own router depends on a web framework; this one only compares a name.
 
+use crate::peer_stream::Caller;
 use futures_util::future::{BoxFuture, FutureExt};
+use hyper::body::Incoming;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, RwLock};
@@ -69,5 +71,22 @@ impl Service<http::Request<Body>> for Routes {
                 std::future::ready(Ok(status.into_http())).boxed()
             }
         }
+    }
+}
+
+/// Serves one connection, and tells the services who has opened it.
+pub(crate) struct CallerRoutes {
+    pub(crate) caller: Caller,
+    pub(crate) routes: Routes,
+}
+
+impl hyper::service::Service<http::Request<Incoming>> for CallerRoutes {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn call(&self, mut request: http::Request<Incoming>) -> Self::Future {
+        request.extensions_mut().insert(self.caller);
+        self.routes.clone().call(request.map(Body::new))
     }
 }

@@ -2,30 +2,35 @@
 
 use crate::MAX_MESSAGE;
 use crate::descriptor::closed_first;
+use crate::executor::Executor;
 use crate::generated::raft::raft_server::{Raft, RaftServer};
 use crate::identity::Identity;
 use crate::peer_stream::{IDLE_PING, PeerStream};
 use crate::purpose::is_bulk;
-use crate::routes::Routes;
+use crate::routes::{CallerRoutes, Routes};
 use crate::security::PeerSecurity;
 use futures_util::future;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{BoxStream, StreamExt};
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use milena_quorum::message::{
     AppendRequest, AppendResponse, CompareRequest, CompareResponse, RollBackRequest, RollBackResponse,
     SnapshotChunk, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
     VoteResponse,
 };
 use milena_quorum::{Inbound, Refused};
+use milena_scheduler::scheduled;
 use milena_transport::{Detached, Listener};
 use std::io;
 use std::net::TcpListener;
+use std::pin::pin;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
+use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 /// The listener has failed.
@@ -70,10 +75,11 @@ pub fn serve_on(
             "peer listener",
             serve_streams(for_bulk, security.clone(), routes.clone(), closing.clone()),
         ));
-        let served = serve_streams(for_control, security, routes, closing).await;
+        serve_streams(for_control, security, routes, closing).await;
         accepting.abort();
         // The listener has ended, normally or with its runtime.
-        bulk.await.unwrap_or(Ok(())).and(served)
+        let _ = bulk.await;
+        Ok(())
     })
 }
 
@@ -105,47 +111,54 @@ async fn accept(listener: Listener, bulk: mpsc::Sender<Detached>, control: mpsc:
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
+/// Serves the connections that are allowed. Each has its own task, so that none waits for the proofs of another.
 async fn serve_streams(
-    streams: mpsc::Receiver<Detached>,
+    mut streams: mpsc::Receiver<Detached>,
     security: PeerSecurity,
     routes: Routes,
     closing: CancellationToken,
-) -> Result<(), ServeError> {
-    let server = Server::builder()
-        .http2_keepalive_interval(Some(IDLE_PING))
-        .http2_keepalive_timeout(Some(IDLE_PING))
+) {
+    let connections = TaskTracker::new();
+    while let Some(Some(detached)) = closing.run_until_cancelled(streams.recv()).await {
+        let (security, routes, closing) = (security.clone(), routes.clone(), closing.clone());
+        connections.spawn(async move {
+            if let Ok(accepted) = detached.attach()
+                && let Some(Some(stream)) = closing.run_until_cancelled(security.admit(accepted)).await
+            {
+                scheduled(Box::pin(serve_connection(stream, routes, closing))).await;
+            }
+        });
+    }
+    connections.close();
+    connections.wait().await;
+}
+
+/// tonic's own server is not used, because it takes no executor.
+async fn serve_connection(stream: PeerStream, routes: Routes, closing: CancellationToken) {
+    let service = CallerRoutes { caller: stream.caller, routes };
+    let connection = http2::Builder::new(Executor)
+        .timer(TokioTimer::new())
+        .auto_date_header(false)
+        .keep_alive_interval(IDLE_PING)
+        .keep_alive_timeout(IDLE_PING)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
         // Streams per connection: for each group one of entries and one of heartbeats, and votes.
         .max_concurrent_streams(1024)
         // Many calls may have queued up during a network partition and then been cancelled; peers are trusted.
-        .http2_max_pending_accept_reset_streams(Some(1024));
-    let (admitted, incoming) = mpsc::channel(ACCEPTED);
-    let admitting = tokio::spawn(milena_critical::task("peer listener", admit(streams, security, admitted)));
-    let incoming = stream::unfold(incoming, |mut incoming| async {
-        Some((Ok::<PeerStream, io::Error>(incoming.recv().await?), incoming))
-    });
-    let signal = async move { closing.cancelled().await };
-    let served = server.serve_with_incoming_shutdown(routes, incoming, signal).await;
-    admitting.abort();
-    Ok(served?)
-}
-
-/// Opens the connections that are allowed. Each has its own task, so that none waits for the proofs of another.
-async fn admit(
-    mut streams: mpsc::Receiver<Detached>,
-    security: PeerSecurity,
-    admitted: mpsc::Sender<PeerStream>,
-) {
-    while let Some(detached) = streams.recv().await {
-        let (security, admitted) = (security.clone(), admitted.clone());
-        tokio::spawn(async move {
-            if let Ok(accepted) = detached.attach()
-                && let Some(stream) = security.admit(accepted).await
-            {
-                let _ = admitted.send(stream).await;
-            }
-        });
+        .max_pending_accept_reset_streams(1024)
+        .max_local_error_reset_streams(None)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection);
+    let served = match closing.run_until_cancelled(connection.as_mut()).await {
+        Some(served) => served,
+        None => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "connection of another node ended");
     }
 }
 

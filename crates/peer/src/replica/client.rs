@@ -21,6 +21,7 @@ use tonic_prost::ProstCodec;
 use super::decode::Decoder;
 use super::message::{Batches, Positions};
 use super::{FRAME, LONGEST_MESSAGE, WINDOW};
+use crate::executor::Executor;
 use crate::identity::{Identity, check_protocol};
 use crate::line::reason;
 use crate::peer_stream::IDLE_PING;
@@ -54,6 +55,7 @@ fn open<'a>(
         let positions = positions.take_until(Box::pin(identity.security().outdated()));
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| unreachable(format!("address {address}: {error}")))?
+            .executor(Executor)
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(IDLE_PING)
             .keep_alive_timeout(IDLE_PING)

@@ -38,7 +38,7 @@ async fn attempt(one: &PeerSecurity, other: &PeerSecurity) -> Option<Option<Node
         let mut word = [0; 3];
         stream.read_exact(&mut word).await.ok()?;
         assert_eq!(&word, b"PRI");
-        Some(tonic::transport::server::Connected::connect_info(&stream).0)
+        Some(stream.caller.0)
     };
     let (opened, accepted) = tokio::join!(opening, accepting);
     opened.and(accepted)
