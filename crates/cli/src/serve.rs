@@ -186,6 +186,7 @@ fn serve(loaded: Loaded) -> ExitCode {
             return failure(error);
         }
     };
+    milena_scheduler::start(data.handle(), control.handle());
     milena_broker::restart_with(restart);
     let handle = control.handle().clone();
     let code = data.block_on(async move {

@@ -136,16 +136,17 @@ impl Work {
             "offsets of deleted topics",
             groups::remove_orphans(self.groups, self.controller, self.committed, stop()),
         ));
-        tasks.spawn(task::critical(
-            "transaction proposer",
-            transactions::run(self.proposed, raft.clone(), stop()),
-        ));
-        tasks.spawn(task::critical("transaction coordinator", self.terms.run(stop())));
         tasks.spawn(task::critical("offsets topic", self.offsets_topic.run(stop())));
-        tasks.spawn(task::critical(
-            "group coordinator",
-            groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()),
-        ));
+        for serving in [
+            task::critical("transaction proposer", transactions::run(self.proposed, raft.clone(), stop())),
+            task::critical("transaction coordinator", self.terms.run(stop())),
+            task::critical(
+                "group coordinator",
+                groups::run(self.calls, raft, state.groups, self.settings, self.catalogs, stop()),
+            ),
+        ] {
+            tasks.spawn(milena_scheduler::scheduled(serving));
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
 use milena_wire::ErrorCode;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 use super::coordinator::TransactionCoordinator;
 use super::verifier::topic_id;
@@ -40,6 +41,15 @@ impl TransactionService {
     pub fn new(partitions: Arc<Partitions>, coordinator: TransactionCoordinator, runtime: Handle) -> Self {
         Self { partitions, coordinator, runtime }
     }
+
+    fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (done, result) = oneshot::channel();
+        milena_scheduler::spawn(&self.runtime, Box::pin(async move { _ = done.send(work.await) }));
+        result
+    }
 }
 
 #[milena_peer::async_trait]
@@ -47,7 +57,7 @@ impl Transactional for TransactionService {
     async fn write_markers(&self, request: WriteMarkersRequest) -> WriteMarkersResponse {
         let partitions = Arc::clone(&self.partitions);
         let counts: Vec<_> = request.markers.iter().map(|marker| marker.partitions.len()).collect();
-        let written = self.runtime.spawn(async move { write_markers(&partitions, request).await }).await;
+        let written = self.spawn(async move { write_markers(&partitions, request).await }).await;
         let failed = |_| counts.iter().map(|count| vec![ErrorCode::UnknownServerError; *count]).collect();
         let codes: Vec<Vec<ErrorCode>> = written.unwrap_or_else(failed);
         let markers = codes.into_iter().map(|codes| MarkerResult { codes: numbers(&codes) });
@@ -57,7 +67,7 @@ impl Transactional for TransactionService {
     async fn enlist(&self, request: EnlistRequest) -> EnlistResponse {
         let count = request.partitions.len();
         let coordinator = self.coordinator.clone();
-        let asked = self.runtime.spawn(async move { coordinator.enlist(request).await }).await;
+        let asked = self.spawn(async move { coordinator.enlist(request).await }).await;
         let codes = asked.unwrap_or_else(|_| vec![ErrorCode::UnknownServerError; count]);
         EnlistResponse { codes: numbers(&codes) }
     }

@@ -83,7 +83,8 @@ impl Leader for Feeder {
             size: ResponseSize::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS)),
         };
-        self.runtime.spawn(task::critical("replication to a follower", stream.run(positions, outgoing)));
+        let feeding = task::critical("replication to a follower", stream.run(positions, outgoing));
+        milena_scheduler::spawn(&self.runtime, feeding);
         timed(batches, Arc::clone(&self.partitions))
     }
 }

@@ -100,7 +100,8 @@ impl Fetchers {
             followed: Arc::clone(&followed),
             liveness: self.liveness.clone(),
         };
-        self.runtime.spawn(task::critical("replica fetcher", fetcher.run(self.shutdown.clone())));
+        let fetching = task::critical("replica fetcher", fetcher.run(self.shutdown.clone()));
+        milena_scheduler::spawn(&self.runtime, fetching);
         followed
     }
 }

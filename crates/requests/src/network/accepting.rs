@@ -14,6 +14,7 @@ use milena_tls::Certificate;
 use milena_transport::{Accepted, Listener, Stream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use crate::api::context::Session;
@@ -106,7 +107,8 @@ async fn accept_all(
     shutdown: CancellationToken,
 ) -> io::Result<()> {
     let socket = Listener::new(socket)?;
-    let mut connections = JoinSet::new();
+    // A scheduled connection ends a little after the task that waits for it.
+    let (mut connections, alive) = (JoinSet::new(), TaskTracker::new());
     loop {
         let max_connections = || services.cluster.settings().max_connections().max(0) as usize;
         let next = async {
@@ -139,7 +141,7 @@ async fn accept_all(
                     let most = limits.connection_limit.most(max_connections());
                     limits.pending_logins.begin(most, &shutdown)
                 });
-                connections.spawn(async move {
+                let connection = alive.track_future(async move {
                     let counted = Arc::clone(&services);
                     let _counted = (counted.meters.connected(&listener.name), gated, permits);
                     let peer = accepted.peer();
@@ -160,6 +162,7 @@ async fn accept_all(
                         log_refusal(&refusal, peer, &listener.name, &limits);
                     }
                 });
+                connections.spawn(milena_scheduler::scheduled(Box::pin(connection)));
             }
             Err(error) => {
                 warn!(%error, listener = %listener.name, "connection not accepted");
@@ -171,6 +174,8 @@ async fn accept_all(
     // The connections do not watch the token themselves: that would take its lock for every request.
     shutdown.run_until_cancelled(async { while connections.join_next().await.is_some() {} }).await;
     connections.shutdown().await;
+    alive.close();
+    alive.wait().await;
     Ok(())
 }
 
