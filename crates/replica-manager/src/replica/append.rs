@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use milena_partition::{Guard, Marker, MarkerAddress};
+use milena_partition::{Guard, Marker, MarkerAddress, Replication};
 use milena_records::{BatchHeader, Prefixes};
 use milena_replica::{Acks, Appended, MarkerRefusal, ProduceRefusal, ValidBatch};
 use milena_wire::ErrorCode;
@@ -90,6 +90,11 @@ impl Replica {
 
     /// Waits until all in-sync replicas have a batch, at most until `deadline`.
     pub(crate) async fn replicated(&self, appended: &Appended, deadline: Instant) -> ErrorCode {
+        // Followers confirm the batches of a request together, so mostly only the first has to wait.
+        let replication = self.with(|it| it.state().replication_of(appended.leader_epoch, appended.end));
+        if replication == Some(Replication::Done) {
+            return ErrorCode::None;
+        }
         let (producer, result) = oneshot::channel();
         self.with_open(|open| {
             if open.acks.len() >= open.sweep_at.max(SWEEP) {
