@@ -35,7 +35,7 @@ const OUTGOING: usize = 1;
 /// Longest time that a new high watermark waits for batches to be sent with. Consumers that read from followers see
 /// records this much later (KIP-392).
 const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
-/// Shortest time between such messages to a follower without a rack, from which no consumer reads.
+/// Shortest time between such messages to a follower without a rack, to which no consumer is sent.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends batches to the followers of this broker's partitions.
@@ -152,6 +152,8 @@ struct Slot {
     answered: Option<(Instant, usize, i64)>,
     /// Whether the slot is in `notices`.
     noticed: bool,
+    /// Whether batches, and newer offsets with them, were sent since it was added there.
+    is_busy: bool,
     /// Whether the slot waits for the quota.
     held: bool,
     /// The read that will answer `asked`.
@@ -289,6 +291,7 @@ impl FollowerStream {
             asked: None,
             answered: None,
             noticed: false,
+            is_busy: false,
             held: false,
             disk_read: None,
         });
@@ -329,11 +332,7 @@ impl FollowerStream {
         }
         self.queue.drain(..looked_at);
         if self.notices_due.is_some_and(|due| due <= Instant::now()) {
-            self.notices_due = None;
-            if self.partitions.view().rack(self.follower).is_none() {
-                self.earliest_notices = Instant::now() + NOTICE_INTERVAL;
-            }
-            for at in std::mem::take(&mut self.notices) {
+            for at in self.take_notices() {
                 partitions.extend(self.notice(at));
             }
         }
@@ -341,6 +340,20 @@ impl FollowerStream {
             counters.replicated.add(partitions.iter().map(|it| it.records.len() as u64).sum());
         }
         Batches { partitions }
+    }
+
+    /// The slots whose notices are sent now. For a follower without a rack, busy ones wait for one more interval: their
+    /// next batches will probably make the notice needless.
+    fn take_notices(&mut self) -> Vec<usize> {
+        let mut due = std::mem::take(&mut self.notices);
+        if self.partitions.view().rack(self.follower).is_none() {
+            self.earliest_notices = Instant::now() + NOTICE_INTERVAL;
+            let is_busy =
+                |at: &mut usize| self.slots[*at].as_mut().is_some_and(|it| std::mem::take(&mut it.is_busy));
+            self.notices.extend(due.extract_if(.., is_busy));
+        }
+        self.notices_due = (!self.notices.is_empty()).then_some(self.earliest_notices);
+        due
     }
 
     fn zone_bytes(&mut self) -> Option<&ZoneBytes> {
@@ -387,10 +400,11 @@ impl FollowerStream {
                 None,
                 (response.bytes() > 0).then(|| (Instant::now(), response.bytes(), asked.fetch_offset.0)),
             );
+            slot.is_busy = true;
             return Some(encode_response(slot.key, response));
         }
         if response.has_newer_offsets(&asked) && !slot.noticed {
-            slot.noticed = true;
+            (slot.noticed, slot.is_busy) = (true, false);
             self.notices.push(at);
             self.notices_due
                 .get_or_insert_with(|| self.earliest_notices.max(Instant::now() + HIGH_WATERMARK_DELAY));
