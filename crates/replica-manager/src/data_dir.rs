@@ -56,7 +56,8 @@ pub struct DataDir {
     /// Held while checkpoints are collected and written, and taken before `existing`. Two concurrent writers would delete
     /// each other's temporary file, and an older state could replace a newer one on which a DeleteRecords response
     /// relies.
-    checkpoints: Mutex<()>,
+    /// True after the last ones.
+    checkpoints: Mutex<bool>,
     /// The cleaner checkpoint as last written; `None` if it is damaged.
     cleaned: Mutex<Option<Vec<CheckpointEntry>>>,
     /// Damaged logs that were set aside since the start.

@@ -387,7 +387,7 @@ impl DataDirs {
         for dir in self.in_use() {
             let here = closed.iter().filter(|(replica, _)| dir.hosts(replica));
             let rows = here.map(|(it, offsets)| (Arc::clone(&it.topic), it.index, *offsets)).collect();
-            let synced = dir.sync_all().and_then(|_| dir.write_checkpoints(|| rows));
+            let synced = dir.sync_all().and_then(|_| dir.close_checkpoints(rows));
             is_written &= synced.inspect_err(|error| warn!(%error, "checkpoints not written")).is_ok();
         }
         if failed {

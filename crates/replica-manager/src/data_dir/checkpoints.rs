@@ -29,7 +29,24 @@ impl DataDir {
 
     /// Writes all checkpoints: of the partitions that `open` returns, and of those that are not open yet.
     pub(crate) fn write_checkpoints(&self, open: impl FnOnce() -> Vec<CheckpointRow>) -> Result<(), Error> {
-        let _guard = self.checkpoints.lock().unwrap();
+        self.write_unless_closed(open, false)
+    }
+
+    /// The same for the last time. A job that ends after the stop would find no open partition, and leave all out.
+    pub(crate) fn close_checkpoints(&self, rows: Vec<CheckpointRow>) -> Result<(), Error> {
+        self.write_unless_closed(|| rows, true)
+    }
+
+    fn write_unless_closed(
+        &self,
+        open: impl FnOnce() -> Vec<CheckpointRow>,
+        closes: bool,
+    ) -> Result<(), Error> {
+        let mut is_closed = self.checkpoints.lock().unwrap();
+        if *is_closed {
+            return Ok(());
+        }
+        *is_closed = closes;
         // Read before the open partitions are collected: a partition removed after this point may be among them.
         let gone = self.existing.lock().unwrap().gone.clone();
         let mut rows = open();

@@ -219,3 +219,13 @@ fn log_that_was_moved_here_after_an_orderly_stop_keeps_its_log_start_offset() {
     data_dir.put_checkpointed("words", 0, row(4, 1).2);
     assert_eq!(open(&data_dir, OLD, OnDamage::Refuse).unwrap().recovered.log.log_start(), Offset(1));
 }
+
+#[test]
+fn job_that_ends_after_the_stop_leaves_the_last_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = DataDir::open(dir.path(), 64).unwrap();
+    data_dir.close_checkpoints(vec![row(4, 3)]).unwrap();
+    data_dir.write_checkpoints(Vec::new).unwrap();
+    let log_starts = std::fs::read_to_string(dir.path().join("log-start-offset-checkpoint")).unwrap();
+    assert_eq!(log_starts, "0\n1\nwords 0 3\n");
+}
