@@ -17,7 +17,9 @@ use milena_peer::Identity;
 use milena_peer::replica::fetch;
 use milena_peer::replica::message::{Batches, PartitionBatches, Position, Positions};
 use milena_quorum::{NodeId, Unreachable};
-use milena_replica::{FollowStep, Response};
+use milena_records::BatchHeader;
+use milena_replica::{FollowStep, Outcome, Refusal, Response};
+use milena_server_common::task;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -77,6 +79,12 @@ impl FetcherContext {
         }
     }
 
+    /// [`FetcherContext::follow`] on another thread, for a response that may truncate the log: that syncs files.
+    async fn follow_blocking(self: &Arc<Self>, replica: &Arc<Replica>, response: Response) -> FollowStep {
+        let (context, replica) = (Arc::clone(self), Arc::clone(replica));
+        task::blocking(move || context.follow(&replica, &response)).await.unwrap_or(FollowStep::Wait)
+    }
+
     /// After a rollback, the comparison with the leader's log that must precede a position. It gives false if it has
     /// failed.
     fn compare_end(
@@ -93,10 +101,10 @@ impl FetcherContext {
         Some(async move {
             let leaders =
                 sources.read_leader(leader, PartitionKey::of(&replica), position.fetch_offset + -1).await;
-            let compared = leaders.map(|it| replica.compare_end(&position, &it));
-            compared.is_some_and(|cut| {
-                cut.is_none_or(|it| context.follow(&replica, &it) == FollowStep::SendPosition)
-            })
+            match leaders.map(|it| replica.compare_end(&position, &it)) {
+                Some(Some(cut)) => context.follow_blocking(&replica, cut).await == FollowStep::SendPosition,
+                compared => compared.is_some(),
+            }
         })
     }
 
@@ -265,7 +273,7 @@ impl FetchSession<'_> {
         let (mut due, mut bytes, count) = (Vec::new(), 0, batches.partitions.len());
         for (nth, answer) in (1..).zip(batches.partitions) {
             bytes += answer.records.len();
-            due.extend(self.take_partition(answer));
+            due.extend(self.take_partition(answer).await);
             // The positions come after all appends, so that one write notes the ends of all logs.
             if bytes >= ACKNOWLEDGE_BYTES || nth == count {
                 bytes = 0;
@@ -277,7 +285,7 @@ impl FetchSession<'_> {
     }
 
     /// Returns the partition if its position is due.
-    fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<(PartitionKey, Arc<Replica>)> {
+    async fn take_partition(&mut self, mut answer: PartitionBatches) -> Option<(PartitionKey, Arc<Replica>)> {
         let key = PartitionKey::from_message(answer.key.as_ref()?);
         let fetched = self.partitions.get_mut(&key)?;
         let bytes = answer.records.len();
@@ -294,7 +302,12 @@ impl FetchSession<'_> {
             return None;
         }
         let answer = decode_response(answer);
-        match self.fetcher.context.follow(&fetched.replica, &answer) {
+        let context = &self.fetcher.context;
+        let step = match may_truncate(&answer) {
+            true => context.follow_blocking(&fetched.replica, answer.clone()).await,
+            false => context.follow(&fetched.replica, &answer),
+        };
+        match step {
             FollowStep::SendPosition | FollowStep::Wait if is_full => {
                 fetched.wait = LONGEST_WAIT;
                 self.waiting.push((Instant::now() + fetched.wait, key));
@@ -302,7 +315,6 @@ impl FetchSession<'_> {
             }
             FollowStep::SendPosition => {
                 fetched.wait = Duration::ZERO;
-                let context = &self.fetcher.context;
                 let quota = context.quota_of(&fetched.replica);
                 if let Some(quota) = quota {
                     quota.spend(bytes, Instant::now());
@@ -382,6 +394,15 @@ impl FetchSession<'_> {
         if message.broker_epoch.is_some() || !message.positions.is_empty() || !message.removed.is_empty() {
             let _ = self.outgoing.send(message).await;
         }
+    }
+}
+
+fn may_truncate(response: &Response) -> bool {
+    match &response.outcome {
+        Outcome::Diverging(_) => true,
+        Outcome::Refused(it) => matches!(it, Refusal::OffsetOutOfRange | Refusal::OffsetMovedToTier),
+        // The leader's log may start in the middle of a batch.
+        Outcome::Batches(it) => BatchHeader::parse(it).is_ok_and(|it| it.base_offset < response.fetch_offset),
     }
 }
 
