@@ -75,7 +75,10 @@ impl Replica {
             // No own record is below a skip. The leaders before may have begun anew, and not known the transaction.
             let is_skipped =
                 (Offset::ZERO..skipped_to).contains(&first_offset) && entry.last_offset < skipped_to;
-            if !is_skipped && !(Offset::ZERO..own_start).contains(&first_offset) {
+            // Whoever has begun it, an abort loses nothing if all its records are deleted.
+            let is_deleted =
+                first_offset >= Offset::ZERO && (first_offset..self.log_start()).contains(&entry.last_offset);
+            if !is_skipped && !is_deleted && !(Offset::ZERO..own_start).contains(&first_offset) {
                 continue;
             }
             let marker = Marker {

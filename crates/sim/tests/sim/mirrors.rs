@@ -15,6 +15,11 @@ fn transaction_that_only_a_later_leader_knows_is_aborted() {
 }
 
 #[test]
+fn transaction_whose_records_and_epochs_are_deleted_is_aborted() {
+    assert_eq!(milena_sim::mirrors::run(1_798_942_071), Ok(()));
+}
+
+#[test]
 fn first_batch_of_the_source_may_overlap_deleted_records() {
     assert_eq!(milena_sim::mirrors::run(1_798_518_782), Ok(()));
 }
