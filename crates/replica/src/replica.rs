@@ -47,6 +47,8 @@ pub struct Replica {
     pub(crate) tier: Option<Box<TierState>>,
     /// See [`Replica::set_short_of_space`].
     pub(crate) is_short_of_space: bool,
+    /// See [`Replica::expect_no_upload`].
+    pub(crate) expects_upload: bool,
     /// See [`Replica::keep_from`].
     pub(crate) kept_from: Option<Offset>,
     /// See [`Replica::want_upload`].
@@ -83,6 +85,7 @@ impl Replica {
             copy: None,
             tier: None,
             is_short_of_space: false,
+            expects_upload: true,
             kept_from: None,
             wanted_upload: Offset::ZERO,
             leader_start: Offset::ZERO,

@@ -169,14 +169,27 @@ impl Replica {
     /// Only a disk that runs low does not wait for a backup that lags: on a full one the cleaner could never run again.
     pub(crate) fn cleanable_end(&self) -> Offset {
         let cannot_wait = |end| self.is_short_of_space && self.log.outline_from(end).len() > 1;
-        let awaited = self.tier().filter(|it| self.config.uploads() && !cannot_wait(it.end));
+        let awaited = self.uploaded_end().filter(|end| self.config.uploads() && !cannot_wait(*end));
         let stable = if is_on(Bug::CompactUncommitted) { self.log_end() } else { self.last_stable_offset() };
-        awaited.filter(|_| !is_on(Bug::CompactBeforeBackup)).map_or(stable, |it| stable.min(it.end))
+        awaited.filter(|_| !is_on(Bug::CompactBeforeBackup)).map_or(stable, |end| stable.min(end))
     }
 
     /// Whether a cleaning up to `end` must keep tombstones and markers, because the tier may have records that they concern.
     pub(crate) fn keeps_tombstones(&self, end: Offset) -> bool {
-        self.remote_range().is_some() || self.tier().is_some_and(|it| it.end < end || !self.config.uploads())
+        self.remote_range().is_some()
+            || self.uploaded_end().is_some_and(|it| it < end || !self.config.uploads())
+    }
+
+    /// Says that nobody uploads this partition, whatever its settings are. The cleaner then waits for no first upload.
+    pub fn expect_no_upload(&mut self) {
+        self.expects_upload = false;
+    }
+
+    /// Where the next upload begins; `None` if the tier has nothing, and will get nothing.
+    fn uploaded_end(&self) -> Option<Offset> {
+        // Only stable records are uploaded, so the wait would hide that mistake.
+        let awaits_first = self.expects_upload && self.config.uploads() && !is_on(Bug::CompactUncommitted);
+        self.tier().map(|it| it.end).or(awaits_first.then(|| self.local_start()))
     }
 
     /// Raises the log start offset to the first record that one of the tiers has.

@@ -134,7 +134,10 @@ impl Replica {
         (pointer, remote): (Option<Arc<TierPointer>>, Option<Arc<dyn RemoteReader>>),
     ) -> Self {
         let OpenedLog { recovered, disk, flusher } = opened;
-        let state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
+        let mut state = State::tiered(broker, Arc::clone(&config), recovered, pointer);
+        if remote.is_none() || names::is_internal(&topic) {
+            state.expect_no_upload();
+        }
         let is_hidden = names::is_hidden(&topic);
         if is_hidden {
             state.log().close_files();

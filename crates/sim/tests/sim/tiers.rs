@@ -15,6 +15,11 @@ fn transaction_stays_aborted_in_the_manifest_after_its_leader_has_lost_a_snapsho
 }
 
 #[test]
+fn cleaner_waits_for_the_first_upload_of_a_backup() {
+    assert_eq!([1_798_941_725, 1_798_941_805].map(milena_sim::tiers::run), [Ok(()), Ok(())]);
+}
+
+#[test]
 fn each_rule_that_is_taken_back_is_noticed() {
     use milena_bugs::Bug;
 
