@@ -186,7 +186,10 @@ fn serve(loaded: Loaded) -> ExitCode {
             return failure(error);
         }
     };
-    milena_scheduler::start(data.handle(), control.handle());
+    // Without replication a request is a single task, and the scheduler would only add to its cost.
+    if loaded.broker.quorum().names_others(loaded.broker.node_id()) {
+        milena_scheduler::start(data.handle(), control.handle());
+    }
     milena_broker::restart_with(restart);
     let handle = control.handle().clone();
     let code = data.block_on(async move {
