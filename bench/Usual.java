@@ -16,6 +16,8 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.Metric;
+import org.apache.kafka.common.MetricName;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -86,6 +88,8 @@ public class Usual {
             var all = producer.partitionsFor(topic).stream().map(it -> new TopicPartition(topic, it.partition())).toList();
             consumer.assign(all);
             consumer.endOffsets(all, PATIENCE).forEach(consumer::seek);
+            double requests = -metric(producer.metrics(), "request-total"), bytes = -metric(producer.metrics(), "byte-total");
+            double fetches = -metric(consumer.metrics(), "fetch-total");
             long[] latencies = new long[rate * seconds];
             long began = System.nanoTime(), deadline = began + seconds * SECOND + PATIENCE.toNanos();
             var writer = THREADS.submit(() -> write(producer, topic, began, rate, latencies.length));
@@ -101,8 +105,23 @@ public class Usual {
             writer.get();
             Arrays.sort(latencies);
             double p50 = latencies[latencies.length / 2] / 1e6, p99 = latencies[latencies.length * 99 / 100] / 1e6;
-            return String.format(Locale.ROOT, "{\"seconds\": %f, \"p50_ms\": %f, \"p99_ms\": %f}", took, p50, p99);
+            requests += metric(producer.metrics(), "request-total");
+            bytes += metric(producer.metrics(), "byte-total");
+            fetches += metric(consumer.metrics(), "fetch-total");
+            double batches = bytes / metric(producer.metrics(), "batch-size-avg");
+            return String.format(
+                Locale.ROOT,
+                "{\"seconds\": %f, \"p50_ms\": %f, \"p99_ms\": %f, \"requests\": %f, \"batches\": %f, \"fetches\": %f}",
+                took, p50, p99, requests, batches, fetches);
         }
+    }
+
+    /** Of the whole client; 0 before its first use. */
+    private static double metric(Map<MetricName, ? extends Metric> metrics, String name) {
+        return metrics.values().stream()
+            .filter(it -> it.metricName().name().equals(name) && !it.metricName().tags().containsKey("node-id"))
+            .mapToDouble(it -> (Double) it.metricValue())
+            .sum();
     }
 
     private static void write(KafkaProducer<byte[], byte[]> producer, String topic, long began, int rate, int count) {
