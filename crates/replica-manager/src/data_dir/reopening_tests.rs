@@ -226,6 +226,6 @@ fn job_that_ends_after_the_stop_leaves_the_last_checkpoints() {
     let data_dir = DataDir::open(dir.path(), 64).unwrap();
     data_dir.close_checkpoints(vec![row(4, 3)]).unwrap();
     data_dir.write_checkpoints(Vec::new).unwrap();
-    let log_starts = std::fs::read_to_string(dir.path().join("log-start-offset-checkpoint")).unwrap();
+    let log_starts = fs::read_to_string(dir.path().join("log-start-offset-checkpoint")).unwrap();
     assert_eq!(log_starts, "0\n1\nwords 0 3\n");
 }
