@@ -13,6 +13,7 @@ use crate::epochs;
 use crate::error::Error;
 use crate::flush::FlushState;
 use crate::log_dir::Synced;
+use crate::log_ends::{NameHash, name_hash};
 use crate::names::{self, SNAPSHOT, TopicId};
 use crate::read::Hints;
 use crate::removal::Aside;
@@ -35,6 +36,8 @@ const SNAPSHOTS_KEPT: usize = 2;
 pub struct Log {
     pub(crate) storage: Arc<Storage>,
     pub(crate) dir: Box<Path>,
+    /// The [`name_hash`] of `dir`.
+    pub(crate) name_hash: NameHash,
     pub(crate) topic_id: TopicId,
     pub(crate) config: Arc<LogConfig>,
     /// Never empty; the last one is active. Bases grow strictly.
@@ -105,6 +108,7 @@ impl Log {
         Ok(Self {
             storage: Arc::clone(storage),
             dir: dir.into(),
+            name_hash: name_hash(dir),
             topic_id,
             config,
             segments: vec![segment],

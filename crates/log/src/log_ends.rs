@@ -26,7 +26,7 @@ const ENTRY_BYTES: usize = 32;
 const PAGE_ENTRIES: usize = 128;
 
 type Entry = [u8; ENTRY_BYTES];
-type NameHash = u64;
+pub(crate) type NameHash = u64;
 
 /// The content of the file.
 #[derive(Debug, Default)]
@@ -198,7 +198,7 @@ impl Log {
             return Ok(());
         }
         let epoch = self.epochs.epoch_of(self.log_end + -1).unwrap_or(LeaderEpoch::NONE);
-        let (name, mut entry) = (name_hash(&self.dir), Entry::default());
+        let (name, mut entry) = (self.name_hash, Entry::default());
         entry[..8].copy_from_slice(&name.to_be_bytes());
         entry[8..16].copy_from_slice(&self.topic_id.0[8..]);
         entry[16..24].copy_from_slice(&self.log_end.0.to_be_bytes());
@@ -212,7 +212,9 @@ impl Log {
     }
 }
 
-fn name_hash(log: &Path) -> NameHash {
+/// Not for the path of a request: the library uses 512-bit registers for this checksum, after which some Xeons slow the
+/// whole core down for a millisecond.
+pub(crate) fn name_hash(log: &Path) -> NameHash {
     let name = log.file_name().unwrap_or_default();
     crc_fast::checksum(CrcAlgorithm::Crc64Nvme, name.as_encoded_bytes())
 }

@@ -19,6 +19,7 @@ use crate::flush::FlushState;
 use crate::fs::{FileSystem, Stat};
 use crate::log::{EPOCHS, Log, PARTITION_METADATA};
 use crate::log_dir::{Checkpoint, LastShutdown};
+use crate::log_ends::name_hash;
 use crate::names::{self, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX, TopicId};
 use crate::recovery::{Owner, Recovery};
 use crate::removal::Aside;
@@ -182,6 +183,7 @@ impl<'a> Recovery<'a> {
         let mut log = Log {
             storage: Arc::clone(storage),
             dir: dir.into(),
+            name_hash: name_hash(dir),
             topic_id,
             config,
             segments: Vec::with_capacity(files.logs.len()),

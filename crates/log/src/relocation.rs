@@ -13,6 +13,7 @@ use crate::checkpoint::Durability;
 use crate::error::Error;
 use crate::fs::{FileSystem, Open, read_exact_at, write_all_at};
 use crate::log::{EPOCHS, Log, PARTITION_METADATA};
+use crate::log_ends::name_hash;
 use crate::names::{self, DIVERGED, LOG, LOST, SNAPSHOT, TXN_INDEX};
 use crate::storage::Storage;
 
@@ -78,7 +79,7 @@ impl Log {
         // Flushes and cleanings under way concern the former files.
         let flush = self.flush.lock().expect("no panic while the lock is held").hand_over(self.log_end);
         self.flush = Arc::new(Mutex::new(flush));
-        (self.storage, self.dir) = (copy.storage, dir.into());
+        (self.storage, self.dir, self.name_hash) = (copy.storage, dir.into(), name_hash(dir));
         self.deleted.clear();
         self.removals += 1;
         self.summarize();
