@@ -30,13 +30,19 @@ def assert_acknowledged(peer):
     assert [it["error_code"] for it in answers] == [0] * PARTITIONS
 
 
+def hold_syncs(tmp_path, broker):
+    """Returns the file that holds the broker's syncs of the topic `held` while it exists."""
+    library, held, command = tmp_path / "syncs.so", tmp_path / "syncs", broker.milena_command
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, REPO / "tests/harness/held_syncs.c"], check=True)
+    broker.milena_command = lambda: ["env", f"LD_PRELOAD={library}", f"HELD_SYNCS={held}", *command()]
+    return held
+
+
 @pytest.mark.parametrize("slow", [1, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize("file", [".log", "partition.metadata"], ids=["flushed", "new"])
 def test_syncs_run_together_and_hold_only_their_own_acknowledgements(tmp_path, slow, file):
-    library, held, cluster = tmp_path / "syncs.so", tmp_path / "syncs", Cluster(tmp_path, SETTINGS)
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, REPO / "tests/harness/held_syncs.c"], check=True)
-    leader, command = cluster.brokers[1], cluster.brokers[slow].milena_command
-    cluster.brokers[slow].milena_command = lambda: ["env", f"LD_PRELOAD={library}", f"HELD_SYNCS={held}", *command()]
+    cluster = Cluster(tmp_path, SETTINGS)
+    leader, held = cluster.brokers[1], hold_syncs(tmp_path, cluster.brokers[slow])
     with cluster, Peer(leader.address) as peer:
         flushing = {"flush_messages": 1} if file == ".log" else {}
         cluster.create("held", assignment=[[1, 2]] * PARTITIONS, **flushing)
@@ -55,6 +61,31 @@ def test_syncs_run_together_and_hold_only_their_own_acknowledgements(tmp_path, s
         finally:
             held.unlink()
         assert_acknowledged(peer)
+
+
+@pytest.mark.parametrize(("dirs", "flush_messages"), [(2, 1), (1, 2)], ids=["directory", "flush.messages"])
+def test_follower_s_slow_sync_holds_no_unlike_partition_of_the_same_request(tmp_path, dirs, flush_messages):
+    cluster = Cluster(tmp_path, SETTINGS)
+    leader, follower, _ = cluster.brokers.values()
+    follower.settings["log.dirs"] = ",".join(str(follower.directory / it) for it in ("data", "second")[:dirs])
+    held = hold_syncs(tmp_path, follower)
+    partitions = [{"index": 0, "records": batch([(None, b"a"), (None, b"b")])}]
+    data = [{"name": name, "partition_data": partitions} for name in ("held", "other")]
+    with cluster, Peer(leader.address) as peer:
+        cluster.create("held", assignment=[[1, 2]], flush_messages=flush_messages)
+        cluster.create("other", assignment=[[1, 2]], flush_messages=1)
+        for name in ("held", "other"):
+            mirrors.write(leader, name, "a")
+        assert len({it.parent for name in ("held", "other") for it in follower.directory.glob(f"*/{name}-0")}) == dirs
+        held.touch()
+        try:
+            peer.send("Produce", 9, transactional_id=None, acks=-1, timeout_ms=60_000, topic_data=data)
+            until(lambda: held.read_text() and mirrors.offset(leader, "other") == 3, held.read_text)
+            assert mirrors.offset(leader, "held") == 1
+        finally:
+            held.unlink()
+        answers = peer.receive("Produce", 9)["responses"]
+        assert [it["partition_responses"][0]["error_code"] for it in answers] == [0, 0]
 
 
 def received_by_connection(broker):

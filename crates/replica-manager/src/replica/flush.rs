@@ -46,9 +46,15 @@ impl Replica {
         !self.is_new() || self.await_flush(self.request_flush(false), || false).await
     }
 
-    /// Flushes everything; false if that has failed.
-    pub(crate) async fn flush(self: &Arc<Self>) -> bool {
-        self.await_flush(self.request_flush(true), || false).await
+    /// Begins to flush everything. The future gives false if that has failed.
+    pub(crate) fn flush(self: &Arc<Self>) -> impl Future<Output = bool> + use<> {
+        let (this, number) = (Arc::clone(self), self.request_flush(true));
+        async move { this.await_flush(number, || false).await }
+    }
+
+    /// The same for replicas whose flushes take about equally long: they have one data directory and one `flush.messages`.
+    pub(crate) fn flush_group(&self) -> (usize, i64) {
+        (Arc::as_ptr(&self.flusher.load()).addr(), self.config.load().flush_messages())
     }
 
     /// Flushes what the high watermark waits for, if no append has asked for that: a mirror or another leader wrote it.

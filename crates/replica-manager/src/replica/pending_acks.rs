@@ -30,7 +30,8 @@ pub async fn wait_for_acks(
     let mut deposed = pin!(deposed);
     let mut is_deposed = false;
     let mut codes = Vec::with_capacity(batches.len());
-    for it in batches {
+    // Flushes end roughly in the order of the batches, so mostly only the last one wakes this task.
+    for it in batches.iter().rev() {
         // Each batch is polled at least once, even after an earlier one has failed: what all replicas have is
         // acknowledged.
         let settled = pin!(unconstrained(it.replica.settled(&it.appended, deadline)));
@@ -45,5 +46,6 @@ pub async fn wait_for_acks(
         };
         codes.push(code);
     }
+    codes.reverse();
     codes
 }

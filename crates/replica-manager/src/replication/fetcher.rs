@@ -3,11 +3,13 @@
 //! [`Replica::follow`] decides what a response means, under the partition's lock and by the epoch of the position that
 //! it answers. A late response therefore changes nothing, and removing a partition need not wait for the fetcher.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use milena_cluster::Committed;
 use milena_cluster::liveness::{Liveness, node};
 use milena_disk::SpaceLevel;
@@ -21,7 +23,6 @@ use milena_records::BatchHeader;
 use milena_replica::{FollowStep, Outcome, Refusal, Response};
 use milena_server_common::task;
 use tokio::sync::mpsc;
-use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
@@ -133,8 +134,10 @@ struct FetchSession<'a> {
     waiting: Vec<(Instant, PartitionKey)>,
     /// Partitions that must be flushed before they send their position: new copies, and those whose flush has failed.
     unflushed: BTreeSet<PartitionKey>,
+    /// Replicas that owe a flush for `flush.messages`, by their [`Replica::flush_group`].
+    owing: BTreeMap<(usize, i64), Vec<Arc<Replica>>>,
     /// The flushes and comparisons that positions wait for, beside the stream. False if one failed.
-    flushes: JoinSet<(PartitionKey, bool)>,
+    flushes: FuturesUnordered<BoxFuture<'static, Vec<(PartitionKey, bool)>>>,
     outgoing: mpsc::Sender<Positions>,
 }
 
@@ -201,7 +204,8 @@ impl Fetcher {
             partitions: HashMap::new(),
             waiting: Vec::new(),
             unflushed: BTreeSet::new(),
-            flushes: JoinSet::new(),
+            owing: BTreeMap::new(),
+            flushes: FuturesUnordered::new(),
             outgoing,
         };
         session.begin().await;
@@ -213,7 +217,7 @@ impl Fetcher {
                 },
                 () = self.followed.changed() => session.update().await,
                 () = until(session.next_due()) => session.ask_again().await,
-                Some(ended) = session.flushes.join_next() => session.take_flushes(ended).await,
+                Some(ended) = session.flushes.next() => session.take_flushes(ended).await,
             }
         }
     }
@@ -235,13 +239,16 @@ impl FetchSession<'_> {
 
     /// The current position, if this broker follows. If a flush must come first, it is sent after that.
     fn flushed_position(&mut self, key: PartitionKey, replica: &Arc<Replica>) -> Option<Position> {
-        if self.unflushed.remove(&key) || replica.owes_flush_by_count() {
-            let replica = Arc::clone(replica);
-            self.flushes.spawn(async move { (key, replica.flush().await) });
+        if self.unflushed.remove(&key) {
+            self.wait_for(key, replica.flush());
+            return None;
+        }
+        if replica.owes_flush_by_count() {
+            self.owing.entry(replica.flush_group()).or_default().push(Arc::clone(replica));
             return None;
         }
         if let Some(comparison) = self.fetcher.context.compare_end(self.fetcher.leader, replica) {
-            self.flushes.spawn(async move { (key, comparison.await) });
+            self.wait_for(key, comparison);
             return None;
         }
         let (position, may_send) = replica.position()?;
@@ -249,6 +256,26 @@ impl FetchSession<'_> {
             self.waiting.push((Instant::now() + LONGEST_WAIT, key));
         }
         may_send.then(|| encode_position(key.to_message(), &position))
+    }
+
+    fn wait_for(&mut self, key: PartitionKey, work: impl Future<Output = bool> + Send + 'static) {
+        self.flushes.push(Box::pin(async move { vec![(key, work.await)] }));
+    }
+
+    /// Begins the owed flushes. The positions of a group are sent together: a message for each partition would cost
+    /// both brokers more than the flush.
+    fn begin_flushes(&mut self) {
+        while let Some((_, group)) = self.owing.pop_first() {
+            let flushes = Vec::from_iter(group.iter().map(|it| (PartitionKey::of(it), it.flush())));
+            self.flushes.push(Box::pin(async move {
+                let mut ended = Vec::with_capacity(flushes.len());
+                // They end roughly in order, so mostly only the last one wakes this task.
+                for (key, flush) in flushes.into_iter().rev() {
+                    ended.push((key, flush.await));
+                }
+                ended
+            }));
+        }
     }
 
     /// Applies a change of the followed partitions.
@@ -298,7 +325,7 @@ impl FetchSession<'_> {
         if fetched.replica.is_new() && !answer.records.is_empty() {
             // The leader sends these batches again.
             let replica = Arc::clone(&fetched.replica);
-            self.flushes.spawn(async move { (key, replica.sync_creation().await) });
+            self.wait_for(key, async move { replica.sync_creation().await });
             return None;
         }
         let answer = decode_response(answer);
@@ -345,14 +372,12 @@ impl FetchSession<'_> {
     }
 
     /// Sends the positions of all partitions whose flushes have ended.
-    async fn take_flushes(&mut self, first: Result<(PartitionKey, bool), JoinError>) {
-        let (mut first, mut positions) = (Some(first), Vec::new());
-        while let Some(ended) = first.take().or_else(|| self.flushes.try_join_next()) {
-            let (key, is_flushed) = match ended {
-                Ok(ended) => ended,
-                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                Err(_) => continue,
-            };
+    async fn take_flushes(&mut self, mut ended: Vec<(PartitionKey, bool)>) {
+        while let Some(Some(more)) = self.flushes.next().now_or_never() {
+            ended.extend(more);
+        }
+        let mut positions = Vec::new();
+        for (key, is_flushed) in ended {
             let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { continue };
             if is_flushed {
                 positions.extend(self.flushed_position(key, &replica));
@@ -384,13 +409,14 @@ impl FetchSession<'_> {
         self.send_positions(positions).await;
     }
 
-    async fn send_positions(&self, positions: Vec<Position>) {
+    async fn send_positions(&mut self, positions: Vec<Position>) {
         self.send(Positions { positions, ..Positions::default() }).await;
     }
 
     /// The leader always reads positions, so this does not wait long. An error on the connection shows up when
     /// responses are read.
-    async fn send(&self, message: Positions) {
+    async fn send(&mut self, message: Positions) {
+        self.begin_flushes();
         if message.broker_epoch.is_some() || !message.positions.is_empty() || !message.removed.is_empty() {
             let _ = self.outgoing.send(message).await;
         }
