@@ -63,20 +63,15 @@ def test_syncs_run_together_and_hold_only_their_own_acknowledgements(tmp_path, s
         assert_acknowledged(peer)
 
 
-@pytest.mark.parametrize(("dirs", "flush_messages"), [(2, 1), (1, 2)], ids=["directory", "flush.messages"])
-def test_follower_s_slow_sync_holds_no_unlike_partition_of_the_same_request(tmp_path, dirs, flush_messages):
+def test_follower_s_slow_sync_holds_no_other_partition_of_the_same_request(tmp_path):
     cluster = Cluster(tmp_path, SETTINGS)
-    leader, follower, _ = cluster.brokers.values()
-    follower.settings["log.dirs"] = ",".join(str(follower.directory / it) for it in ("data", "second")[:dirs])
-    held = hold_syncs(tmp_path, follower)
+    leader, held = cluster.brokers[1], hold_syncs(tmp_path, cluster.brokers[2])
     partitions = [{"index": 0, "records": batch([(None, b"a"), (None, b"b")])}]
     data = [{"name": name, "partition_data": partitions} for name in ("held", "other")]
     with cluster, Peer(leader.address) as peer:
-        cluster.create("held", assignment=[[1, 2]], flush_messages=flush_messages)
-        cluster.create("other", assignment=[[1, 2]], flush_messages=1)
         for name in ("held", "other"):
+            cluster.create(name, assignment=[[1, 2]], flush_messages=1)
             mirrors.write(leader, name, "a")
-        assert len({it.parent for name in ("held", "other") for it in follower.directory.glob(f"*/{name}-0")}) == dirs
         held.touch()
         try:
             peer.send("Produce", 9, transactional_id=None, acks=-1, timeout_ms=60_000, topic_data=data)

@@ -90,7 +90,7 @@ impl Replica {
 
     /// Waits until all in-sync replicas have a batch, at most until `deadline`.
     pub(crate) async fn replicated(&self, appended: &Appended, deadline: Instant) -> ErrorCode {
-        // Followers confirm the batches of a request together, so mostly only the first has to wait.
+        // Followers confirm the batches of a request together, so mostly only one has to wait.
         let replication = self.with(|it| it.state().replication_of(appended.leader_epoch, appended.end));
         if replication == Some(Replication::Done) {
             return ErrorCode::None;

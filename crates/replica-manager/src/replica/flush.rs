@@ -52,11 +52,6 @@ impl Replica {
         async move { this.await_flush(number, || false).await }
     }
 
-    /// The same for replicas whose flushes take about equally long: they have one data directory and one `flush.messages`.
-    pub(crate) fn flush_group(&self) -> (usize, i64) {
-        (Arc::as_ptr(&self.flusher.load()).addr(), self.config.load().flush_messages())
-    }
-
     /// Flushes what the high watermark waits for, if no append has asked for that: a mirror or another leader wrote it.
     pub(crate) fn flush_if_owed(self: &Arc<Self>) {
         let is_owed = |state: &mut State| {

@@ -3,7 +3,7 @@
 //! [`Replica::follow`] decides what a response means, under the partition's lock and by the epoch of the position that
 //! it answers. A late response therefore changes nothing, and removing a partition need not wait for the fetcher.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -42,6 +42,9 @@ const LONGEST_WAIT: Duration = Duration::from_millis(250);
 const OUTGOING: usize = 16;
 /// Bytes after which positions are sent, so that the leader need not wait until a long message is processed.
 const ACKNOWLEDGE_BYTES: usize = 1 << 20;
+/// Longest time that a position waits for the flushes of other partitions. One slow file must not cost them their place in
+/// the ISR.
+const FLUSH_GROUP_WAIT: Duration = Duration::from_millis(25);
 
 /// Fetches from one leader.
 pub(super) struct Fetcher {
@@ -134,10 +137,10 @@ struct FetchSession<'a> {
     waiting: Vec<(Instant, PartitionKey)>,
     /// Partitions that must be flushed before they send their position: new copies, and those whose flush has failed.
     unflushed: BTreeSet<PartitionKey>,
-    /// Replicas that owe a flush for `flush.messages`, by their [`Replica::flush_group`].
-    owing: BTreeMap<(usize, i64), Vec<Arc<Replica>>>,
+    /// Replicas that owe a flush for `flush.messages`, until the next message is sent.
+    owing: Vec<Arc<Replica>>,
     /// The flushes and comparisons that positions wait for, beside the stream. False if one failed.
-    flushes: FuturesUnordered<BoxFuture<'static, Vec<(PartitionKey, bool)>>>,
+    flushes: FuturesUnordered<BoxFuture<'static, (PartitionKey, bool)>>,
     outgoing: mpsc::Sender<Positions>,
 }
 
@@ -204,7 +207,7 @@ impl Fetcher {
             partitions: HashMap::new(),
             waiting: Vec::new(),
             unflushed: BTreeSet::new(),
-            owing: BTreeMap::new(),
+            owing: Vec::new(),
             flushes: FuturesUnordered::new(),
             outgoing,
         };
@@ -244,7 +247,7 @@ impl FetchSession<'_> {
             return None;
         }
         if replica.owes_flush_by_count() {
-            self.owing.entry(replica.flush_group()).or_default().push(Arc::clone(replica));
+            self.owing.push(Arc::clone(replica));
             return None;
         }
         if let Some(comparison) = self.fetcher.context.compare_end(self.fetcher.leader, replica) {
@@ -259,22 +262,27 @@ impl FetchSession<'_> {
     }
 
     fn wait_for(&mut self, key: PartitionKey, work: impl Future<Output = bool> + Send + 'static) {
-        self.flushes.push(Box::pin(async move { vec![(key, work.await)] }));
+        self.flushes.push(Box::pin(async move { (key, work.await) }));
     }
 
-    /// Begins the owed flushes. The positions of a group are sent together: a message for each partition would cost
-    /// both brokers more than the flush.
+    /// Begins the owed flushes. Their positions are sent together: a message for each partition would cost both brokers
+    /// more than the flush.
     fn begin_flushes(&mut self) {
-        while let Some((_, group)) = self.owing.pop_first() {
-            let flushes = Vec::from_iter(group.iter().map(|it| (PartitionKey::of(it), it.flush())));
-            self.flushes.push(Box::pin(async move {
-                let mut ended = Vec::with_capacity(flushes.len());
-                // They end roughly in order, so mostly only the last one wakes this task.
-                for (key, flush) in flushes.into_iter().rev() {
-                    ended.push((key, flush.await));
-                }
-                ended
-            }));
+        if self.owing.is_empty() {
+            return;
+        }
+        let (keys, flushes): (Vec<_>, Vec<_>) =
+            self.owing.drain(..).map(|it| (PartitionKey::of(&it), it.flush().shared())).unzip();
+        let mut unfinished = flushes.clone();
+        let all = tokio::time::timeout(FLUSH_GROUP_WAIT, async move {
+            // They end roughly in order, so mostly only the last one wakes this task.
+            while let Some(flush) = unfinished.pop() {
+                flush.await;
+            }
+        });
+        let all = all.map(drop).shared();
+        for (key, flush) in keys.into_iter().zip(flushes) {
+            self.wait_for(key, all.clone().then(|()| flush));
         }
     }
 
@@ -372,12 +380,9 @@ impl FetchSession<'_> {
     }
 
     /// Sends the positions of all partitions whose flushes have ended.
-    async fn take_flushes(&mut self, mut ended: Vec<(PartitionKey, bool)>) {
-        while let Some(Some(more)) = self.flushes.next().now_or_never() {
-            ended.extend(more);
-        }
-        let mut positions = Vec::new();
-        for (key, is_flushed) in ended {
+    async fn take_flushes(&mut self, first: (PartitionKey, bool)) {
+        let (mut first, mut positions) = (Some(first), Vec::new());
+        while let Some((key, is_flushed)) = first.take().or_else(|| self.flushes.next().now_or_never()?) {
             let Some(replica) = self.partitions.get(&key).map(|it| Arc::clone(&it.replica)) else { continue };
             if is_flushed {
                 positions.extend(self.flushed_position(key, &replica));
