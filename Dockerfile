@@ -5,18 +5,20 @@
 #
 # A binary at prebuilt/milena, for the image's processor and its C library or an older one, saves the compilation.
 # The output of `deploy/licences print` at prebuilt/licences.txt saves the download of the libraries too.
+# `--build-arg PROFILE=release` compiles in less than half of the time, for a broker that takes more CPU time.
 # Every stage runs on the image's platform, so `--platform linux/arm64` needs nothing else from this file.
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /milena
 # .dockerignore lets through only what the build reads, so that other edits cause no compilation.
 COPY . .
+ARG PROFILE=dist
 RUN if [ -x prebuilt/milena ]; then \
         mkdir -p target/dist && cp prebuilt/milena target/dist/milena; \
     else \
         apt-get update -q && \
         apt-get install -y -q --no-install-recommends build-essential && \
-        cargo build --profile dist --locked -p milena-cli; \
+        deploy/build target/dist/milena; \
     fi
 RUN if [ -s prebuilt/licences.txt ]; then \
         cp prebuilt/licences.txt target/; \
