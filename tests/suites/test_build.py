@@ -11,7 +11,8 @@ pytestmark = pytest.mark.skipif(KIND != "milena", reason="the scripts build and 
 
 
 def run(script, argument, **variables):
-    return subprocess.run([REPO / script, argument], env=os.environ | variables, capture_output=True, text=True)
+    environment = os.environ | variables
+    return subprocess.run([REPO / script, argument], env=environment, capture_output=True, text=True, check=False)
 
 
 def test_training_passes_on_its_own_brokers_and_leaves_no_file(tmp_path):
