@@ -96,6 +96,12 @@ impl Acls {
         Entries(self.principals.get(principal).map_or(&[], |acls| acls))
     }
 
+    /// The entries of each group of users.
+    pub(crate) fn of_groups(&self) -> impl Iterator<Item = Entries<'_>> {
+        let from_first = self.principals.range::<_, str>((Bound::Included("Group:"), Bound::Unbounded));
+        from_first.take_while(|(principal, _)| principal.is_group()).map(|(_, acls)| Entries(acls))
+    }
+
     /// Whether any entry, for any principal, has a pattern that applies to the resource.
     pub(crate) fn has_pattern(&self, kind: ResourceType, name: &str) -> bool {
         let literal = &self.patterns[place(kind, PatternType::Literal)];

@@ -84,6 +84,12 @@ impl Authorizer {
         if self.is_super_user(&client.principal) {
             return Rule::SuperUser;
         }
+        let denies = |acl: &&Acl| acl.denies_group() && applies(acls, acl, client.host, operation);
+        if client.principal.has_unknown_groups()
+            && let Some(acl) = acls.of_groups().flat_map(|it| it.for_resource(kind, name)).find(denies)
+        {
+            return Rule::MatchingAcl(acl);
+        }
         let mut allowed = None;
         for acl in entries(acls, client).flat_map(|entries| entries.for_resource(kind, name)) {
             if applies(acls, acl, client.host, operation) {

@@ -11,6 +11,8 @@ use thiserror::Error;
 
 /// The type of the principals that stand for a group of users.
 const GROUP: &str = "Group";
+/// Stands in place of groups that are not known. No token has a group of this name.
+const UNKNOWN: &str = "";
 
 /// A client's identity: `User:alice`. That of a login by token also has the token's groups, which comparisons ignore.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,9 +49,19 @@ impl Principal {
         Self(self.0, Groups(Some(Arc::new(groups))))
     }
 
+    /// The same principal after a login that hides its groups. It gets no group's rights, and every group's denials.
+    #[must_use]
+    pub fn in_unknown_groups(self) -> Self {
+        self.in_groups([UNKNOWN])
+    }
+
     /// Its groups, such as `Group:shop`; `None` after a login that cannot name any.
     pub fn groups(&self) -> Option<&[Self]> {
-        self.1.0.as_deref().map(Vec::as_slice)
+        self.1.0.as_deref().map(Vec::as_slice).filter(|_| !self.has_unknown_groups())
+    }
+
+    pub(crate) fn has_unknown_groups(&self) -> bool {
+        matches!(self.1.0.as_deref().map(Vec::as_slice), Some([only]) if only.name() == UNKNOWN)
     }
 
     /// Whether it stands for a group of users.
@@ -59,7 +71,7 @@ impl Principal {
 
     /// The principal and its groups as one text. Without groups that is [`Principal::as_str`].
     pub fn encode(&self) -> String {
-        let groups = self.groups().unwrap_or_default().iter().flat_map(|it| ["\0", it.name(), "\0"]);
+        let groups = self.1.0.iter().flat_map(|it| it.iter()).flat_map(|it| ["\0", it.name(), "\0"]);
         groups.chain([self.as_str()]).collect()
     }
 
@@ -197,6 +209,8 @@ mod tests {
             let groups = Vec::from_iter(read.groups().unwrap().iter().map(Principal::as_str));
             assert_eq!((&read, &groups[..]), (&alice, want));
         }
+        let read = Principal::decode(&alice.in_unknown_groups().encode()).unwrap();
+        assert_eq!((read.groups(), read.has_unknown_groups()), (None, true));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_metadata::{Image, PublicTopicId};
-use milena_security::{Acl, Authorizer, Client, Operation, ResourceType, super_users};
+use milena_security::{Acl, Authorizer, Client, Operation, Principal, ResourceType, ScramHash, super_users};
 use milena_wire::{Text, Uuid};
 use tracing::warn;
 
@@ -80,6 +80,14 @@ impl Access {
     /// Whether any client of this broker can have groups.
     pub fn reads_groups(&self) -> bool {
         self.token_listeners.iter().any(|it| it.1)
+    }
+
+    /// The principal of a client that has logged in by a delegation token of `owner`. Such a token names no groups,
+    /// but its owner may have some, unless that is a user with a password.
+    pub fn delegate_of(&self, owner: Principal) -> Principal {
+        let has_password = |hash: &ScramHash| self.view.image().credential(owner.name(), *hash).is_some();
+        let may_have_groups = self.reads_groups() && !ScramHash::ALL.iter().any(has_password);
+        if may_have_groups { owner.in_unknown_groups() } else { owner }
     }
 
     /// Why a member of a group could get around an ACL that denies the group, and what to do.

@@ -252,6 +252,7 @@ async fn serve(
     services.meters.successful_authentications.add(1);
     drop(pending);
     let (principal, has_token) = (identity.principal.clone(), identity.delegation_token.is_some());
+    let principal = if has_token { services.access.delegate_of(principal) } else { principal };
     let login = Arc::new(SessionLogin::new(peer.ip(), Arc::clone(sasl), identity));
     let mut frames = frames.with_limits(limits.request_max_bytes, &limits.budget);
     let dispatcher =

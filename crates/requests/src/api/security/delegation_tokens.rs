@@ -46,7 +46,7 @@ pub(crate) async fn create(
         max_timestamp_ms: -1,
         ..response.clone()
     };
-    // A delegation token has no groups, so its owner would escape the ACLs that deny them.
+    // A delegation token has no groups, so it would not have the rights of this client.
     if !context.session.may_manage_tokens() || (owner == *client && client.groups().is_some()) {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
