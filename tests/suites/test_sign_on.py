@@ -17,7 +17,7 @@ from harness.delegation_tokens import Client
 from harness.drivers import await_line
 from harness.golden_archives import ARCHIVES, unpacked
 from harness.mirrors import Mirror, create, write
-from harness.monitoring import PATIENT, milena, milena_json
+from harness.monitoring import PATIENT, milena, milena_json, tool
 from harness.sign_on import CLIENT, SECRET, Provider, ask, sso_address, with_tokens
 from harness.waiting import until
 
@@ -142,6 +142,45 @@ def test_member_of_groups_gets_no_delegation_token(shop):
     broker, provider = shop
     with log_in(Client(sso_address(broker)), provider.token(groups=[INTERNS])) as client:
         assert client.create()["code"] == NOT_ALLOWED
+
+
+def test_delegation_token_from_before_the_groups_gets_their_denials_and_not_their_rights(provider, tmp_path):
+    settings = {"sasl.enabled.mechanisms": "OAUTHBEARER,SCRAM-SHA-512", "delegation.token.secret.key": "k"}
+    topics = ("orders", "own", "of-the-group")
+
+    def codes():
+        with Client(sso_address(broker), token=(token["id"], token["hmac"])) as client:
+            return [wire.produce(client, it, wire.batch())["error_code"] for it in topics]
+
+    with with_tokens(Broker(tmp_path / "broker"), provider.settings() | settings) as broker:
+        for topic in topics:
+            create(broker, topic)
+        milena(broker, "kafka-acls", "--add", "--allow-principal", "User:alice", "--topic", "orders", "--topic", "own")
+        add_acl(broker, "deny", INTERNS)
+        for group in (INTERNS, "*"):
+            add_acl(broker, "allow", group, "--topic", "of-the-group")
+        with log_in(Client(sso_address(broker)), provider.token(groups=[INTERNS])) as client:
+            token = client.create()
+        assert codes() == [0, 0, DENIED]
+    broker.settings |= GROUPS
+    with broker:
+        assert codes() == [DENIED, 0, DENIED]
+        tool(broker, "security user add alice", stdin="password\n")
+        assert codes() == [0, 0, DENIED]
+
+
+def test_listener_that_takes_the_same_tokens_without_their_groups_stops_the_start(provider, tmp_path):
+    broker = with_tokens(Broker(tmp_path / "broker"), provider.settings())
+    broker.settings["listener.name.sso.milena.oauthbearer.groups.claim"] = "groups"
+    broker.settings["listener.security.protocol.map"] += ",PODS:SASL_PLAINTEXT"
+    listener = f",PODS://127.0.0.1:{free_port(1)}"
+    for name in ("listeners", "advertised.listeners"):
+        broker.settings[name] += listener
+    with pytest.raises(RuntimeError, match="listener PODS: it may take the tokens of listener SSO"):
+        broker.start()
+    broker.settings["listener.name.pods.sasl.oauthbearer.expected.issuer"] = "https://other.example"
+    with broker, Client(listener.split("//")[1]) as client, pytest.raises(PermissionError):
+        log_in(client, provider.token(groups=[INTERNS]))
 
 
 def test_consumer_over_http_follows_the_tokens_of_its_caller(provider, tmp_path):

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use crate::peer::credentials_error::CredentialsError;
 use crate::sasl_settings::{SaslError, SaslSettings};
 use crate::tls::ListenerTls;
+use crate::tokens::Tokens;
 
 pub use own_name::machine_name;
 
@@ -129,8 +130,7 @@ pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, ListenError> {
     let listeners = config.listeners();
     // Without configuration the broker only serves this machine, as localhost.
     let is_private = !config.is_set("listeners") && !config.is_set("advertised.listeners");
-    let bound = listeners.bind.iter().map(|listener| {
-        let (tls, sasl, names) = protection(config, listener)?;
+    let bound = listeners.bind.iter().zip(protections(config)?).map(|(listener, (tls, sasl, names))| {
         let host = if is_private && listener.host.is_empty() { "localhost" } else { &listener.host };
         let sockets = bind_one(&listener.name, host, listener.port, wildcard(config, listener.port))?;
         let port = sockets[0].local_addr().map_or(listener.port, |address| address.port());
@@ -160,8 +160,8 @@ pub fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, ListenError> {
 
 /// Reads the settings of every listener as [`bind`] does.
 pub fn check(config: &BrokerConfig) -> Result<(), ListenError> {
+    protections(config)?;
     for listener in &config.listeners().bind {
-        protection(config, listener)?;
         max_connections(config, &listener.name)?;
     }
     Ok(())
@@ -169,6 +169,17 @@ pub fn check(config: &BrokerConfig) -> Result<(), ListenError> {
 
 /// The certificates of a listener, its logins, and its rules for the names of clients with certificates.
 type Protection = (Option<Arc<ListenerTls>>, Option<SaslSettings>, MappingRules);
+
+fn protections(config: &BrokerConfig) -> Result<Vec<Protection>, ListenError> {
+    let all: Vec<_> =
+        config.listeners().bind.iter().map(|it| protection(config, it)).collect::<Result<_, _>>()?;
+    if !config.authorizer_class_name().trim().is_empty() {
+        Tokens::check_together(&Vec::from_iter(
+            all.iter().filter_map(|(_, sasl, _)| sasl.as_ref()?.tokens.clone()),
+        ))?;
+    }
+    Ok(all)
+}
 
 fn protection(config: &BrokerConfig, listener: &Listener) -> Result<Protection, ListenError> {
     let (tls, sasl) = (ListenerTls::load(config, listener)?, SaslSettings::load(config, listener)?);

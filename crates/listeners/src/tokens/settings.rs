@@ -17,6 +17,7 @@ use super::{Bearer, FILE_INTERVAL, Tokens};
 use crate::sasl_settings::SaslError;
 
 const ADDRESS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const GROUPS: &str = "milena.oauthbearer.groups.claim";
 const SUBJECT: &str = "sasl.oauthbearer.sub.claim.name";
 /// Shortest time between two regular fetches.
 const MIN_REFRESH: Duration = Duration::from_secs(1);
@@ -63,6 +64,28 @@ impl Tokens {
         self.allows_unverified_audience && self.rules.audiences.is_empty()
     }
 
+    /// Refuses listeners that may take the same token, if only one reads its groups. A member of a denied group would
+    /// get in at the other one.
+    pub(crate) fn check_together(all: &[Arc<Self>]) -> Result<(), SaslError> {
+        for without in all.iter().filter(|it| !it.reads_groups()) {
+            let shares_tokens = |it: &Self| {
+                it.rules.issuer.as_ref().zip(without.rules.issuer.as_ref()).is_none_or(|(a, b)| a == b)
+            };
+            if let Some(with) = all.iter().find(|it| it.reads_groups() && shares_tokens(it)) {
+                let why = format!(
+                    "it may take the tokens of listener {} without their groups, so an ACL that denies a group would \
+                     not hold; set {GROUPS} for it too, or give each its own sasl.oauthbearer.expected.issuer",
+                    with.listener
+                );
+                return Err(SaslError::Jaas {
+                    from: format!("listener {}", without.listener),
+                    source: why.into(),
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// What `listener` accepts. `modules` are its login modules, whose `ssl.` options are for the server with the keys.
     pub(crate) fn load(
         config: &BrokerConfig,
@@ -99,8 +122,7 @@ impl Tokens {
             config.sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms(),
         )?;
         let refresh = if document.is_file() { refresh.min(FILE_INTERVAL) } else { refresh };
-        let groups =
-            find.or_option("milena.oauthbearer.groups.claim", options::GROUPS, options.text(options::GROUPS));
+        let groups = find.or_option(GROUPS, options::GROUPS, options.text(options::GROUPS));
         Ok(Arc::new(Self {
             listener: listener.name.clone(),
             address,
