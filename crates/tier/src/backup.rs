@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use milena_config::{BrokerConfig, tables};
-use milena_levels::Ability;
+use milena_levels::{Ability, Level};
 use milena_metadata::records::{FeatureSet, ProducerIdsAllocated};
 use milena_metadata::{Command, Image, Record, Resource};
 use milena_transfer::{Kind, Transfer};
@@ -87,6 +87,7 @@ impl Backup {
         let details = image.level().allows(Ability::Transfers).then(|| stored::BackupDetails {
             allows_everyone: config.allow_everyone_if_no_acl_found(),
             defaults: all,
+            denies_group: image.level() >= Level::TEAMS && image.acls().iter().any(|it| it.denies_group()),
             ..Default::default()
         });
         let metadata = Command { decided_at: 0, records }.encode();

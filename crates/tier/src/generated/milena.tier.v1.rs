@@ -158,6 +158,9 @@ pub struct BackupDetails {
     /// The contexts of the schema registry.
     #[prost(message, repeated, tag = "5")]
     pub contexts: ::prost::alloc::vec::Vec<SchemaContext>,
+    /// Level 11: an ACL denies a group. An earlier release would restore it without effect, and cannot read this field.
+    #[prost(bool, tag = "6")]
+    pub denies_group: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionEnd {
