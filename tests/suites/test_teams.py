@@ -8,11 +8,12 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from confluent_kafka.admin._config import AlterConfigOpType
-from harness import wire
+from harness import tiers, wire
 from harness.broker import KIND, Broker, free_port
 from harness.cluster import Cluster
 from harness.console import request, standalone
 from harness.disks import small_disk
+from harness.mirrors import Mirror
 from harness.monitoring import PATIENT, milena, milena_json, scrape, tool, values, with_http
 from harness.producing import send
 from harness.waiting import until
@@ -418,8 +419,9 @@ def test_new_topics_and_changes_are_held_to_their_bounds(broker):
     with Peer(broker.address) as peer:
         topics = peer.ask("Metadata", 9, topics=[{"name": "typo"}], allow_auto_topic_creation=True)["topics"]
     assert topics[0]["error_code"] == POLICY_VIOLATION
-    (finding,) = [it["problem"] for it in findings(broker) if it["check"] == "budget"]
-    assert finding.startswith("User:ANONYMOUS at 127.0.0.1") and "'typo' does not match it" in finding
+    of_partitions, of_names = [it["problem"] for it in findings(broker) if it["check"] == "budget"]
+    assert of_partitions.startswith("127.0.0.1 exceeded") and "with 'shop-b' they would have 7" in of_partitions
+    assert of_names.startswith("User:ANONYMOUS at 127.0.0.1") and "'typo' does not match it" in of_names
     assert sorted(admin.list_topics(timeout=30).topics) == ["Old", "shop-a", "shop-b", "tmp-app-x-repartition"]
 
     set_budgets(broker, log_only="topic.names")
@@ -428,6 +430,41 @@ def test_new_topics_and_changes_are_held_to_their_bounds(broker):
     tool(broker, "topic delete Old")
     tool(broker, "topic restore Old")
     assert "Old" in admin.list_topics(timeout=30).topics
+
+
+def test_only_a_creation_that_a_budget_refuses_is_throttled(broker):
+    set_budgets(broker, partitions="*:1")
+    with Peer(broker.address) as peer:
+        for name, validate_only, want in [
+            ("a", False, (0, 0)),
+            ("a", False, (KafkaError.TOPIC_ALREADY_EXISTS, 0)),
+            ("b", True, (POLICY_VIOLATION, 0)),
+            ("b", False, (POLICY_VIOLATION, 1_000)),
+        ]:
+            topic = {"name": name, "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+            answer = peer.ask("CreateTopics", 7, topics=[topic], timeout_ms=30_000, validate_only=validate_only)
+            assert (answer["topics"][0]["error_code"], answer["throttle_time_ms"]) == want
+
+
+def test_mirrors_and_restores_are_not_held_to_the_budgets(tmp_path):
+    store = tiers.in_folder(tmp_path / "store") | {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "1000"}
+    budgets = {"bytes": "*:1", "partitions": "*:0", "topic.names": "other", "topic.min.replicas": "*:3"}
+    budgets = {f"milena.budget.{name}": value for name, value in budgets.items()}
+
+    def has_all(target):
+        until(lambda: read_all({"bootstrap.servers": target.address, "group.id": "g"}, "orders") == [0, 1])
+        with Peer(target.address) as peer:
+            until(lambda: wire.produce(peer, "orders", wire.batch())["error_code"] == POLICY_VIOLATION)
+
+    with Broker(tmp_path / "source", store) as source, Broker(tmp_path / "standby", budgets) as standby:
+        tool(source, "topic create orders")
+        tool(source, "produce orders", stdin="one\ntwo\n")
+        Mirror(standby).create(source.address).run("promote", "--quiet-time", "200ms")
+        has_all(standby)
+        tiers.backed_up(source)
+    with Broker(tmp_path / "restored", store | budgets) as target:
+        milena(target, "cluster", "restore", "--from", store["milena.tier.store"])
+        has_all(target)
 
 
 def test_mistake_in_a_budget_is_refused_with_its_cause(broker):
