@@ -74,6 +74,7 @@ async fn answer(
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     if request.member_epoch == JOIN_EPOCH
+        && check_enabled(&context.parts.1, &context.parts.2).is_ok()
         && let Some(message) = refused_as_new(&context, &context.parts.0, &request.group_id)
     {
         return ConsumerGroupHeartbeatResponse {

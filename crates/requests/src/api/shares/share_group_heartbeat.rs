@@ -25,6 +25,7 @@ pub(crate) async fn answer(
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
     if request.member_epoch == JOIN_EPOCH
+        && check_enabled(&context.parts.1).is_ok()
         && let Some(message) = refused_as_new(&context, &context.parts.0, &request.group_id)
     {
         return ShareGroupHeartbeatResponse {
