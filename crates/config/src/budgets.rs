@@ -174,6 +174,20 @@ impl Budgets {
         self.topic_names.as_ref().is_none_or(|pattern| pattern.is_match(topic))
     }
 
+    /// The excess if a topic had this value, or for [`Budget::Partitions`] its prefix. `u64::MAX` stands for no limit.
+    pub fn topic_excess(&self, budget: Budget, topic: &str, value: u64) -> Option<Excess> {
+        let is_minimum = matches!(budget, Budget::MinReplicas | Budget::MinInsyncReplicas);
+        let is_beyond = |limit| if is_minimum { value < limit } else { value > limit };
+        let (prefix, limit) = self.of_topic(budget, topic).filter(|it| is_beyond(it.1))?;
+        let value = if value == u64::MAX { "no limit".to_owned() } else { value.to_string() };
+        let owner = match budget {
+            Budget::Partitions => format!("with '{topic}' they"),
+            _ => format!("'{topic}'"),
+        };
+        let rest = format!("is {limit} for the topics {prefix}*, and {owner} would have {value}.");
+        Some(self.excess(budget, topic, &rest))
+    }
+
     /// An excess whose message is the name of the setting, and then `rest`.
     pub fn excess(&self, budget: Budget, subject: &str, rest: &str) -> Excess {
         let message = format!("{} {rest}", budget.setting());

@@ -5,29 +5,30 @@ use std::collections::BTreeMap;
 
 use milena_admin::topics;
 use milena_client::{Client, Error};
+use milena_config::BrokerConfig;
 use milena_config::budgets::Budget;
-use milena_config::{BrokerConfig, Overrides};
 
-use super::state::broker_setting;
+use super::state::broker_settings;
 use crate::findings::{Findings, Remark};
 use crate::plan::{Action, Change};
 
 pub(super) async fn check(client: &Client, changes: &[Change], findings: &mut Findings) -> Result<(), Error> {
-    if !changes
-        .iter()
-        .any(|it| matches!(it.action, Action::CreateTopic { .. } | Action::AddPartitions { .. }))
-    {
+    let adds_partitions = |batch: &&[Change]| {
+        matches!(batch[0].action, Action::CreateTopic { .. } | Action::AddPartitions { .. })
+    };
+    if super::batches(changes).filter(adds_partitions).count() < 2 {
         return Ok(());
     }
-    let mut settings = Overrides::new();
-    for name in [Budget::Partitions.setting(), "milena.budget.log.only", "num.partitions"] {
-        match broker_setting(client, name).await {
-            Ok(value) => settings.extend(value.map(|it| (name.to_owned(), it))),
-            // The brokers still hold each request to the budget.
-            Err(error) if super::is_denied(&error) => return Ok(()),
-            Err(error) => return Err(error),
+    let names = [Budget::Partitions.setting(), "milena.budget.log.only", "num.partitions"];
+    let settings = match broker_settings(client, &names).await {
+        Err(error) if super::is_denied(&error) => {
+            let text =
+                "this user may not read the brokers' settings, so the sum of new partitions is not checked";
+            findings.warnings.push(Remark::general(text.to_owned()));
+            return Ok(());
         }
-    }
+        settings => settings?,
+    };
     let Some(config) = BrokerConfig::new(settings).ok().filter(|it| it.budgets().has(Budget::Partitions))
     else {
         return Ok(());
@@ -35,11 +36,9 @@ pub(super) async fn check(client: &Client, changes: &[Change], findings: &mut Fi
     let (budgets, mut sums) = (config.budgets(), BTreeMap::<&str, u64>::new());
     // Returns the excess that the brokers would refuse.
     let mut add = |topic: &str, partitions: u64| {
-        let (prefix, limit) = budgets.of_topic(Budget::Partitions, topic)?;
-        let sum = sums.entry(prefix).or_default();
+        let sum = sums.entry(budgets.of_topic(Budget::Partitions, topic)?.0).or_default();
         *sum += partitions;
-        let rest = format!("is {limit} for the topics {prefix}*, and with '{topic}' they would have {sum}.");
-        Some(budgets.excess(Budget::Partitions, topic, &rest)).filter(|it| it.is_refused && *sum > limit)
+        budgets.topic_excess(Budget::Partitions, topic, *sum).filter(|it| it.is_refused)
     };
     for topic in topics::describe_all(client).await?.iter().filter(|it| !it.internal) {
         add(&topic.name, topic.partitions.len() as u64);

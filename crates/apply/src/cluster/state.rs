@@ -121,9 +121,16 @@ async fn read_users(client: &Client, scope: &Scope, state: &mut State) -> Result
 
 /// A setting of one of the brokers.
 pub(super) async fn broker_setting(client: &Client, name: &str) -> Result<Option<String>, Error> {
+    Ok(broker_settings(client, &[name]).await?.remove(name))
+}
+
+pub(super) async fn broker_settings(
+    client: &Client,
+    names: &[&str],
+) -> Result<milena_config::Overrides, Error> {
     let broker = Vec::from_iter(milena_admin::live_brokers(client).first().map(i32::to_string));
-    let mut found = configs::describe_keys(client, Kind::Broker, &broker, Some(&[name]), false).await?;
-    Ok(found.pop().transpose()?.into_iter().flatten().find(|it| it.name == name).and_then(|it| it.value))
+    let mut found = configs::describe_keys(client, Kind::Broker, &broker, Some(names), false).await?;
+    Ok(found.pop().transpose()?.into_iter().flatten().filter_map(|it| Some((it.name, it.value?))).collect())
 }
 
 /// Whether this is the user's password. No request returns what a broker keeps of one, so only a login can tell.

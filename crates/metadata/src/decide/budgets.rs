@@ -113,39 +113,27 @@ impl<'a> BudgetCheck<'a> {
                 &format!("is {pattern}, and '{name}' does not match it."),
             ));
         }
-        let mut bound = |budget: Budget, value: u64, is_beyond: fn(&u64, &u64) -> bool| {
-            let Some((prefix, limit)) = budgets.of_topic(budget, name).filter(|it| is_beyond(&value, &it.1))
-            else {
-                return;
-            };
-            let value = if value == u64::MAX { "no limit".to_owned() } else { value.to_string() };
-            let owner = match budget {
-                Budget::Partitions => format!("with '{name}' they"),
-                _ => format!("'{name}'"),
-            };
-            let rest = format!("is {limit} for the topics {prefix}*, and {owner} would have {value}.");
-            found.push(budgets.excess(budget, name, &rest));
-        };
+        let mut bound = |budget, value| found.extend(budgets.topic_excess(budget, name, value));
         if old.is_none() {
-            bound(Budget::MinReplicas, change.replicas, u64::lt);
-            bound(Budget::MaxReplicas, change.replicas, u64::gt);
+            bound(Budget::MinReplicas, change.replicas);
+            bound(Budget::MaxReplicas, change.replicas);
         }
         if change.added_partitions > 0 {
             let own = old.map_or(0, |it| it.partitions.len() as u64);
-            bound(Budget::TopicPartitions, own + change.added_partitions, u64::gt);
+            bound(Budget::TopicPartitions, own + change.added_partitions);
             let of_prefix = self.partitions_beside(name).map_or(0, |it| *it);
-            bound(Budget::Partitions, of_prefix + change.added_partitions, u64::gt);
+            bound(Budget::Partitions, of_prefix + change.added_partitions);
         }
         let now = self.image.overrides(&Resource::Topic(name.to_owned()));
         let before = old.map(|_| TopicConfig::resolve(&now, self.config));
         let after = TopicConfig::resolve(change.settings.as_ref().unwrap_or(&now), self.config);
         if before.as_ref().is_none_or(|it| it.min_insync_replicas() > after.min_insync_replicas()) {
-            bound(Budget::MinInsyncReplicas, after.min_insync_replicas() as u64, u64::lt);
+            bound(Budget::MinInsyncReplicas, after.min_insync_replicas() as u64);
         }
         if before.as_ref().is_none_or(|it| retention_ms(it) < retention_ms(&after))
             && !name.ends_with(REPARTITION)
         {
-            bound(Budget::Retention, retention_ms(&after), u64::gt);
+            bound(Budget::Retention, retention_ms(&after));
         }
         found
     }
