@@ -28,7 +28,7 @@ pub async fn ask<T: DeserializeOwned>(
     ask_by(client, brokers, query, TIMEOUT).await
 }
 
-/// The same for any kind of query, within a time of at most [`TIMEOUT`].
+/// The same for any kind of query, within `timeout`.
 pub(crate) async fn ask_by<T: DeserializeOwned>(
     client: &Client,
     brokers: &[i32],
@@ -107,18 +107,20 @@ async fn ask_all(
     let mut asked = JoinSet::new();
     for &id in brokers {
         let (client, query) = (client.clone(), query.clone());
-        asked.spawn(async move {
-            let answer = tokio::time::timeout(timeout, ask_one(&client, id, query)).await;
-            (id, answer.unwrap_or_else(|_| Err("no answer in time".to_owned())))
-        });
+        asked.spawn(async move { (id, ask_one(&client, id, query, timeout).await) });
     }
     asked.join_all().await
 }
 
-pub(crate) async fn ask_one(client: &Client, broker: i32, report_query: Bytes) -> Result<Bytes, String> {
+pub(crate) async fn ask_one(
+    client: &Client,
+    broker: i32,
+    report_query: Bytes,
+    timeout: Duration,
+) -> Result<Bytes, String> {
     let request = DescribeClusterRequest { report_query, ..Default::default() };
     let answer =
-        tokio::time::timeout(TIMEOUT, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
+        tokio::time::timeout(timeout, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
     let answer = answer.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())?;
     let checked =
         check(|| "ask for its report".to_owned(), answer.error_code, answer.error_message.as_deref());

@@ -26,7 +26,9 @@ pub async fn ask(client: &Client, brokers: &[i32]) -> Answer {
         let mut asked = JoinSet::new();
         for &id in some {
             let client = client.clone();
-            asked.spawn(async move { reports::ask_one(&client, id, Bytes::from_static(QUERY)).await });
+            asked.spawn(async move {
+                reports::ask_one(&client, id, Bytes::from_static(QUERY), reports::TIMEOUT).await
+            });
         }
         while let Some(answer) = asked.join_next().await {
             match answer.map_err(|error| error.to_string())? {
