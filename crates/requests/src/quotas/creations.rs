@@ -28,8 +28,9 @@ impl CreationCount {
         self.names.contains(&hash(name))
     }
 
+    /// What a user has created beyond the limit, before that was enforced, does not lock it out for hours.
     pub(super) fn has_room(&self, limit: u64, now_ms: i64) -> bool {
-        self.last_hour(now_ms).round() < limit as f64
+        (self.last_hour.min(limit as f64 + 0.5) * self.fading(now_ms)).round() < limit as f64
     }
 
     /// Counts one. A `name` is remembered for [`Self::has`].
@@ -44,7 +45,11 @@ impl CreationCount {
     }
 
     pub(super) fn last_hour(&self, now_ms: i64) -> f64 {
-        self.last_hour * ((self.counted_at_ms - now_ms).min(0) as f64 / HOUR_MS).exp()
+        self.last_hour * self.fading(now_ms)
+    }
+
+    fn fading(&self, now_ms: i64) -> f64 {
+        ((self.counted_at_ms - now_ms).min(0) as f64 / HOUR_MS).exp()
     }
 
     pub(super) fn report(&self, now_ms: i64) -> Creations {
@@ -79,6 +84,18 @@ mod tests {
             let later = totals[10 * 3_600] - limit;
             assert!(later.abs_diff(10 * limit) <= limit.div_ceil(10), "{later} with a limit of {limit}");
         }
+    }
+
+    #[test]
+    fn limit_that_is_set_after_a_leak_gives_its_rate_at_once() {
+        let mut count = CreationCount::default();
+        (0..20_000).for_each(|_| count.add(None, "app", 0));
+        for now_ms in (0..37_000).step_by(10) {
+            if count.has_room(1_000, now_ms) {
+                count.add(None, "app", now_ms);
+            }
+        }
+        assert_eq!(count.total, 20_010);
     }
 
     #[test]
