@@ -279,6 +279,7 @@ def test_user_beyond_its_groups_keeps_the_old_ones(broker, protocol):
     assert first("shop", "kept") == b"one"
     assert "Policy violation" in first("shop", "leaked")
     assert [first("shop", "kept"), first("bank", "other")] == [b"one", b"one"]
+    assert top(broker)["bank"]["last_error"] is None
     with Peer(broker.address, source="127.0.0.2") as peer:
         assert [commit(peer, group) for group in "aba"] == [0, POLICY_VIOLATION, 0]
     assert "leaked" not in tool(broker, "group list")
@@ -444,6 +445,10 @@ def test_only_a_creation_that_a_budget_refuses_is_throttled(broker):
             topic = {"name": name, "num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
             answer = peer.ask("CreateTopics", 7, topics=[topic], timeout_ms=30_000, validate_only=validate_only)
             assert (answer["topics"][0]["error_code"], answer["throttle_time_ms"]) == want
+        answer = peer.ask(
+            "CreatePartitions", 1, topics=[{"name": "a", "count": 2, "assignments": None}], timeout_ms=30_000
+        )
+        assert (answer["results"][0]["error_code"], answer["throttle_time_ms"]) == (POLICY_VIOLATION, 1_000)
 
 
 def test_mirrors_and_restores_are_not_held_to_the_budgets(tmp_path):

@@ -30,6 +30,10 @@ tokio::task_local! {
 /// Counts an error code in a response, for the broker and for the user.
 pub(crate) fn count_error(api: ApiKey, code: i16) {
     meters::count_error(api, code);
+    // Every classic consumer gets it once, as a step of joining.
+    if code == ErrorCode::MemberIdRequired.code() {
+        return;
+    }
     let _ = SERVED.try_with(|user| {
         user.errors.add(1);
         user.last_error.store(code, Ordering::Relaxed);
@@ -173,6 +177,15 @@ impl User {
     /// Counts a new topic.
     pub(crate) fn created_topic(&self, topic: &str) {
         self.topics.lock().unwrap().add(None, topic, clock::monotonic_ms());
+    }
+
+    /// The throttle time after a request for topics or partitions has got these error messages.
+    pub(crate) fn refused_partitions<'a>(&self, messages: impl Iterator<Item = &'a str>) -> i32 {
+        let refusals =
+            Vec::from_iter(messages.filter_map(|it| Excess::of_refusal(&self.name, it.to_owned())));
+        // The other bounds refuse a mistake in one request, not a leak.
+        refusals.iter().filter(|it| it.budget == Budget::Partitions).for_each(excesses::note);
+        if refusals.is_empty() { 0 } else { PAUSE_MS }
     }
 
     fn create(

@@ -41,8 +41,11 @@ pub(crate) async fn answer(
             request.topics.into_iter().map(|topic| result(topic.name, Some(error.clone()))).collect()
         }
     };
+    let user = context.session.user.get().filter(|_| !request.validate_only);
+    let messages = results.iter().filter_map(|it| it.error_message.as_deref());
+    let pause_ms = user.map_or(0, |it| it.refused_partitions(messages));
     results.extend(refused);
-    CreatePartitionsResponse { results, throttle_time_ms: mutations.throttle_time_ms() }
+    CreatePartitionsResponse { results, throttle_time_ms: mutations.throttle_time_ms().max(pause_ms) }
 }
 
 /// Takes out of the request what the client's quota does not allow yet.

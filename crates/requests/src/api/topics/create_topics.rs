@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_cluster::{Cluster, Explained};
-use milena_config::budgets::{Budget, Excess};
 use milena_config::describe;
 use milena_metadata::BrokerId;
 use milena_metadata::decide::topics::{self, CreatedTopic, NewTopic};
-use milena_server_common::excesses;
 use milena_wire::Text;
 use milena_wire::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
@@ -17,7 +15,6 @@ use milena_wire::create_topics::{
 
 use crate::api::context::Context;
 use crate::quotas::mutations::{self, MutationQuota};
-use crate::quotas::users::PAUSE_MS;
 
 /// First version whose clients know the error for what their quota does not allow.
 const REFUSED_FROM: i16 = 6;
@@ -51,13 +48,7 @@ pub(crate) async fn answer(
     if let Some(user) = context.session.user.get().filter(|_| !request.validate_only) {
         topics.iter().filter(|it| it.error_code == 0).for_each(|it| user.created_topic(&it.name));
         let messages = topics.iter().filter_map(|it| it.error_message.as_deref());
-        for excess in messages.filter_map(|it| Excess::of_refusal(&user.name, it.to_owned())) {
-            throttle_time_ms = throttle_time_ms.max(PAUSE_MS);
-            // The other bounds refuse a mistake in one request, not a leak.
-            if excess.budget == Budget::Partitions {
-                excesses::note(&excess);
-            }
-        }
+        throttle_time_ms = throttle_time_ms.max(user.refused_partitions(messages));
     }
     topics.extend(refused);
     CreateTopicsResponse { topics, throttle_time_ms }
