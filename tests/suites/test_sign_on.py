@@ -176,8 +176,13 @@ def test_listener_that_takes_the_same_tokens_without_their_groups_stops_the_star
     listener = f",PODS://127.0.0.1:{free_port(1)}"
     for name in ("listeners", "advertised.listeners"):
         broker.settings[name] += listener
-    with pytest.raises(RuntimeError, match="listener PODS: it may take the tokens of listener SSO"):
-        broker.start()
+    claim = "listener.name.pods.milena.oauthbearer.groups.claim"
+    broker.settings[claim] = "$.groups"
+    with broker, Client(listener.split("//")[1]) as client:
+        assert wire.produce(log_in(client, provider.token()), "orders", wire.batch())["error_code"] == DENIED
+    for broker.settings[claim] in ("roles", ""):
+        with pytest.raises(RuntimeError, match="listeners SSO and PODS: they may take the same token"):
+            broker.start()
     broker.settings["listener.name.pods.sasl.oauthbearer.expected.issuer"] = "https://other.example"
     with broker, Client(listener.split("//")[1]) as client, pytest.raises(PermissionError):
         log_in(client, provider.token(groups=[INTERNS]))

@@ -64,23 +64,18 @@ impl Tokens {
         self.allows_unverified_audience && self.rules.audiences.is_empty()
     }
 
-    /// Refuses listeners that may take the same token, if only one reads its groups. A member of a denied group would
-    /// get in at the other one.
+    /// Refuses listeners that may take the same token, but would find different groups in it. A member of a denied
+    /// group would get in at one of them.
     pub(crate) fn check_together(all: &[Arc<Self>]) -> Result<(), SaslError> {
-        for without in all.iter().filter(|it| !it.reads_groups()) {
-            let shares_tokens = |it: &Self| {
-                it.rules.issuer.as_ref().zip(without.rules.issuer.as_ref()).is_none_or(|(a, b)| a == b)
-            };
-            if let Some(with) = all.iter().find(|it| it.reads_groups() && shares_tokens(it)) {
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let issuers = one.rules.issuer.as_ref().zip(other.rules.issuer.as_ref());
+            if one.claim_rules.groups != other.claim_rules.groups && issuers.is_none_or(|(a, b)| a == b) {
                 let why = format!(
-                    "it may take the tokens of listener {} without their groups, so an ACL that denies a group would \
-                     not hold; set {GROUPS} for it too, or give each its own sasl.oauthbearer.expected.issuer",
-                    with.listener
+                    "they may take the same token but do not read the same groups, so an ACL that denies a group \
+                     would not hold; give both the same {GROUPS}, or each its own sasl.oauthbearer.expected.issuer"
                 );
-                return Err(SaslError::Jaas {
-                    from: format!("listener {}", without.listener),
-                    source: why.into(),
-                });
+                let from = format!("listeners {} and {}", one.listener, other.listener);
+                return Err(SaslError::Jaas { from, source: why.into() });
             }
         }
         Ok(())

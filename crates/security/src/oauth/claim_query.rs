@@ -21,7 +21,7 @@ impl ClaimPath {
         let text = text.trim();
         if !text.contains(['$', '@', '[', ']', '*', '(']) && !text.split('.').any(str::is_empty) {
             return Some(Self {
-                whole: Some(text.to_owned()),
+                whole: text.contains('.').then(|| text.to_owned()),
                 names: text.split('.').map(str::to_owned).collect(),
             });
         }
