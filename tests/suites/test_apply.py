@@ -305,6 +305,11 @@ def test_a_team_applies_its_topics_with_rights_on_them_alone(broker):
     assert "needs Alter on the cluster" in refused and "delete topic web.old" in refused
     assert "only topics are pruned" in apply(broker, "--prune", "web", stdin=text(topic("web.a")), user="web").stderr
     assert topics(broker, "web") == {"web.a": 1}
+    # The brokers add up the partitions of one request themselves.
+    for count, warns in ((1, False), (2, True)):
+        files = text(topic("web.a", partitions=count), topic("web.b"))
+        said = apply(broker, "--dry-run", stdin=files, user="web", code=DIFFERENT).stderr
+        assert ("sum of new partitions is not checked" in said) == warns
 
 
 def test_a_second_run_keeps_the_minimum_that_three_brokers_give(cluster):

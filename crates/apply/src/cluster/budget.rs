@@ -13,10 +13,10 @@ use crate::findings::{Findings, Remark};
 use crate::plan::{Action, Change};
 
 pub(super) async fn check(client: &Client, changes: &[Change], findings: &mut Findings) -> Result<(), Error> {
-    let adds_partitions = |batch: &&[Change]| {
-        matches!(batch[0].action, Action::CreateTopic { .. } | Action::AddPartitions { .. })
-    };
-    if super::batches(changes).filter(adds_partitions).count() < 2 {
+    let requests = super::batches(changes)
+        .filter(|batch| matches!(batch[0].action, Action::CreateTopic { .. } | Action::AddPartitions { .. }))
+        .count();
+    if requests == 0 {
         return Ok(());
     }
     let names = [Budget::Partitions.setting(), "milena.budget.log.only", "num.partitions"];
@@ -24,7 +24,7 @@ pub(super) async fn check(client: &Client, changes: &[Change], findings: &mut Fi
         Err(error) if super::is_denied(&error) => {
             let text =
                 "this user may not read the brokers' settings, so the sum of new partitions is not checked";
-            findings.warnings.push(Remark::general(text.to_owned()));
+            findings.warnings.extend((requests > 1).then(|| Remark::general(text.to_owned())));
             return Ok(());
         }
         settings => settings?,
