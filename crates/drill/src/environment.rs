@@ -121,7 +121,8 @@ impl Environment {
             return Ok(std::fs::remove_file(ballast)?);
         }
         let mut file = std::fs::File::create(ballast)?;
-        let mut chunk: &[u8] = &[0; 1 << 20];
+        // A constant would be stored in the binary.
+        let mut chunk: &[u8] = &vec![0; 1 << 20];
         while !chunk.is_empty() {
             match std::io::Write::write(&mut file, chunk) {
                 Ok(0) | Err(_) => chunk = &chunk[..chunk.len() / 2],
