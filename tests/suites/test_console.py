@@ -190,8 +190,8 @@ def test_the_busiest_topic_and_client_come_first(page, cluster, topic):
     def is_first():
         produce(cluster, topic, [{"value": os.urandom(500_000)}], "heavy")
         page.goto("load")
-        rows = page.locator("tbody tr:first-child").all_inner_texts()[:2]
-        return [it.split()[0] for it in rows if "iB/s" in it] == [topic, "heavy"]
+        rows = page.locator("tbody tr:first-child").all_inner_texts()[:3]
+        return [it.split()[0] for it in rows if "iB/s" in it] == [topic, "127.0.0.1", "heavy"]
 
     cluster.create(topic, 1)
     until(is_first, lambda: page.inner_text("main"))
