@@ -106,6 +106,8 @@ def test_site_is_lost_and_comes_back(tmp_path):
         with Application(new.bootstrap) as second:
             second.wait_acked()
             old.start()
+            # Its consumer may still be closing, and the page asks to keep clients away.
+            until(lambda: not any(it.is_alive() for it in first.threads), "the first application has not ended")
             follow("The old site is back", 0, new, old)
             second.wait_acked()
             second.wait_consumed()

@@ -283,7 +283,8 @@ def test_oldest_segments_that_are_removed_everywhere_need_one_named_command_at_m
 def test_log_that_keeps_only_its_newer_segments_fetches_the_others(tmp_path):
     with Cluster(tmp_path, PATIENT) as cluster:
         sick, second, third = cluster.brokers.values()
-        cluster.create("t", assignment=[[1, 2, 3]], **SMALL_SEGMENTS)
+        # The second replica stays eligible. A spare one sets its log aside if it starts before the leader.
+        cluster.create("t", assignment=[[1, 2, 3]], min_insync_replicas=2, **SMALL_SEGMENTS)
         write(sick, range(60))
         for broker in (third, second, sick):
             broker.stop()
