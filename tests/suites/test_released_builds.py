@@ -4,8 +4,8 @@
 import subprocess
 
 import pytest
-from harness import wire
-from harness.broker import MILENA
+from harness import monitoring, tiers, wire
+from harness.broker import MILENA, Broker
 from harness.cluster import Cluster
 from harness.golden import Writer, add_consumer_group, enable_authorizer, share_group, static_consumer, tool
 from harness.golden_archives import cluster_archive, schemas, unpacked
@@ -63,6 +63,44 @@ def test_ordered_group_keeps_a_lock_that_the_last_release_gave(tmp_path, stores_
         cluster.brokers[1].stop()
         group.wait(lambda: other.deliveries)
         assert other.deliveries[0].at_us - slow.deliveries[0].at_us >= 15e6
+
+
+def test_budgets_wait_until_no_node_is_of_the_last_release(tmp_path):
+    cluster = Cluster(tmp_path)
+    new, old = cluster.brokers[1], cluster.brokers[3]
+    old.binary = released(LAST)
+    budget = ("config", "alter", "broker", "default", "--set", "milena.budget.partitions=*:1")
+    with cluster:
+        cluster.wait_all_alive()
+        assert "this needs level 11" in monitoring.milena(new, *budget, code=1).stderr
+        assert list(monitoring.milena_json(new, "top", code=1)["unknown"]) == ["3"]
+        old.stop()
+        old.binary = None
+        old.start()
+        cluster.wait_all_alive()
+        tool(cluster, "cluster upgrade finalize")
+        monitoring.milena(new, *budget)
+        refused = monitoring.milena(old, "topic", "create", "t", "--partitions", "2", code=1)
+        assert "milena.budget.partitions is 1" in refused.stderr
+
+
+@pytest.mark.parametrize(("permission", "code"), [("allow", 0), ("deny", 1)])
+def test_last_release_restores_no_backup_that_denies_a_group(tmp_path, permission, code):
+    rules = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    rules["super.users"] = "User:ANONYMOUS"
+    store = tiers.in_folder(tmp_path / "store") | {"milena.tier.backup": "true", "milena.tier.max.delay.ms": "1000"}
+    with Broker(tmp_path / "source", dict(rules)) as source:
+        monitoring.tool(source, "topic create t")
+        monitoring.tool(source, "produce t", stdin="one\n")
+        monitoring.tool(source, f"kafka-acls --add --{permission}-principal Group:interns --topic t")
+    source.settings |= store
+    with source:
+        tiers.backed_up(source)
+    target = Broker(tmp_path / "target", rules | store)
+    target.binary = released(LAST)
+    with target:
+        monitoring.milena(target, "cluster", "restore", "--from", store["milena.tier.store"], code=code)
+        assert len(monitoring.milena_json(target, "topic", "list")) == 1 - code
 
 
 def test_stray_log_stays_until_its_leader_can_confirm_it(tmp_path):
