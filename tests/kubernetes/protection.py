@@ -1,5 +1,6 @@
 """Protected releases: the upgrade of one, certificates and passwords that change, and the values of platforms."""
 
+import base64
 import re
 
 from harness.broker import REPO
@@ -108,6 +109,16 @@ def the_page_protects_a_running_release_and_changes_its_password(space):
         assert re.search("Connection|Disconnected|BadStatusLine", get(space, f"http://{place}", fails=True))
     at = "--bootstrap-server=localhost:9092", "--command-config=/mnt/shared/config/client.properties"
     assert "java" in space.milena("kafka-topics", "--list", *at).split()
+
+    type_in(space, "Topics and users")
+    topic = {"kind": "KafkaTopic", "metadata": {"name": "shop.orders"}, "spec": {"partitions": 2}}
+    acl = {"resource": {"type": "topic", "name": "shop.orders"}, "operations": ["Read"]}
+    spec = {"authentication": {"type": "scram-sha-512"}, "authorization": {"type": "simple", "acls": [acl]}}
+    space.upgrade(apply={"resources": [topic, {"kind": "KafkaUser", "metadata": {"name": "shop"}, "spec": spec}]})
+    password = base64.b64decode(space.get("secret/shop")["data"]["password"]).decode()
+    client = f"bootstrap.servers={space.service}", "security.protocol=SASL_SSL", f"ssl.ca.pem={space.file('ca.pem')}"
+    login = "sasl.mechanism=SCRAM-SHA-512", "sasl.username=shop", f"sasl.password={password}"
+    assert space.python(TOPICS, *client, *login) == "shop.orders"
 
     old = space.password()
     type_in(space, "A new password for the administrator")
