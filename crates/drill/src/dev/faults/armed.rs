@@ -116,11 +116,24 @@ impl Armed {
         now: Duration,
         fits: impl Fn(Kind, bool) -> bool,
     ) -> Option<Hit> {
+        let id = self.next(subject, now, fits)?;
+        let entry = self.entries.iter_mut().find(|it| it.id == id)?;
+        if entry.until <= now {
+            entry.left -= 1;
+            entry.targets.push(subject.target.to_owned());
+            entry.until = now + entry.fault.length;
+        }
+        self.calm_from = self.calm_from.max(entry.until);
+        Some(Hit { id, kind: entry.fault.kind, until: entry.until })
+    }
+
+    /// The number of the fault that would hit the request.
+    pub fn next(&self, subject: &Subject, now: Duration, fits: impl Fn(Kind, bool) -> bool) -> Option<usize> {
         let is_among =
             |aim: &Option<String>, names: &[&str]| aim.as_deref().is_none_or(|it| names.contains(&it));
         // A commit that fails lets the work go on, and then a kill after the next commit would show nothing.
         let awaits_restart = self.has(Kind::Restart);
-        let entry = self.entries.iter_mut().find(|it| {
+        let entry = self.entries.iter().find(|it| {
             if awaits_restart && it.fault.kind.hits_commits() {
                 return false;
             }
@@ -130,14 +143,8 @@ impl Armed {
                 && is_among(&it.fault.group, &subject.groups)
                 && is_among(&it.fault.client, &[subject.client])
                 && fits(it.fault.kind, it.is_drawn)
-        })?;
-        if entry.until <= now {
-            entry.left -= 1;
-            entry.targets.push(subject.target.to_owned());
-            entry.until = now + entry.fault.length;
-        }
-        self.calm_from = self.calm_from.max(entry.until);
-        Some(Hit { id: entry.id, kind: entry.fault.kind, until: entry.until })
+        });
+        entry.map(|it| it.id)
     }
 
     /// Notes what a hit has done. A fault that lasts is noted once.

@@ -38,11 +38,10 @@ impl Traffic {
         // The records of a transaction may be aborted, and then the member has nothing to work on.
         let (header, first) = batches(records).flatten().next().filter(|it| !it.0.is_transactional())?;
         let is_member = self.members.has_any(group);
-        let hit = self.armed.hit(subject, passage.now, |kind, _| kind == Kind::Evict && is_member)?;
-        self.armed.take_back(hit);
-        // The fault has not hit during an earlier pause.
-        let pause = Some(bounded(&mut self.pauses, group.to_owned())).filter(|it| it.0 != hit.id)?;
-        *pause = (hit.id, passage.now + LONGEST_PAUSE);
+        let fault = self.armed.next(subject, passage.now, |kind, _| kind == Kind::Evict && is_member)?;
+        // One fault pauses a group only once, even if it has not hit during that pause.
+        let pause = Some(bounded(&mut self.pauses, group.to_owned())).filter(|it| it.0 != fault)?;
+        *pause = (fault, passage.now + LONGEST_PAUSE);
         let middle = start.max(header.base_offset.0).midpoint(header.last_offset().0);
         Some(up_to(&first, middle).unwrap_or(first))
     }
