@@ -171,7 +171,7 @@ impl Faults {
     }
 }
 
-/// Leaves the group in the member's name. To the member it looks as if its session had timed out.
+/// Removes a member from its group with the member's own request to leave. The member sees a session time-out.
 async fn remove(client: &Client, member: &Member) -> Result<(), Error> {
     let (to, group_id, member_id) =
         (Target::Group(&member.group), Text::from(&member.group), Text::from(&member.id));

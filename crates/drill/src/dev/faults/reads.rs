@@ -33,7 +33,7 @@ struct Group {
     clients: BTreeSet<String>,
     /// Where it began without an offset.
     began_at: i64,
-    /// Otherwise a tool may have asked for its offset, and the next reader need not be its own.
+    /// Without members, a tool may have asked for the group's offset, and the next reader may be unrelated.
     has_members: bool,
 }
 
@@ -47,7 +47,7 @@ pub struct Reads {
     /// By client id.
     readers: BTreeMap<(String, Reader), Progress>,
     groups: BTreeMap<String, Group>,
-    /// By client id and group, the offset that it was told and has not fetched from yet; -1 for none.
+    /// The committed offsets that clients have asked for and not yet fetched from, by client id and group; -1 for none.
     starts: BTreeMap<(String, String), i64>,
 }
 

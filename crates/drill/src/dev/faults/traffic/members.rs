@@ -27,11 +27,11 @@ pub struct Member {
 struct State {
     protocol: Option<ApiKey>,
     client: String,
-    /// It has got records since it joined. No session times out before that, and Java's consumer would not survive it.
+    /// Whether the member has fetched records since it joined. An earlier removal would end Java's consumer.
     is_at_work: bool,
     is_leader: bool,
     assignment: Assignment,
-    /// The member was told to give up `assignment`, and gets it back with its next heartbeat.
+    /// Whether the proxy has revoked `assignment`. The answer to the next heartbeat returns it.
     is_revoked: bool,
 }
 

@@ -58,7 +58,7 @@ pub struct Connection {
     number: u64,
     node_port: u16,
     pending: VecDeque<(Head, Asked)>,
-    /// The reader and its offset. A fetch in a session names only the partitions that have changed.
+    /// Each partition's reader and fetch offset. A fetch in a session names only the partitions that have changed.
     fetching: BTreeMap<TopicPartition, (reads::Reader, i64)>,
     library: Library,
     /// The client gets no further response.
