@@ -4,11 +4,13 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import itertools
 import json
 import os
 import signal
 import subprocess
 import sys
+from unittest.mock import ANY
 
 import pytest
 from aiokafka import AIOKafkaConsumer
@@ -373,6 +375,19 @@ def test_no_client_is_told_that_a_transaction_is_committed_which_a_fault_has_end
     with dev.consumer("check") as consumer:
         consumer.subscribe(["a"])
         assert until(lambda: consumer.poll(0.1)).value() != b"job/1"
+
+
+@pytest.mark.full(unless="kafka-python")
+@pytest.mark.parametrize("client", CLIENTS)
+def test_client_aborts_and_commits_its_next_transaction_with_the_same_producer(dev, client):
+    dev.arm("abort topic=a")
+    words = [*BY_NAME[client].command, "transact", dev.bootstrap, "a", "1", "job", "1", "100", "1000"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
+        said = (json.loads(it) for it in writer.stdout if it.startswith("{"))
+        outcomes = [it.get("outcome") for it in itertools.islice(said, 2)]
+        writer.kill()
+    assert outcomes == ["aborted", "committed"]
+    assert dev.findings() == {"never_stored": [("a", ANY, 1)]}
 
 
 def test_slow_answer_makes_a_client_time_out_although_its_write_is_stored(dev):

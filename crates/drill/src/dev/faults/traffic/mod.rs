@@ -172,7 +172,7 @@ impl Traffic {
         let mut passage = Passage { head: &head, body, now, step: Step::default() };
         let it = &mut passage;
         let asked = match head.api {
-            ApiKey::Produce => self.produce(it),
+            ApiKey::Produce => self.produce(connection.library, it),
             ApiKey::EndTxn => self.end_transaction(connection.library, it),
             ApiKey::ApiVersions => connection.learn_client(it),
             ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => self.commit(connection.library, it),

@@ -1,24 +1,20 @@
 //! Produce and EndTxn.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use milena_admin::{TopicPartition, counted};
 use milena_records::BatchHeader;
-use milena_wire::ErrorCode;
 use milena_wire::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_wire::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
+use milena_wire::{ApiKey, ErrorCode};
 
 use super::super::armed::{Hit, Subject};
 use super::super::fault::Kind;
 use super::super::ledger::{Advice, Cause, Write};
-use super::{Asked, Call, Library, Passage, Traffic, bounded, is_streams, short};
-
-/// The first version of EndTxn whose clients know TRANSACTION_ABORTABLE (KIP-890).
-const KNOWS_ABORTABLE: i16 = 4;
+use super::{Asked, Call, Head, Library, Passage, Traffic, bounded, is_streams, short};
 
 pub struct Produce {
     writes: Vec<Write>,
@@ -43,7 +39,7 @@ pub struct Writers {
 }
 
 impl Traffic {
-    pub(super) fn produce(&mut self, passage: &mut Passage) -> Option<Asked> {
+    pub(super) fn produce(&mut self, library: Library, passage: &mut Passage) -> Option<Asked> {
         let bytes = passage.body.remaining();
         let mut request: ProduceRequest = passage.read()?;
         let (acks, transaction) = (request.acks, request.transactional_id.as_deref().map(short));
@@ -57,7 +53,7 @@ impl Traffic {
                 let Some(write) = write_of(data, partition, &passage.head.client, &transaction) else {
                     return true;
                 };
-                let Some(error) = self.refusal(&write, acks, passage.now) else {
+                let Some(error) = self.refusal(&write, acks, library, passage) else {
                     asked.writes.push(write);
                     return true;
                 };
@@ -146,7 +142,7 @@ impl Traffic {
         // The coordinator may have got an earlier attempt, and then the transaction is committed.
         let is_first = self.writers.unended.contains_key(&id) && request.committed;
         let streams = is_streams(&passage.head.client);
-        let can_abort = !streams && (library == Library::Rdkafka || passage.head.version >= KNOWS_ABORTABLE);
+        let can_abort = !streams && survives_failed_commit(library, passage.head);
         let fits = |kind, is_drawn: bool| match kind {
             Kind::Abort => is_first && (!is_drawn || can_abort),
             // Most other programs end by design when they are fenced.
@@ -155,7 +151,7 @@ impl Traffic {
         };
         match self.hit_transaction(&id, passage, fits) {
             Some(hit) if hit.kind == Kind::Abort => {
-                let error = match passage.head.version >= KNOWS_ABORTABLE {
+                let error = match knows_abortable(passage.head) {
                     true => ErrorCode::TransactionAbortable,
                     false => ErrorCode::UnknownServerError,
                 };
@@ -196,7 +192,13 @@ impl Traffic {
         None
     }
 
-    fn refusal(&mut self, write: &Write, acks: i16, now: Duration) -> Option<ErrorCode> {
+    fn refusal(
+        &mut self,
+        write: &Write,
+        acks: i16,
+        library: Library,
+        passage: &Passage,
+    ) -> Option<ErrorCode> {
         let BatchHeader { producer_id, producer_epoch, base_sequence, record_count, .. } = write.header;
         if acks != -1 {
             self.ledger.advise(Advice::AllAcks, format!("client {}", write.client));
@@ -213,24 +215,30 @@ impl Traffic {
             return Some(retriable);
         }
         let is_spared = is_streams(&write.client) || self.writers.in_doubt.contains_key(&write.partition);
-        let fits = |kind, is_drawn| match kind {
+        let fits = |kind, is_drawn: bool| match kind {
             Kind::RefuseWrite => !(is_drawn && is_retry_spared(write)),
             Kind::FailWrite => !(is_drawn && is_spared),
+            Kind::Abort => {
+                !is_drawn && write.transaction.is_some() && !survives_failed_commit(library, passage.head)
+            }
             _ => false,
         };
-        let hit = self.armed.hit(&subject(write), now, fits)?;
-        let error = if hit.kind == Kind::FailWrite { ErrorCode::UnknownServerError } else { retriable };
-        if producer_id.is_some() && hit.kind == Kind::FailWrite {
+        let hit = self.armed.hit(&subject(write), passage.now, fits)?;
+        let error = if hit.kind == Kind::RefuseWrite { retriable } else { ErrorCode::UnknownServerError };
+        if producer_id.is_some() && error != retriable {
             bounded(&mut self.writers.failed, (producer_id.0, producer_epoch.0));
         } else if producer_id.is_some() && base_sequence == 0 {
             bounded(&mut self.writers.unbegun, producer);
         }
         let records = counted(record_count as usize, "record");
-        self.happen(
-            hit,
-            now,
-            format!("{records} of client {} for {} got {}", write.client, write.partition, error.name()),
+        let within = String::from_iter(write.transaction.iter().map(|it| format!(" in transaction {it}")));
+        let what = format!(
+            "{records} of client {} for {}{within} got {}",
+            write.client,
+            write.partition,
+            error.name()
         );
+        self.happen(hit, passage.now, what);
         Some(error)
     }
 
@@ -281,6 +289,16 @@ fn write_of(
     let header = BatchHeader::parse(&batch).ok()?;
     let transaction = transaction.clone().filter(|_| header.is_transactional());
     Some(Write { client: client.to_owned(), transaction, partition, header, batch })
+}
+
+/// Whether the client of this Produce or EndTxn knows TRANSACTION_ABORTABLE (KIP-890).
+fn knows_abortable(head: &Head) -> bool {
+    head.version >= if head.api == ApiKey::Produce { 11 } else { 4 }
+}
+
+/// Whether the client can abort after an error of EndTxn. The others can only after a write has failed.
+fn survives_failed_commit(library: Library, head: &Head) -> bool {
+    library == Library::Rdkafka || knows_abortable(head)
 }
 
 /// Chaos makes no transaction retry a write. That shows no bug of an application, and stops librdkafka if it must also abort.
