@@ -4,6 +4,7 @@ The namespaces have no names and no link to the machine's network. They end with
 """
 
 import ctypes
+import json
 import os
 import pathlib
 import shutil
@@ -163,6 +164,11 @@ class NamespacedCluster(Cluster):
         """Limits the link to a broker, from the other brokers and from clients."""
         line = f"tc qdisc replace dev node{node} root tbf rate {megabits}mbit burst 64k latency {queue_ms}ms"
         subprocess.run([*self.namespaces[-1].prefix, *line.split()], check=True)
+
+    def bytes_through(self, node: int) -> int:
+        """What the link to a broker has carried since `narrow`."""
+        words = [*self.namespaces[-1].prefix, *f"tc -json -statistics qdisc show dev node{node}".split()]
+        return int(json.loads(subprocess.check_output(words))[0]["bytes"])
 
     def make_whole(self) -> None:
         for broker in self.brokers.values():

@@ -162,6 +162,7 @@ def test_registration_outlasts_its_time_out_while_a_snapshot_arrives(tmp_path):
         shutil.rmtree(behind.data)
         behind.settings["initial.broker.registration.timeout.ms"] = "5000"
         assert behind.start() > 10
-        # The metadata may need one too.
-        assert behind.log.read_text().count(SNAPSHOT) in (1, 2)
+        # The log cannot tell: the metadata may need a snapshot too, and a transfer may begin again in its first moment.
+        size = (behind.data / "raft/coordination.snapshot").stat().st_size
+        assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 1.25 * size
         cluster.wait_whole("t")
