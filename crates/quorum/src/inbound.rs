@@ -15,7 +15,7 @@ use milena_state::{GroupId, NodeId};
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{
-    AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -97,6 +97,10 @@ impl Inbound {
         let group = first.group;
         let (history, raft) = self.group(group)?;
         let leader = first.vote.unwrap_or_default();
+        // A former leader of this term must refuse here. After its restart openraft would follow, and never answer.
+        if let Some(own) = vote_from(first.vote).ok().and_then(|it| history.other_leader(&it)) {
+            return Ok(stream::iter([Ok(append_answer_to(Err(AppendError::HigherVote(own))))]).boxed());
+        }
         history.follow(NodeId(leader.node), leader.term);
         let requests =
             stream::iter([first]).chain(requests).map(move |request| match request.group == group {

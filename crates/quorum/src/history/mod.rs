@@ -10,7 +10,7 @@ pub(crate) mod rollback;
 mod states;
 mod verdict;
 
-use crate::convert::{log_id_from, position, stored_vote};
+use crate::convert::{log_id_from, position, stored_vote, vote_of};
 use crate::elections::Timing;
 use crate::message::{self, CompareRequest, CompareResponse, DifferingStates, EntryDigest, RollBackRequest};
 use crate::network::{Network, Unreachable};
@@ -143,14 +143,19 @@ impl History {
     ///
     /// A member that knows another leader of this very term would refuse this one for good, so the term must end.
     pub(crate) fn vote_in_answer(&self, from: NodeId, vote: Vote) -> Vote {
-        let StoredVote { term, node, committed } = stored_vote(&vote);
+        let StoredVote { term, node, .. } = stored_vote(&vote);
         match self.wal.positions(self.group.0).vote {
-            Some(own) if own.committed && committed && own.term == term && own.node != node => {
-                Vote::new(term + 1, from)
-            }
+            _ if self.other_leader(&vote).is_some() => Vote::new(term + 1, from),
             own if node == self.node.0 && term > own.map_or(0, |it| it.term) => Vote::new(term, from),
             _ => vote,
         }
+    }
+
+    /// The stored vote, if it names another leader than `leader` for the same term.
+    pub(crate) fn other_leader(&self, leader: &Vote) -> Option<Vote> {
+        let StoredVote { term, node, committed } = stored_vote(leader);
+        let own = self.wal.positions(self.group.0).vote?;
+        (own.committed && committed && own.term == term && own.node != node).then(|| vote_of(own))
     }
 
     /// Describes this log to another member.

@@ -1,6 +1,7 @@
 //! Members whose directories are of different histories.
 
 use super::*;
+use futures_util::{StreamExt, stream};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -67,6 +68,32 @@ async fn member_with_other_entries_of_the_same_term_keeps_them_aside_and_takes_t
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_leader_refuses_another_leader_of_its_term() {
+    within_a_minute(async {
+        let mut cluster = Cluster::new(1..=3).await;
+        cluster.put_all(0..1).await;
+        let leader = cluster.leader().await;
+        let term = cluster.group(leader).leader().borrow().term;
+        let dir = cluster.kill(leader).await;
+        for other in Vec::from_iter(cluster.members.keys().copied()) {
+            cluster.kill(other).await;
+        }
+        cluster.start(leader, dir, false).await;
+
+        let own = message::Vote { term, node: leader.0, committed: true };
+        let vote = Some(message::Vote { node: leader.0 % 3 + 1, ..own });
+        let request = message::AppendRequest { group: GROUP.0.into(), vote, ..Default::default() };
+        let inbound = cluster.members[&leader].node.inbound();
+        let answer = inbound.append(stream::iter([request]).boxed()).await.unwrap().next().await;
+        assert_eq!(
+            answer.unwrap().unwrap().outcome,
+            Some(message::append_response::Outcome::HigherVote(own))
+        );
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
