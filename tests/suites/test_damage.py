@@ -109,6 +109,9 @@ def test_only_replica_names_the_damage_and_keeps_what_is_sound(tmp_path, state):
         cluster.create("t", len(CASES), 1, **SMALL_SEGMENTS)
         wanted = fill(broker.address, "t", len(CASES))
         assert_all_is_read(broker.address, "t", wanted)
+        # Where a segment ends depends on how many of its batches have the same time.
+        middle = [nth for nth, case in enumerate(CASES) if case[:2] == ("N.log", 1)]
+        third = {nth: int(kinds(broker.data / f"t-{nth}")["N.log"][2].stem) for nth in middle}
         halt(broker, state)
         damage_each_log(broker)
         left = [batches(broker, partition) for partition in range(len(CASES))]
@@ -126,7 +129,7 @@ def test_only_replica_names_the_damage_and_keeps_what_is_sound(tmp_path, state):
                 ):
                     wrong.append((partition, case, level))
         assert wrong == []
-        after = {nth: wanted[LEVELS[1]][nth][-3:] for nth, case in enumerate(CASES) if case[:2] == ("N.log", 1)}
+        after = {nth: [it for it in wanted[LEVELS[1]][nth] if it[0] >= base] for nth, base in third.items()}
         assert read(broker.address, "t", LEVELS[1], after) == after
 
 
