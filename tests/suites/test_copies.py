@@ -453,7 +453,8 @@ def test_records_of_a_leader_epoch_that_was_given_out_twice_are_set_aside(cluste
             broker.stop()
             ignore = shutil.ignore_patterns("milena.ballast")
             shutil.rmtree(broker.directory / "snapshot", ignore_errors=True)
-            shutil.copytree(broker.data, broker.directory / "snapshot", ignore=ignore)
+            # A broker skips epochs if its files are younger than their times. A volume's snapshot has no such sign.
+            shutil.copytree(broker.data, broker.directory / "snapshot", ignore=ignore, copy_function=shutil.copy)
         epoch = go_on(topic, "rolled-back", 3)
         for broker in (third, second, first):
             broker.stop()
