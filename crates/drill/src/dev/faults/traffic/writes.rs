@@ -1,6 +1,7 @@
 //! Produce and EndTxn.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use milena_admin::{TopicPartition, counted};
 use milena_records::BatchHeader;
@@ -21,6 +22,7 @@ pub struct Produce {
     /// The part of the response for what the broker has not got.
     refused: Vec<TopicProduceResponse>,
     expects_answer: bool,
+    library: Library,
     pub bytes: usize,
 }
 
@@ -46,14 +48,15 @@ impl Traffic {
         if let Some(id) = &transaction {
             bounded(&mut self.writers.unended, id.clone());
         }
-        let mut asked = Produce { writes: Vec::new(), refused: Vec::new(), expects_answer: acks != 0, bytes };
+        let mut asked =
+            Produce { writes: Vec::new(), refused: Vec::new(), expects_answer: acks != 0, library, bytes };
         for TopicProduceData { name, topic_id, partition_data } in &mut request.topic_data {
             partition_data.retain(|data| {
                 let partition = self.partition(name, *topic_id, data.index);
                 let Some(write) = write_of(data, partition, &passage.head.client, &transaction) else {
                     return true;
                 };
-                let Some(error) = self.refusal(&write, acks, library, passage) else {
+                let Some(error) = self.refusal(&write, acks, passage.now) else {
                     asked.writes.push(write);
                     return true;
                 };
@@ -114,7 +117,7 @@ impl Traffic {
         }
         if passage.step.closes {
             self.doubt(&asked);
-        } else if !asked.refused.is_empty() {
+        } else if self.abort_at_write(&asked, &mut response, passage).is_some() || !asked.refused.is_empty() {
             for refused in asked.refused {
                 match response
                     .responses
@@ -192,13 +195,7 @@ impl Traffic {
         None
     }
 
-    fn refusal(
-        &mut self,
-        write: &Write,
-        acks: i16,
-        library: Library,
-        passage: &Passage,
-    ) -> Option<ErrorCode> {
+    fn refusal(&mut self, write: &Write, acks: i16, now: Duration) -> Option<ErrorCode> {
         let BatchHeader { producer_id, producer_epoch, base_sequence, record_count, .. } = write.header;
         if acks != -1 {
             self.ledger.advise(Advice::AllAcks, format!("client {}", write.client));
@@ -215,30 +212,24 @@ impl Traffic {
             return Some(retriable);
         }
         let is_spared = is_streams(&write.client) || self.writers.in_doubt.contains_key(&write.partition);
-        let fits = |kind, is_drawn: bool| match kind {
+        let fits = |kind, is_drawn| match kind {
             Kind::RefuseWrite => !(is_drawn && is_retry_spared(write)),
             Kind::FailWrite => !(is_drawn && is_spared),
-            Kind::Abort => {
-                !is_drawn && write.transaction.is_some() && !survives_failed_commit(library, passage.head)
-            }
             _ => false,
         };
-        let hit = self.armed.hit(&subject(write), passage.now, fits)?;
-        let error = if hit.kind == Kind::RefuseWrite { retriable } else { ErrorCode::UnknownServerError };
-        if producer_id.is_some() && error != retriable {
+        let hit = self.armed.hit(&subject(write), now, fits)?;
+        let error = if hit.kind == Kind::FailWrite { ErrorCode::UnknownServerError } else { retriable };
+        if producer_id.is_some() && hit.kind == Kind::FailWrite {
             bounded(&mut self.writers.failed, (producer_id.0, producer_epoch.0));
         } else if producer_id.is_some() && base_sequence == 0 {
             bounded(&mut self.writers.unbegun, producer);
         }
         let records = counted(record_count as usize, "record");
-        let within = String::from_iter(write.transaction.iter().map(|it| format!(" in transaction {it}")));
-        let what = format!(
-            "{records} of client {} for {}{within} got {}",
-            write.client,
-            write.partition,
-            error.name()
+        self.happen(
+            hit,
+            now,
+            format!("{records} of client {} for {} got {}", write.client, write.partition, error.name()),
         );
-        self.happen(hit, passage.now, what);
         Some(error)
     }
 
@@ -256,6 +247,25 @@ impl Traffic {
             self.happen(hit, passage.now, what);
         }
         self.slow_down(passage, &subject(write), true);
+    }
+
+    /// Reports the writes as failed. They stay stored, because kafka-python would leave a gap in its sequence numbers.
+    fn abort_at_write(
+        &mut self,
+        asked: &Produce,
+        response: &mut ProduceResponse,
+        passage: &Passage,
+    ) -> Option<()> {
+        let id = asked.writes.first()?.transaction.as_deref()?;
+        let is_needed = !survives_failed_commit(asked.library, passage.head);
+        let hit = self
+            .hit_transaction(id, passage, |kind, is_drawn| kind == Kind::Abort && is_needed && !is_drawn)?;
+        let error = ErrorCode::UnknownServerError;
+        for it in response.responses.iter_mut().flat_map(|it| &mut it.partition_responses) {
+            (it.error_code, it.base_offset) = (error.code(), -1);
+        }
+        self.happen(hit, passage.now, format!("a write of transaction {id} got {}", error.name()));
+        Some(())
     }
 
     fn doubt(&mut self, asked: &Produce) {
