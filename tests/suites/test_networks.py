@@ -4,6 +4,7 @@
 import random
 import shutil
 import signal
+from datetime import datetime
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -162,7 +163,10 @@ def test_registration_outlasts_its_time_out_while_a_snapshot_arrives(tmp_path):
         shutil.rmtree(behind.data)
         behind.settings["initial.broker.registration.timeout.ms"] = "5000"
         assert behind.start() > 10
-        # The log cannot tell: the metadata may need a snapshot too, and a transfer may begin again in its first moment.
+        # The metadata may need a snapshot too, and a transfer may begin again in its first moment.
+        lines = behind.log.read_text().splitlines()
+        began = [datetime.fromisoformat(it.split()[0]) for it in lines if SNAPSHOT in it]
+        assert (began[-1] - began[0]).total_seconds() < 2
         size = (behind.data / "raft/coordination.snapshot").stat().st_size
-        assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 1.25 * size
+        assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 2 * size
         cluster.wait_whole("t")
