@@ -361,16 +361,23 @@ def test_abort_spares_the_repeated_commit_of_a_transaction_that_is_committed(dev
     assert [it["fault"] for it in dev.report()["faults"]] == ["lose-commit-ack"]
 
 
+def outcomes(dev, client, count):
+    """How the first transactions of one producer end."""
+    words = [*BY_NAME[client].command, "transact", dev.bootstrap, "a", "1", "job", "1", "100", "1000"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
+        said = (json.loads(it) for it in writer.stdout if it.startswith("{"))
+        first = [it.get("outcome") for it in itertools.islice(said, count)]
+        writer.kill()
+    return first
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("fault", ["abort", "fence"])
 @pytest.mark.parametrize("client", CLIENTS)
 def test_no_client_is_told_that_a_transaction_is_committed_which_a_fault_has_ended(dev, client, fault):
     happened = dev.arm(fault)
-    words = [*BY_NAME[client].command, "transact", dev.bootstrap, "a", "1", "job", "1", "100", "1000"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
-        first = next(json.loads(it) for it in writer.stdout if it.startswith("{"))
-        writer.kill()
-    assert first.get("outcome") != "committed" and "transaction job" in happened()
+    (first,) = outcomes(dev, client, 1)
+    assert first != "committed" and "transaction job" in happened()
     send(dev.producer(), "a", ["later"])
     with dev.consumer("check") as consumer:
         consumer.subscribe(["a"])
@@ -381,12 +388,7 @@ def test_no_client_is_told_that_a_transaction_is_committed_which_a_fault_has_end
 @pytest.mark.parametrize("client", CLIENTS)
 def test_client_aborts_and_commits_its_next_transaction_with_the_same_producer(dev, client):
     dev.arm("abort topic=a")
-    words = [*BY_NAME[client].command, "transact", dev.bootstrap, "a", "1", "job", "1", "100", "1000"]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as writer:
-        said = (json.loads(it) for it in writer.stdout if it.startswith("{"))
-        outcomes = [it.get("outcome") for it in itertools.islice(said, 2)]
-        writer.kill()
-    assert outcomes == ["aborted", "committed"]
+    assert outcomes(dev, client, 2) == ["aborted", "committed"]
     assert dev.findings() == {"never_stored": [("a", ANY, 1)]}
 
 
