@@ -20,7 +20,8 @@ from harness.broker import KIND, MILENA
 from harness.drivers import BY_NAME, lately
 from harness.subscribers import Subscriber
 from harness.waiting import LIMIT, until
-from kafka import KafkaConsumer
+from kafka import KafkaConsumer, KafkaProducer
+from kafka.errors import MessageSizeTooLargeError
 from test_dev import Dev as PlainDev
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Milena's own command")
@@ -390,6 +391,17 @@ def test_client_aborts_and_commits_its_next_transaction_with_the_same_producer(d
     dev.arm("abort topic=a")
     assert outcomes(dev, client, 2) == ["aborted", "committed"]
     assert dev.findings() == {"never_stored": [("a", ANY, 1)]}
+
+
+def test_abort_leaves_a_write_alone_that_the_broker_has_refused(dev):
+    dev.arm("abort")
+    producer = KafkaProducer(bootstrap_servers=dev.bootstrap, transactional_id="job", max_request_size=5_000_000)
+    producer.init_transactions()
+    producer.begin_transaction()
+    with pytest.raises(MessageSizeTooLargeError):
+        producer.send("a", bytes(2_000_000)).get(LIMIT)
+    producer.close(0)
+    assert dev.report()["faults"] == []
 
 
 def test_slow_answer_makes_a_client_time_out_although_its_write_is_stored(dev):

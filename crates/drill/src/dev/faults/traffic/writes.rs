@@ -257,7 +257,9 @@ impl Traffic {
         passage: &Passage,
     ) -> Option<()> {
         let id = asked.writes.first()?.transaction.as_deref()?;
-        let is_needed = !survives_failed_commit(asked.library, passage.head);
+        let mut answers = response.responses.iter().flat_map(|it| &it.partition_responses);
+        let is_stored = asked.refused.is_empty() && answers.all(|it| it.error_code == 0);
+        let is_needed = is_stored && !survives_failed_commit(asked.library, passage.head);
         let hit = self
             .hit_transaction(id, passage, |kind, is_drawn| kind == Kind::Abort && is_needed && !is_drawn)?;
         let error = ErrorCode::UnknownServerError;
