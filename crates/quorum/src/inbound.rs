@@ -213,6 +213,9 @@ impl Inbound {
         let (history, raft) = self.group(header.group)?;
         let group = history.group;
         let vote = vote_from(header.vote)?;
+        if let Some(own) = history.other_leader(&vote) {
+            return Ok(message::SnapshotResponse { vote: Some(vote_to(&own)) });
+        }
         let meta = meta_from(header.meta.unwrap_or_default())?;
         let number = self.shared.received.fetch_add(1, Ordering::Relaxed);
         let (disk, dir) = (self.shared.disk.clone(), self.shared.dir.clone());

@@ -92,6 +92,10 @@ async fn restarted_leader_refuses_another_leader_of_its_term() {
             answer.unwrap().unwrap().outcome,
             Some(message::append_response::Outcome::HigherVote(own))
         );
+
+        let header = message::SnapshotHeader { group: GROUP.0.into(), vote, ..Default::default() };
+        let header = message::SnapshotChunk { part: Some(message::snapshot_chunk::Part::Header(header)) };
+        assert_eq!(inbound.snapshot(stream::iter([header]).boxed()).await.unwrap().vote, Some(own));
     })
     .await;
 }
