@@ -163,10 +163,10 @@ def test_registration_outlasts_its_time_out_while_a_snapshot_arrives(tmp_path):
         shutil.rmtree(behind.data)
         behind.settings["initial.broker.registration.timeout.ms"] = "5000"
         assert behind.start() > 10
-        # The metadata may need a snapshot too, and a transfer may begin again in its first moment.
+        # Both Raft groups may need one. openraft begins it once more if it learns only then that the log is lost.
         lines = behind.log.read_text().splitlines()
         began = [datetime.fromisoformat(it.split()[0]) for it in lines if SNAPSHOT in it]
-        assert (began[-1] - began[0]).total_seconds() < 2
+        assert len(began) <= 4 and (began[-1] - began[0]).total_seconds() < 2
         size = (behind.data / "raft/coordination.snapshot").stat().st_size
         assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 2 * size
         cluster.wait_whole("t")
