@@ -135,6 +135,27 @@ def test_newest_snapshot_that_starts_last_is_rolled_back_and_kept(cluster, terms
         assert f"of the Raft group {group} on node 3" in " ".join(said.split())
 
 
+def test_log_with_a_later_leader_epoch_than_the_restored_metadata_goes_on_above_it(cluster):
+    first, second, third = cluster.brokers.values()
+    cluster.create("alone", assignment=[[3]])
+    mirrors.write(third, "alone", "early")
+    snapshot(first)
+    snapshot(second)
+    for _ in range(4):
+        third.stop()
+        third.start()
+    mirrors.write(third, "alone", "late")
+    used = cluster.partitions("alone")[0]["leader_epoch"]
+    cluster.stop()
+    restore(first, second)
+    start(first, second)
+    third.start()
+    mirrors.write(third, "alone", "new")
+    assert cluster.partitions("alone")[0]["leader_epoch"] > used
+    await_one_state(cluster)
+    assert mirrors.read(third, "alone") == list(enumerate(["early", "late", "new"]))
+
+
 @pytest.mark.full
 def test_newest_snapshot_that_starts_first_loses_nothing(cluster):
     first, second, third = cluster.brokers.values()

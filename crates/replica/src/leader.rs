@@ -119,6 +119,7 @@ impl Replica {
         self.is_leader()
             && (self.state.is_isr_change_pending()
                 || self.state.owes_end()
+                || self.later_epoch().is_some()
                 || self.high_watermark() < end
                 || self.state.leadership().isr.iter().any(lags)
                 || self.state.has_joiners())

@@ -3,7 +3,8 @@
 use milena_bugs::{Bug, is_on};
 use milena_log::Reason;
 use milena_metadata::Partition;
-use milena_partition::{Leadership, Lives, Transition};
+use milena_partition::{Leadership, Lives, Origin, Transition};
+use milena_records::LeaderEpoch;
 use tracing::error;
 
 use crate::{Now, Replica};
@@ -44,6 +45,13 @@ impl Replica {
         }
         self.commit_producers();
         transition
+    }
+
+    /// The leader epoch of the last record, if this replica is the leader of an earlier one, as after a restore of the
+    /// metadata. It then serves nothing, and its owner proposes [`milena_metadata::decide::longest_log::pass_epoch`].
+    pub fn later_epoch(&self) -> Option<LeaderEpoch> {
+        let writes = self.is_leader() && self.state.origin() != Origin::Mirrored;
+        writes.then(|| self.end().epoch).filter(|it| *it > self.leader_epoch())
     }
 
     pub(crate) fn note_replicas(&mut self) {

@@ -140,6 +140,9 @@ impl Replica {
 
     /// A new leader serves nothing until its log continues the tier, and has the markers of the tier's transactions.
     pub(crate) fn lead_after_tier(&mut self, now: Now) {
+        if self.later_epoch().is_some() {
+            return self.state.hold(true);
+        }
         // The epochs and the markers of a mirrored log are the source's alone.
         let is_mirrored = self.state.origin() == Origin::Mirrored;
         if !is_mirrored || is_on(Bug::BeginOwnEpochInMirror) {

@@ -12,8 +12,9 @@ use milena_bugs::{Bug, is_on};
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_levels::Ability;
 use milena_records::{LeaderEpoch, Offset};
+use milena_wire::Uuid;
 
-use crate::decide::{Decision, elect::allowed};
+use crate::decide::{Decision, elect::allowed, mirrors::in_epoch};
 use crate::election::{Election, PartitionChange};
 use crate::records::PartitionSet;
 use crate::{BrokerEpoch, BrokerId, Image, Partition, Record, Resource, Topic};
@@ -159,6 +160,19 @@ pub fn replace_leader(
     let mut partition = PartitionChange { election, ..PartitionChange::new(&before, &may_lead) }.build()?;
     skip_epochs(&mut partition, Some(end.end.0));
     Some(Record::PartitionSet(PartitionSet { topic: topic.id, index, partition }))
+}
+
+/// The record that gives the leader `me` an epoch above `used`, which its log has. Other logs and clients may have seen
+/// later ones.
+pub fn pass_epoch(
+    image: &Image,
+    (topic, index): (Uuid, i32),
+    me: BrokerId,
+    used: LeaderEpoch,
+) -> Option<Record> {
+    let before =
+        image.stored_partition(topic, index).filter(|it| it.leader == Some(me) && it.leader_epoch < used)?;
+    Some(in_epoch(topic, index, before, LeaderEpoch(used.0.saturating_add(UNSEEN_EPOCHS))))
 }
 
 /// Metadata that was restored from a snapshot may be older than a log. Its epochs must not be used again.

@@ -21,6 +21,11 @@ impl Replica {
         self.with(|state| state.refuses_leader().then(|| (state.leader_epoch(), state.end())))?
     }
 
+    /// See [`milena_replica::Replica::later_epoch`].
+    pub(crate) fn later_epoch(&self) -> Option<LeaderEpoch> {
+        self.with(|state| state.later_epoch())?
+    }
+
     /// Processes a follower's position; `None` if the replica is closed.
     pub(crate) fn take_position(&self, follower: &Follower, position: &Position) -> Option<PositionResult> {
         self.change(|state| state.take_position(follower, position, now()))

@@ -13,10 +13,10 @@ use milena_cluster::liveness::{Liveness, broker, configured_session};
 use milena_cluster::{ChangeError, Controller};
 use milena_config::BrokerConfig;
 use milena_metadata::decide::isr::{self, NewIsr};
-use milena_metadata::decide::lost_ends;
+use milena_metadata::decide::{Decision, longest_log, lost_ends};
 use milena_metadata::{BrokerEpoch, BrokerId, PartitionEpoch, Refusal};
 use milena_partition::{FollowerDelays, IsrAnswer, IsrChange, IsrLimits};
-use milena_records::Offset;
+use milena_records::{LeaderEpoch, Offset};
 use milena_roles::leadership;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::replica::Replica;
+use crate::replication::PartitionKey;
 
 /// Interval between checks of partitions on which a member of the ISR lags.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -176,9 +177,10 @@ impl IsrUpdater {
             // This process was paused or waited for its disk, and has not read the followers' latest positions yet.
             was_late = tick && !was_late && next_look.elapsed() > LATE;
             let limits = self.queue.limits(&self.settings.broker());
-            let (mut asked, excluded) = (Vec::new(), self.queue.excluded());
+            let (mut asked, mut ahead, excluded) = (Vec::new(), Vec::new(), self.queue.excluded());
             for replica in self.queue.take(tick && !was_late) {
                 replica.flush_if_owed();
+                ahead.extend(replica.later_epoch().map(|used| (PartitionKey::of(&replica), used)));
                 if !excluded.is_empty() && replica.needs_isr_checks() {
                     // An idle follower sends nothing when it has room again.
                     self.queue.watch(&replica);
@@ -191,9 +193,26 @@ impl IsrUpdater {
             for asked in asked.chunks(BATCH) {
                 unknown |= !self.ask(asked).await;
             }
+            for ahead in ahead.chunks(BATCH) {
+                self.pass_epochs(ahead).await;
+            }
             if tick || unknown || !is_watching {
                 next_look = Instant::now() + if unknown { RETRY_INTERVAL } else { CHECK_INTERVAL };
             }
+        }
+    }
+
+    /// Raises the leader epochs of partitions whose logs are ahead of the metadata. The next check repeats a failure.
+    async fn pass_epochs(&self, ahead: &[(PartitionKey, LeaderEpoch)]) {
+        let decide = |image: &_| {
+            let pass = |(key, used): &(PartitionKey, _)| {
+                longest_log::pass_epoch(image, (key.topic, key.index), self.broker, *used)
+            };
+            Ok::<_, Refusal>(Decision { records: ahead.iter().filter_map(pass).collect(), answer: () })
+        };
+        match self.controller.change(decide).await {
+            Ok(_) => info!(partitions = ahead.len(), "leader epochs raised above those of the logs"),
+            Err(error) => debug!(%error, "leader epochs not raised; trying again"),
         }
     }
 

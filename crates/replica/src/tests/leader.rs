@@ -41,6 +41,26 @@ fn read_committed(offset: i64) -> FetchRead {
 }
 
 #[test]
+fn leader_of_an_earlier_epoch_than_its_log_waits_for_a_later_one() {
+    let (_, mut replica) = leader(&[]);
+    replica.lead(leadership(0, 7, &[0]), NOW);
+    produce(&mut replica, batch(0), Guard::WAIVED, NOW).unwrap();
+    assert_eq!(replica.later_epoch(), None);
+
+    replica.lead(Leadership { partition_epoch: 8, ..leadership(0, 3, &[0]) }, NOW);
+    assert_eq!((replica.later_epoch(), replica.needs_isr_checks()), (Some(LeaderEpoch(7)), true));
+    assert_eq!(
+        produce(&mut replica, batch(1), Guard::WAIVED, NOW).err(),
+        Some(ErrorCode::NotLeaderOrFollower)
+    );
+
+    replica.lead(leadership(0, 9, &[0]), NOW);
+    produce(&mut replica, batch(1), Guard::WAIVED, NOW).unwrap();
+    let epochs = [0, 1].map(|it| replica.log.epochs().epoch_of(Offset(it)));
+    assert_eq!((epochs, replica.later_epoch()), ([7, 9].map(|it| Some(LeaderEpoch(it))), None));
+}
+
+#[test]
 fn batch_is_committed_only_when_its_end_is_saved() {
     let (fs, config) = (MemoryFs::new(), leader(&[]).1.config);
     let storage = Storage::new(Arc::new(fs.clone()), 16);
