@@ -386,11 +386,14 @@ def test_no_client_is_told_that_a_transaction_is_committed_which_a_fault_has_end
 
 
 @pytest.mark.full(unless="kafka-python")
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", [*CLIENTS, "java-2.8.0", "java-3.7.2"])
 def test_client_aborts_and_commits_its_next_transaction_with_the_same_producer(dev, client):
     dev.arm("abort topic=a")
     assert outcomes(dev, client, 2) == ["aborted", "committed"]
     assert dev.findings() == {"never_stored": [("a", ANY, 1)]}
+    with dev.consumer("check") as consumer:
+        consumer.subscribe(["a"])
+        assert until(lambda: consumer.poll(0.1)).value() == b"job/2"
 
 
 def test_abort_leaves_a_write_alone_that_the_broker_has_refused(dev):

@@ -70,6 +70,8 @@ pub struct Connection {
 enum Library {
     Rdkafka,
     FranzGo,
+    Java,
+    KafkaPython,
     #[default]
     Other,
 }
@@ -140,6 +142,8 @@ impl Connection {
         let name = passage.read::<ApiVersionsRequest>()?.client_software_name;
         self.library = match &*name {
             "kgo" => Library::FranzGo,
+            "apache-kafka-java" => Library::Java,
+            "kafka-python" => Library::KafkaPython,
             it if it.contains("rdkafka") || it.starts_with("confluent-kafka") => Library::Rdkafka,
             _ => Library::Other,
         };

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use milena_admin::{TopicPartition, counted};
 use milena_records::BatchHeader;
+use milena_wire::ErrorCode;
 use milena_wire::end_txn::{EndTxnRequest, EndTxnResponse};
 use milena_wire::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
-use milena_wire::{ApiKey, ErrorCode};
 
 use super::super::armed::{Hit, Subject};
 use super::super::fault::Kind;
@@ -145,7 +145,8 @@ impl Traffic {
         // The coordinator may have got an earlier attempt, and then the transaction is committed.
         let is_first = self.writers.unended.contains_key(&id) && request.committed;
         let streams = is_streams(&passage.head.client);
-        let can_abort = !streams && survives_failed_commit(library, passage.head);
+        let abortable = abortable_error(library, passage.head);
+        let can_abort = !streams && abortable.is_some();
         let fits = |kind, is_drawn: bool| match kind {
             Kind::Abort => is_first && (!is_drawn || can_abort),
             // Most other programs end by design when they are fenced.
@@ -154,10 +155,7 @@ impl Traffic {
         };
         match self.hit_transaction(&id, passage, fits) {
             Some(hit) if hit.kind == Kind::Abort => {
-                let error = match knows_abortable(passage.head) {
-                    true => ErrorCode::TransactionAbortable,
-                    false => ErrorCode::UnknownServerError,
-                };
+                let error = abortable.unwrap_or(ErrorCode::UnknownServerError);
                 self.happen(hit, passage.now, format!("the commit of transaction {id} got {}", error.name()));
                 return passage.answer(&EndTxnResponse { error_code: error.code(), ..Default::default() });
             }
@@ -249,7 +247,8 @@ impl Traffic {
         self.slow_down(passage, &subject(write), true);
     }
 
-    /// Reports the writes as failed. They stay stored, because kafka-python would leave a gap in its sequence numbers.
+    /// Tells kafka-python that its writes have failed, since it cannot abort after a commit. They stay stored, or it would
+    /// leave a gap in its sequence numbers. Other clients would use those numbers again, and lose records.
     fn abort_at_write(
         &mut self,
         asked: &Produce,
@@ -259,7 +258,7 @@ impl Traffic {
         let id = asked.writes.first()?.transaction.as_deref()?;
         let mut answers = response.responses.iter().flat_map(|it| &it.partition_responses);
         let is_stored = asked.refused.is_empty() && answers.all(|it| it.error_code == 0);
-        let is_needed = is_stored && !survives_failed_commit(asked.library, passage.head);
+        let is_needed = is_stored && asked.library == Library::KafkaPython;
         let hit = self
             .hit_transaction(id, passage, |kind, is_drawn| kind == Kind::Abort && is_needed && !is_drawn)?;
         let error = ErrorCode::UnknownServerError;
@@ -303,14 +302,14 @@ fn write_of(
     Some(Write { client: client.to_owned(), transaction, partition, header, batch })
 }
 
-/// Whether the client of this Produce or EndTxn knows TRANSACTION_ABORTABLE (KIP-890).
-fn knows_abortable(head: &Head) -> bool {
-    head.version >= if head.api == ApiKey::Produce { 11 } else { 4 }
-}
-
-/// Whether the client can abort after an error of EndTxn. The others can only after a write has failed.
-fn survives_failed_commit(library: Library, head: &Head) -> bool {
-    library == Library::Rdkafka || knows_abortable(head)
+/// The error of this EndTxn after which its client can abort, and go on with the same producer.
+fn abortable_error(library: Library, head: &Head) -> Option<ErrorCode> {
+    match library {
+        _ if head.version >= 4 => Some(ErrorCode::TransactionAbortable),
+        Library::Rdkafka => Some(ErrorCode::UnknownServerError),
+        Library::Java => Some(ErrorCode::InvalidProducerIdMapping),
+        _ => None,
+    }
 }
 
 /// Chaos makes no transaction retry a write. That shows no bug of an application, and stops librdkafka if it must also abort.
