@@ -396,6 +396,18 @@ def test_client_aborts_and_commits_its_next_transaction_with_the_same_producer(d
         assert until(lambda: consumer.poll(0.1)).value() == b"job/2"
 
 
+def test_abort_hits_a_transaction_that_has_only_offsets(dev):
+    dev.arm("abort group=g")
+    producer = dev.producer({"transactional.id": "job"})
+    producer.init_transactions(LIMIT)
+    producer.begin_transaction()
+    with dev.consumer("g") as consumer:
+        producer.send_offsets_to_transaction([TopicPartition("a", 0, 0)], consumer.consumer_group_metadata(), LIMIT)
+    with pytest.raises(KafkaException) as failure:
+        producer.commit_transaction(LIMIT)
+    assert failure.value.args[0].txn_requires_abort()
+
+
 def test_abort_leaves_a_write_alone_that_the_broker_has_refused(dev):
     dev.arm("abort")
     producer = KafkaProducer(bootstrap_servers=dev.bootstrap, transactional_id="job", max_request_size=5_000_000)

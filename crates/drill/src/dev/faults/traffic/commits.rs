@@ -91,6 +91,7 @@ impl Traffic {
             TxnOffsetCommitResponseTopic,
             TxnOffsetCommitResponsePartition
         );
+        bounded(&mut self.writers.unended, short(&it.transactional_id));
         let transaction = Some((short(&it.transactional_id), (it.producer_id, it.producer_epoch)));
         let commit = Commit { group: short(&it.group_id), offsets, transaction };
         if self.refuses(&commit, (&it.member_id, Library::Other), passage) {

@@ -36,8 +36,8 @@ pub struct Writers {
     failed: BTreeMap<(i64, i16), ()>,
     /// Producers whose first batch was refused. A broker would take any later batch as their first.
     unbegun: BTreeMap<(i64, i16, TopicPartition), ()>,
-    /// Transactional ids that have written since their latest EndTxn.
-    unended: BTreeMap<String, ()>,
+    /// Transactional ids that have sent records or offsets since their latest EndTxn.
+    pub(super) unended: BTreeMap<String, ()>,
 }
 
 impl Traffic {
