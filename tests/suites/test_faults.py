@@ -419,6 +419,17 @@ def test_abort_leaves_a_write_alone_that_the_broker_has_refused(dev):
     assert dev.report()["faults"] == []
 
 
+def test_refusal_reaches_its_client_although_a_lost_answer_is_armed_for_the_same_request(dev):
+    producer = KafkaProducer(bootstrap_servers=dev.bootstrap, enable_idempotence=False, linger_ms=60_000, retries=5)
+    for topic in "ab":
+        producer.partitions_for(topic)
+    dev.arm("fail-write topic=a")
+    dev.arm("lose-ack topic=b")
+    sent = [producer.send(topic, b"x") for topic in "ab"]
+    producer.close(LIMIT)
+    assert [it.succeeded() for it in sent] == [False, True]
+
+
 def test_slow_answer_makes_a_client_time_out_although_its_write_is_stored(dev):
     producer = dev.producer({"enable.idempotence": False, "message.timeout.ms": 1000, "socket.timeout.ms": 1000})
     until(lambda: send(producer, "b", [0]) == [])

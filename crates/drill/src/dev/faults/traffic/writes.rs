@@ -112,7 +112,10 @@ impl Traffic {
         for write in &asked.writes {
             if let Some((0, base)) = answers.get(&write.partition) {
                 self.writers.in_doubt.remove(&write.partition);
-                self.lose_acknowledgement(write, *base, passage);
+                // A refusal in the same answer must reach the client.
+                if asked.refused.is_empty() {
+                    self.lose_acknowledgement(write, *base, passage);
+                }
             }
         }
         if passage.step.closes {
