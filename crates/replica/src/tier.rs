@@ -68,7 +68,7 @@ impl Replica {
         let (is_moved, offered) = same.map(|it| (it.is_moved, it.offered)).unwrap_or_default();
         self.tier = pointer.map(|pointer| Box::new(TierState { pointer, is_moved, offered }));
         if self.tier.is_none() {
-            self.state.hold(false);
+            self.state.hold(self.later_epoch().is_some());
             self.log.set_earlier_epochs(&[], self.local_start());
         }
         self.settle_log_start();
