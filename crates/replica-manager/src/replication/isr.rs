@@ -208,10 +208,11 @@ impl IsrUpdater {
             let pass = |(key, used): &(PartitionKey, _)| {
                 longest_log::pass_epoch(image, (key.topic, key.index), self.broker, *used)
             };
-            Ok::<_, Refusal>(Decision { records: ahead.iter().filter_map(pass).collect(), answer: () })
+            let records = Vec::from_iter(ahead.iter().filter_map(pass));
+            Ok::<_, Refusal>(Decision { answer: records.len(), records })
         };
         match self.controller.change(decide).await {
-            Ok(_) => info!(partitions = ahead.len(), "leader epochs raised above those of the logs"),
+            Ok(changed) => info!(partitions = changed.answer, "leader epochs raised above those of the logs"),
             Err(error) => debug!(%error, "leader epochs not raised; trying again"),
         }
     }
