@@ -9,6 +9,9 @@ use tracing::error;
 
 use crate::{Now, Replica};
 
+/// No restore forgets more leader epochs. A greater distance is damage, since no checksum covers the epoch of a batch.
+const MOST_FORGOTTEN_EPOCHS: i32 = 10_000_000;
+
 impl Replica {
     /// Applies a newer record of the partition.
     pub fn apply(&mut self, partition: &Partition, now: Now) -> Transition {
@@ -51,7 +54,8 @@ impl Replica {
     /// metadata. It then serves nothing, and its owner proposes [`milena_metadata::decide::longest_log::pass_epoch`].
     pub fn later_epoch(&self) -> Option<LeaderEpoch> {
         let writes = self.is_leader() && self.state.origin() != Origin::Mirrored;
-        writes.then(|| self.end().epoch).filter(|it| *it > self.leader_epoch())
+        let distance = |it: &LeaderEpoch| it.0.saturating_sub(self.leader_epoch().0);
+        writes.then(|| self.end().epoch).filter(|it| (1..=MOST_FORGOTTEN_EPOCHS).contains(&distance(it)))
     }
 
     pub(crate) fn note_replicas(&mut self) {

@@ -61,6 +61,15 @@ fn leader_of_an_earlier_epoch_than_its_log_waits_for_a_later_one() {
 }
 
 #[test]
+fn damaged_epoch_of_a_batch_does_not_become_the_leaders() {
+    let (_, mut replica) = leader(&[]);
+    replica.lead(Leadership { partition_epoch: 2, ..leadership(0, 1 << 30, &[0]) }, NOW);
+    produce(&mut replica, batch(0), Guard::WAIVED, NOW).unwrap();
+    replica.lead(leadership(0, 3, &[0]), NOW);
+    assert_eq!((replica.later_epoch(), replica.state().is_held()), (None, false));
+}
+
+#[test]
 fn batch_is_committed_only_when_its_end_is_saved() {
     let (fs, config) = (MemoryFs::new(), leader(&[]).1.config);
     let storage = Storage::new(Arc::new(fs.clone()), 16);
