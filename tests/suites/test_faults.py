@@ -188,8 +188,11 @@ def test_member_gives_up_its_partitions_in_a_rebalance_and_loses_them_in_an_evic
         # A client may still commit, once the group is empty. Otherwise it reads the records again.
         send(dev.producer(), "a", [3])
         until(lambda: (0, 3) in member.records, member)
-        repeats = len(member.records) - 4
-        assert dev.findings() == ({"delivered_more_than_once": [("a", "group shop", repeats)]} if repeats else {})
+        # The report also has those of the three that the client had fetched, and dropped when it lost the partition.
+        counts = range(len(member.records) - 4, 4)
+        assert dev.findings() in [
+            {"delivered_more_than_once": [("a", "group shop", it)]} if it else {} for it in counts
+        ]
 
 
 @pytest.mark.full
