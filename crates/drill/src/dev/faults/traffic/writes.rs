@@ -116,6 +116,7 @@ impl Traffic {
                 if asked.refused.is_empty() {
                     self.lose_acknowledgement(write, *base, passage);
                 }
+                self.slow_down(passage, &subject(write), true);
             }
         }
         if passage.step.closes {
@@ -247,7 +248,6 @@ impl Traffic {
             );
             self.happen(hit, passage.now, what);
         }
-        self.slow_down(passage, &subject(write), true);
     }
 
     /// Tells kafka-python that its writes have failed, since it cannot abort after a commit. They stay stored, or it would
