@@ -6,10 +6,10 @@ use milena_config::BrokerConfig;
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
-use super::mirrors::{in_epoch, removal};
+use super::mirrors::removal;
 use super::tiers::EXPIRED;
 use super::topics::{self, DeletedTopic, TopicToDelete};
-use super::{Decision, Random, protection, replacements};
+use super::{Decision, Random, in_epoch, protection, replacements};
 use crate::deletion::{Deletion, OwedMarker};
 use crate::records::{PublicIdSet, TierFolderSet, TopicDeleted, TopicHidden, TopicRestored};
 use crate::tier::{DeletedTier, TierFolder};

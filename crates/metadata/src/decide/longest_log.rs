@@ -14,7 +14,7 @@ use milena_levels::Ability;
 use milena_records::{LeaderEpoch, Offset};
 use milena_wire::Uuid;
 
-use crate::decide::{Decision, elect::allowed, mirrors::in_epoch};
+use crate::decide::{Decision, elect::allowed, in_epoch};
 use crate::election::{Election, PartitionChange};
 use crate::records::PartitionSet;
 use crate::{BrokerEpoch, BrokerId, Image, Partition, Record, Resource, Topic};

@@ -41,7 +41,11 @@ pub mod upgrade;
 pub mod upkeep;
 pub mod users;
 
-use crate::{Image, Record};
+use milena_records::LeaderEpoch;
+use milena_wire::Uuid;
+
+use crate::records::PartitionSet;
+use crate::{Image, Partition, PartitionEpoch, Record};
 
 /// The records to propose, and the answer to give once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,3 +79,10 @@ impl<T> Decision<T> {
 ///
 /// Topic ids must be unique over all time, so in production it is the system's generator.
 pub type Random<'a> = &'a mut dyn FnMut() -> u64;
+
+/// The same leader in a later epoch.
+fn in_epoch(topic: Uuid, index: i32, partition: &Partition, leader_epoch: LeaderEpoch) -> Record {
+    let partition_epoch = PartitionEpoch(partition.partition_epoch.0 + 1);
+    PartitionSet { topic, index, partition: Partition { leader_epoch, partition_epoch, ..partition.clone() } }
+        .into()
+}

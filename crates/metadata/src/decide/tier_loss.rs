@@ -5,9 +5,8 @@ use std::sync::Arc;
 use milena_records::{LeaderEpoch, Offset};
 use milena_wire::Uuid;
 
-use super::Decision;
-use super::mirrors::in_epoch;
 use super::tiers::EXPIRED;
+use super::{Decision, in_epoch};
 use crate::election::{Election, PartitionChange};
 use crate::records::{PartitionSet, TierFolderSet, TierPointerSet};
 use crate::tier::{DeletedTier, TierFolder, TierPointer};

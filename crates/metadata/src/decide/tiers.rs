@@ -8,9 +8,8 @@ use milena_config::{BrokerConfig, Invalid, Overrides, TopicConfig};
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;
 
-use super::mirrors::in_epoch;
 use super::topics::{self, NewTopic};
-use super::{Decision, Random, deletions, tier_ownership};
+use super::{Decision, Random, deletions, in_epoch, tier_ownership};
 use crate::records::{ConfigSet, TierFolderSet, TierPointerSet, TierStoreSet};
 use crate::tier::{DeletedTier, TierFolder, TierPointer};
 use crate::{Image, Record, Refusal, Resource};

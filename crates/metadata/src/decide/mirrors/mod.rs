@@ -16,9 +16,10 @@ use milena_records::LeaderEpoch;
 use milena_wire::{ErrorCode, Uuid};
 use thiserror::Error;
 
+use super::in_epoch;
 use crate::mirror::{Mirror, MirrorState, MirroredPartition, MirroredTopic};
-use crate::records::{MirrorSet, MirroredPartitionSet, MirroredTopicSet, PartitionSet};
-use crate::{Image, Partition, PartitionEpoch, Record, Refusal};
+use crate::records::{MirrorSet, MirroredPartitionSet, MirroredTopicSet};
+use crate::{Image, Partition, Record, Refusal};
 
 /// How far the leader epoch of a copy is put above the source's. Copied batches keep the source's epochs, and all of them
 /// must be below those in which this cluster will write.
@@ -106,13 +107,6 @@ fn noted(
     let mut partition = (*before).clone();
     change(&mut partition);
     (partition != *before).then(|| MirroredPartitionSet { topic, index, partition }.into())
-}
-
-/// The same leader in a later epoch.
-pub(super) fn in_epoch(topic: Uuid, index: i32, partition: &Partition, leader_epoch: LeaderEpoch) -> Record {
-    let partition_epoch = PartitionEpoch(partition.partition_epoch.0 + 1);
-    PartitionSet { topic, index, partition: Partition { leader_epoch, partition_epoch, ..partition.clone() } }
-        .into()
 }
 
 /// The leader epoch of a copy whose source is at `source`, which is -1 if unknown.
