@@ -49,6 +49,8 @@ fn leader_of_an_earlier_epoch_than_its_log_waits_for_a_later_one() {
 
     replica.lead(Leadership { partition_epoch: 8, ..leadership(0, 3, &[0]) }, NOW);
     assert_eq!((replica.later_epoch(), replica.needs_isr_checks()), (Some(LeaderEpoch(7)), true));
+    // New metadata without a tier does not end the wait.
+    replica.set_tier(None);
     assert_eq!(
         produce(&mut replica, batch(1), Guard::WAIVED, NOW).err(),
         Some(ErrorCode::NotLeaderOrFollower)
