@@ -42,7 +42,7 @@ class Subscriber:
         for line in self.process.stdout:
             told = json.loads(line) if line.startswith("{") else {}
             if "change" in told:
-                self.changes.append(told)
+                self.changes.append({**told, "records_before": len(self.records)})
                 partition = {(told["topic"], told["partition"])}
                 self.owned = (
                     self.owned | partition

@@ -182,17 +182,15 @@ def test_member_gives_up_its_partitions_in_a_rebalance_and_loses_them_in_an_evic
         dev.arm("rebalance group=shop")()
         assert changes(3)[1:] == ["revoked", "assigned"]
         evicted = dev.arm("evict topic=a")
-        send(dev.producer(), "a", range(3))
+        send(dev.producer({"linger.ms": 1000}), "a", range(3))
         evicted()
         assert changes(5)[3:] == ["lost", "assigned"]
         # A client may still commit, once the group is empty. Otherwise it reads the records again.
         send(dev.producer(), "a", [3])
         until(lambda: (0, 3) in member.records, member)
-        # The report also has those of the three that the client had fetched, and dropped when it lost the partition.
-        counts = range(len(member.records) - 4, 4)
-        assert dev.findings() in [
-            {"delivered_more_than_once": [("a", "group shop", it)]} if it else {} for it in counts
-        ]
+        # The client had fetched the batch of three before it lost the partition, even if it has dropped some of them.
+        repeats = len(member.records) - member.changes[4]["records_before"] - 1
+        assert dev.findings() == ({"delivered_more_than_once": [("a", "group shop", repeats)]} if repeats else {})
 
 
 @pytest.mark.full
