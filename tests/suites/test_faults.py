@@ -188,8 +188,8 @@ def test_member_gives_up_its_partitions_in_a_rebalance_and_loses_them_in_an_evic
         # A client may still commit, once the group is empty. Otherwise it reads the records again.
         send(dev.producer(), "a", [3])
         until(lambda: (0, 3) in member.records, member)
-        # The client had fetched the batch of three before it lost the partition, even if it has dropped some of them.
-        repeats = len(member.records) - member.changes[4]["records_before"] - 1
+        # The client had fetched the first two before it lost the partition, even if it has dropped them.
+        repeats = sum(offset < 2 for _, offset in member.records[member.changes[4]["records_before"] :])
         assert dev.findings() == ({"delivered_more_than_once": [("a", "group shop", repeats)]} if repeats else {})
 
 
