@@ -81,7 +81,11 @@ impl Lowering {
         self.lower(&ends).await?;
         // A member that joins from now on gets the lower offsets. The others may commit until they are removed.
         let (lost, cause) = (ends.clone(), "a log that they read may have lost its end");
-        if self.remove_members(move |groups| lost.removals(groups), cause).await? {
+        let removals = move |groups: &_| {
+            let topics = image.topics().map(|it| (TopicId(it.id.0), &*it.name, it.partitions.len() as i32));
+            lost.removals(groups, &Vec::from_iter(topics))
+        };
+        if self.remove_members(removals, cause).await? {
             self.lower(&ends).await?;
         }
         let forget = |image: &_| Ok::<_, Infallible>(lost_ends::forget(image, &notes));

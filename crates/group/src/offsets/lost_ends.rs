@@ -12,6 +12,7 @@ use crate::command::Command;
 use crate::groups::kinds::Membership;
 use crate::groups::{Answer, Groups, StoredGroup};
 use crate::offsets::committed::Committed;
+use crate::offsets::expiry::Subscription;
 use crate::stored;
 use crate::stored::command::Kind;
 use crate::topic::TopicId;
@@ -63,14 +64,19 @@ impl LostEnds {
     /// The requests that remove all members of the groups that read these logs, after the command.
     ///
     /// A removed member loses its position in a partition without a commit, and by default goes on at the latest offset. So
-    /// such a group keeps its members unless one of its offsets was lowered.
-    pub fn removals(&self, groups: &Groups) -> Vec<Leave> {
+    /// such a group keeps its members unless one of its offsets was lowered. That partition may be in any of `topics`,
+    /// which come with their numbers of partitions.
+    pub fn removals(&self, groups: &Groups, topics: &[(TopicId, &str, i32)]) -> Vec<Leave> {
         let reading = groups.entries.iter().filter(|(_, entry)| {
             let read = self.concerning(entry).into_iter().filter(|it| it.2);
             let places = Vec::from_iter(read.map(|(id, it, _)| (id, it.partition)));
             let was_lowered = |place| entry.lost.get(place).is_some_and(|it| it.highest > it.end);
-            let are_committed = places.iter().all(|it| entry.committed(it.0, it.1).is_some());
-            !places.is_empty() && (are_committed || places.iter().any(was_lowered))
+            let are_committed = |subscription: Subscription| {
+                let mut read = topics.iter().filter(|it| subscription.includes(it.0, it.1));
+                read.all(|&(id, _, count)| (0..count).all(|index| entry.committed(id, index).is_some()))
+            };
+            places.iter().any(was_lowered)
+                || !places.is_empty() && entry.membership.protected_topics().is_ok_and(are_committed)
         });
         reading.map(|(group, entry)| entry.removal(group)).collect()
     }

@@ -225,7 +225,7 @@ fn members_that_read_the_topic_are_removed_and_commit_nothing_without_their_id()
         lab.commit(Client::Unknown, 100, 0);
         lab.join(topic);
         lab.apply(ends.command().0);
-        let removals = ends.removals(&lab.groups);
+        let removals = ends.removals(&lab.groups, &[(TOPIC, "t", 1), (OTHER, "other", 1)]);
         assert_eq!(
             Vec::from_iter(removals.iter().flat_map(|it| &it.members).map(|it| &*it.member_id)),
             removed
@@ -238,11 +238,11 @@ fn members_that_read_the_topic_are_removed_and_commit_nothing_without_their_id()
 #[test]
 fn members_with_a_partition_without_a_commit_stay_unless_an_offset_was_lowered() {
     for (offset, removals) in [(100, 0), (101, 1)] {
-        let (mut lab, mut ends) = (Lab::default(), ends(EPOCH, 100));
-        ends.add((TOPIC, "t"), 1, EPOCH, 100);
+        // Only the partition with the commit is in doubt.
+        let (mut lab, ends) = (Lab::default(), ends(EPOCH, 100));
         lab.commit(Client::Member, offset, 0);
         lab.apply(ends.command().0);
-        assert_eq!(ends.removals(&lab.groups).len(), removals, "{offset}");
+        assert_eq!(ends.removals(&lab.groups, &[(TOPIC, "t", 2)]).len(), removals, "{offset}");
     }
 }
 
