@@ -1,6 +1,6 @@
 //! Fencing of members and commits. The same rules apply to the live members and to the applied ones.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::classic::live::ClassicState;
 use crate::refusal::Refusal;

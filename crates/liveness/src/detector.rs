@@ -13,7 +13,7 @@ use crate::gaps::Gaps;
 use crate::pace::{Pace, Paces};
 use crate::punctuality::Punctuality;
 use crate::round_trip::RoundTrip;
-use milena_bugs::{Bug, Regression, is_on};
+use milena_bug_switches::{Bug, Regression, is_on};
 use milena_state::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! The text of `leader-epoch-checkpoint`, and the repair of a file that lacks the oldest epochs.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_partition::{EpochCache, EpochEntry};
 use milena_records::{BatchHeader, LeaderEpoch, Offset};
 

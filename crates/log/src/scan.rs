@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crc_fast::{CrcAlgorithm, Digest};
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{BatchHeader, CrcMismatch, Offset};
 
 use crate::error::{Damage, Error};

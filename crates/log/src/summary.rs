@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_partition::{EpochCache, EpochEntry};
 use milena_records::{LeaderEpoch, Offset};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::Offset;
 
 use crate::checkpoint::Durability;

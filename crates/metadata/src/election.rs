@@ -3,7 +3,7 @@
 //! With ISR and ELR empty, the last known leader is elected, unless [`longest_log`] compares the logs. An
 //! operator's unclean election takes any live replica.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_levels::Ability;
 use milena_records::LeaderEpoch;
 

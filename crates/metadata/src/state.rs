@@ -1,7 +1,7 @@
 //! The replicated state: an image, changed by committed commands only.
 
 use bytes::Bytes;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_levels::LaterRelease;
 use milena_state::{Changes, Replicated};
 

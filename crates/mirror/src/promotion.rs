@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_reports::words::listed;
 
 use crate::QuietWatch;

@@ -6,7 +6,7 @@
 //! the two. Milena's coordinator sends with each marker the transaction that it ends and the leader epoch that it is
 //! meant for. A leader remembers the transactions that ended in its epoch, and refuses markers for an earlier epoch.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, ProducerId};
 
 use crate::markers::Marker;

@@ -3,7 +3,7 @@
 //! Followers truncate only by these epochs (KIP-101, KIP-279), and clients detect truncation by them (KIP-320). Epochs
 //! and offsets always increase strictly (KAFKA-7897).
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, Offset};
 
 /// One leader epoch and the first offset written in it.

@@ -1,6 +1,6 @@
 //! The leader's decision about a follower's fetch (KIP-101, KIP-279, KIP-320, KIP-595, KIP-903).
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, Offset};
 
 use crate::{EpochCache, EpochEnd, EpochRefusal, ReplicaState, Role};

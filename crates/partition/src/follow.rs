@@ -3,7 +3,7 @@
 //! A response is judged by the epoch of its *request*: between reading and sending, the sender may have lost its
 //! leadership, truncated its log and appended again.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, Offset};
 
 use crate::{EpochCache, EpochEnd, ReplicaState, Role};

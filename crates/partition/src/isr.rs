@@ -4,7 +4,7 @@
 //! From the time when a change may have been accepted until its outcome is known, the *maximal* ISR counts: all
 //! members, and all replicas that may have become members. Only one change is pending at a time.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, Offset};
 
 use crate::followers::Follower;

@@ -4,7 +4,7 @@
 //! of this cluster is above them all, and only fences until the promotion. Epoch and offset still name one record on
 //! all replicas, so followers truncate as always.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{LeaderEpoch, Offset, ProducerId};
 
 use crate::{EpochCache, EpochEnd, Producers, ReplicaState};

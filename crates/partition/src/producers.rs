@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{BatchHeader, Offset, ProducerEpoch, ProducerId};
 
 use crate::transactions::OpenTransactions;

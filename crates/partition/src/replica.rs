@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::Offset;
 
 use crate::Origin;

@@ -5,7 +5,7 @@
 //! about the previous transaction does not admit a batch to the next one. If each transaction has its own epoch, a
 //! marker of the previous transaction does not invalidate it, since the two can be distinguished.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{BatchHeader, Offset, ProducerEpoch, ProducerId};
 
 use crate::markers::Marker;

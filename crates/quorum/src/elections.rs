@@ -11,7 +11,7 @@ use crate::runtime::Runtime;
 use crate::types::{LogId, Raft, Vote};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use milena_bugs::Regression;
+use milena_bug_switches::Regression;
 use milena_state::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, TokioInstant as Instant};

@@ -6,7 +6,7 @@ use crate::types::{Entry, LogId, Types, Vote};
 use crate::wal::{Cut, RawEntry, RecordKind, Wal};
 use futures_util::Stream;
 use futures_util::stream;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::{GroupId, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};

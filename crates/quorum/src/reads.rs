@@ -6,7 +6,7 @@ use crate::answered::unless_ended;
 use crate::error::ReadError;
 use crate::history::History;
 use crate::types::{LogId, Raft, Types};
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 use std::sync::{Arc, Weak};

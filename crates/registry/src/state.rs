@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::OrdMap;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_levels::whole;
 use milena_state::{Changes, Replicated};
 use prost::Message;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_partition::{Guard, SequenceRefusal, SequenceVerdict};
 use milena_records::{
     BatchHeader, ControlRecord, LeaderEpoch, Offset, StoredBatch, TimestampType, Validated,

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::{Error, Reason};
 use milena_partition::{EpochEnd, Origin};
 use milena_records::{BatchHeader, HeaderError, LeaderEpoch, Offset, StoredBatch};

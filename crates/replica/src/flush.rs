@@ -1,7 +1,7 @@
 //! Decides when a replica is flushed: after `flush.messages` records, after `flush.ms`, after a segment was rolled, and
 //! before a new replica joins the ISR. The owner runs each flush without holding the replica.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::{FlushHandle, JournalFlush, Log, Synced};
 use milena_records::Offset;
 use tracing::warn;

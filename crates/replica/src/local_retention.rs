@@ -1,6 +1,6 @@
 //! Removes uploaded segments from the disk: beyond the local retention, and when the disk is short of space.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::{Error, Expired};
 use milena_records::Offset;
 

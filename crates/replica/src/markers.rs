@@ -1,6 +1,6 @@
 //! Appends a coordinator's marker, which ends a producer's transaction in this partition.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_partition::{AppendRefusal, Marker, MarkerAddress, MarkerFence, MarkerVerdict};
 use milena_records::ControlRecord;
 use milena_wire::ErrorCode;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::TopicConfig;
 use milena_levels::Ability;
 use milena_log::recovery::{Flaw, Others, Owner, Policy, Refusal, Standing, Step, decide};

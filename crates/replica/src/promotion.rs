@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::LogConfig;
 use milena_partition::{EpochCache, Marker, Origin, Producers};
 use milena_records::{BatchHeader, Offset, ProducerId, TransactionResult};

@@ -1,6 +1,6 @@
 //! Applies metadata to a replica: it becomes leader or follower, and learns the ISR and the state of the brokers.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::Reason;
 use milena_metadata::Partition;
 use milena_partition::{Leadership, Lives, Origin, Transition};

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::TopicConfig;
 use milena_log::{Error, Reason};
 use milena_metadata::tier::TierPointer;

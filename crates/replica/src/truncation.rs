@@ -4,7 +4,7 @@
 //! The follower need not know which. It keeps its records and leads, unless that would cost records which the leader
 //! has committed since.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::Reason;
 use milena_partition::Origin;
 use milena_records::Offset;

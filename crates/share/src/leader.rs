@@ -1,6 +1,6 @@
 //! A share partition on its leader: the window, and how much of it is stored.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::message::{Page, PartitionState, Write};
 use crate::{SharePartitionId, Window};

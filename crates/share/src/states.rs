@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_levels::{NotWhole, whole};
 use milena_state::{Changes, Replicated};
 use prost::Message;

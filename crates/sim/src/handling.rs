@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_bugs::Bug;
+use milena_bug_switches::Bug;
 use milena_log::recovery::{Owner, Policy, Standing};
 use milena_log::{FileSystem, LastShutdown, Log, OpenOptions, Storage};
 use milena_records::{BatchHeader, Offset};
@@ -54,7 +54,7 @@ pub fn run(seed: u64, bug: Option<Bug>, options: &Options) -> (Report, Acts) {
     }
     let mut world = World::new(&plan, options);
     world.acts = Some(Acts::default());
-    let report = milena_bugs::with(bug.or(Some(Bug::TrustLogEndAfterCrash)), || world.report());
+    let report = milena_bug_switches::with(bug.or(Some(Bug::TrustLogEndAfterCrash)), || world.report());
     (report, world.acts.unwrap_or_default())
 }
 

@@ -1,6 +1,6 @@
 //! Tests the simulations: injects a known bug and runs seeds until one detects it.
 
-use milena_bugs::{Bug, with};
+use milena_bug_switches::{Bug, with};
 
 use crate::groups;
 use crate::transactions::{self, STEPS};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm::Crc32Iscsi;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_metadata::tier::TierPointer;
 use milena_records::Offset;
 use prost::Message;

@@ -6,7 +6,7 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::{AgeAndSize, TopicConfig};
 use milena_metadata::tier::{ObjectSummary, TierPointer};
 use milena_partition::Origin;

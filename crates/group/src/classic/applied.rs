@@ -1,6 +1,6 @@
 //! Applies the commands about generations and assignments of classic groups.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::Changes;
 
 use crate::CONSUMER_PROTOCOL_TYPE;

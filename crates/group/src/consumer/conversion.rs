@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use prost::Message;
 
 use crate::classic::consumer_protocol::read_assignment;

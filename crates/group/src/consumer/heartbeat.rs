@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat: a member joins, changes its subscription, acknowledges, stays alive, or leaves.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::GroupType;
 use crate::consumer::messages::ConsumerHeartbeat;

@@ -3,7 +3,7 @@
 //! A member first gives up what it must, in its old epoch. Then it moves to the assignment epoch and takes each
 //! partition of its target as soon as no member owns it.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::epochs::owned::{Owned, Target};
 use crate::stored;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::classic::requests::ClassicGroups;
 use crate::coordinator::step::{PendingRequest, ProposalOwner, Step};

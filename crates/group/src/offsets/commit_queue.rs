@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use prost::Message;
 
 use crate::classic::live::{ClassicState, LiveClassicGroup};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::Changes;
 
 use crate::catalog::Catalog;

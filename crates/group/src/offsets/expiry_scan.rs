@@ -1,6 +1,6 @@
 //! The coordinator's periodic search for expired offsets.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::classic::live::{ClassicState, LiveClassicGroup};
 use crate::classic::requests::ClassicGroups;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::epochs::group::{EpochGroup, EpochMember};
 use crate::epochs::live::LiveEpochGroup;

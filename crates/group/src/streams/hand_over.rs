@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::epochs::group::{EpochGroup, EpochMember};
 use crate::epochs::owned::{Owned, Target};

@@ -3,7 +3,7 @@
 //! The request ends when the members of that time are gone. In Kafka it holds until the group is empty, which never
 //! happens if a supervisor starts each instance again before the last one has left.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::effect::GroupChange;
 use crate::epochs::group::EpochGroup;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::thread::spawn;
 
 use bytes::Bytes;
-use milena_bugs::{Bug, with};
+use milena_bug_switches::{Bug, with};
 use milena_state::Changes;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -138,5 +138,5 @@ impl Rules<'_> {
 
 /// Injected bug: markers are dropped as soon as the cleaner sees them.
 fn is_dropped_early(is_discardable: bool) -> bool {
-    is_discardable && milena_bugs::is_on(milena_bugs::Bug::CompactMarkerEarly)
+    is_discardable && milena_bug_switches::is_on(milena_bug_switches::Bug::CompactMarkerEarly)
 }

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_records::{BatchHeader, ControlRecord, Offset, TransactionResult};
 
 use crate::aborted::AbortedTransaction;

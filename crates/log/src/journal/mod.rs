@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use milena_bugs::Regression;
+use milena_bug_switches::Regression;
 use tracing::warn;
 
 use crate::error::Error;

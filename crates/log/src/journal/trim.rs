@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use milena_bugs::Regression;
+use milena_bug_switches::Regression;
 
 use super::Journalled;
 use super::files::{self, Files};

@@ -354,7 +354,7 @@ fn a_first_dirty_batch_of_more_keys_than_the_table_holds_supersedes_in_parts() {
 /// Checks that the model detects an injected bug, using a history of transactions only.
 #[test]
 fn a_marker_that_is_dropped_too_early_is_missed() {
-    use milena_bugs::{Bug, with};
+    use milena_bug_switches::{Bug, with};
 
     let steps = [
         Step::Append(vec![(1, true)], 0),

@@ -495,7 +495,7 @@ fn epochs_are_known_after_the_process_died_whenever_that_was() {
 /// Flushed records are not scanned again if a producer snapshot survives too, so only the file has their epochs.
 #[test]
 fn epochs_that_are_not_synced_with_their_records_are_missed() {
-    use milena_bugs::{Bug, with};
+    use milena_bug_switches::{Bug, with};
 
     let left = |bug| {
         with(bug, || {

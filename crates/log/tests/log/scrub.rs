@@ -100,7 +100,7 @@ fn missing_segment_is_no_gap() {
         misleads(&open(&rig))
     };
     assert!(!is_skipped());
-    assert!(milena_bugs::with(Some(milena_bugs::Bug::TrustListOfSegments), is_skipped));
+    assert!(milena_bug_switches::with(Some(milena_bug_switches::Bug::TrustListOfSegments), is_skipped));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! AlterPartition (56): a leader asks for another ISR (KIP-497, KIP-903, KIP-966).
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::BrokerConfig;
 use milena_wire::Uuid;
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_levels::Ability;
 use milena_records::{LeaderEpoch, Offset};

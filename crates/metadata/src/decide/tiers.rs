@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_config::{BrokerConfig, Invalid, Overrides, TopicConfig};
 use milena_records::LeaderEpoch;
 use milena_wire::Uuid;

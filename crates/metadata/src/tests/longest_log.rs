@@ -92,7 +92,7 @@ fn crashed_replica_leads_at_once_if_the_others_have_lost_power() {
 #[test]
 fn first_replica_back_leads_if_its_log_end_is_trusted() {
     let leader = || after_crash(&[1]).partition("t", 0).leader;
-    assert_eq!(milena_bugs::with(Some(milena_bugs::Bug::TrustLogEndAfterCrash), leader), Some(BrokerId(1)));
+    assert_eq!(milena_bug_switches::with(Some(milena_bug_switches::Bug::TrustLogEndAfterCrash), leader), Some(BrokerId(1)));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn two_of_three_go_on_at_once_only_if_every_record_was_flushed() {
 #[test]
 fn last_leader_is_elected_if_the_lengths_are_ignored() {
     let elect = || elected("1000", &[(1, 0, 5), (2, 0, 7), (3, 0, 9)], false);
-    assert_eq!(milena_bugs::with(Some(milena_bugs::Bug::ElectShorterLog), elect), [1]);
+    assert_eq!(milena_bug_switches::with(Some(milena_bug_switches::Bug::ElectShorterLog), elect), [1]);
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use super::GroupHandle;
 use crate::error::ChangeError;
 use futures_util::future::BoxFuture;
-use milena_bugs::Bug;
+use milena_bug_switches::Bug;
 use milena_state::NodeId;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl GroupHandle {
     /// not run the group until then. Only the leader can do this; without a majority the call may never return.
     pub fn readmit(&self, node: NodeId) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
-            if milena_bugs::is_on(Bug::VoteBeforeSync) {
+            if milena_bug_switches::is_on(Bug::VoteBeforeSync) {
                 return Ok(());
             }
             self.check_absent(node, u64::MAX)?;

@@ -3,7 +3,7 @@
 use super::stream::{Batch, Chunk, State};
 use super::{CACHE_BYTES, Shared, copy};
 use crate::disk::{DiskFile, SECTOR, read_all};
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use std::io;
 use std::sync::Arc;
 use std::thread;

@@ -11,7 +11,7 @@ mod rights;
 mod subjects;
 mod target;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_formats::Format;
 use milena_reports::registry::{RegistryRequest, RegistryResponse};
 use serde::de::DeserializeOwned;

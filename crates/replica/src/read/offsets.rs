@@ -1,6 +1,6 @@
 //! Answers ListOffsets: the first and last offset of a partition, and offsets by timestamp.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::{Error, RecordTime, TimeSearch, TimestampOffset};
 use milena_partition::Origin;
 use milena_records::Offset;

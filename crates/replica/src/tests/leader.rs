@@ -1,6 +1,6 @@
 //! Appends and reads on a leader.
 
-use milena_bugs::{Bug, with};
+use milena_bug_switches::{Bug, with};
 use milena_log::fs::Fault;
 use milena_partition::Marker;
 use milena_records::{Offset, TransactionResult};

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use super::{Limits, Lock, State, Window};
 use crate::label::{Label, MAX_LABELS};

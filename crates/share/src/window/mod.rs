@@ -14,7 +14,7 @@ use std::mem::discriminant;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 pub use acquire::{Acquired, Acquisition, Batch};
 use queue::{Backoff, Queue};

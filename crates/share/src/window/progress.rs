@@ -1,6 +1,6 @@
 //! The stored form of a window. A held record is stored as available, without its present delivery.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use super::{Cause, Run, State, Window};
 use crate::message::{Progress, Range, RecordState};

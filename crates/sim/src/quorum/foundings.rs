@@ -3,7 +3,7 @@
 //! Each history has its own oracle, and node 0 must keep all that it has acknowledged. The identities are drawn, stored
 //! and compared by the product. The simulation stands in for crate `peer`, which refuses the calls.
 
-use milena_bugs::Regression;
+use milena_bug_switches::Regression;
 use milena_levels::Level;
 use milena_metadata::decide::{features, founding};
 use milena_metadata::records::ProducerIdsAllocated;

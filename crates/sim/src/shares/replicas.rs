@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_bugs::Bug;
+use milena_bug_switches::Bug;
 use milena_config::{BrokerConfig, Overrides, TopicConfig};
 use milena_log::fs::MemoryFs;
 use milena_log::{Storage, TopicId};
@@ -68,7 +68,7 @@ impl Replicas {
         };
         self.replicas.iter_mut().for_each(|(it, _)| _ = it.apply(&partition, now));
         // The group must meet lost records, so the former leader gives up those that it would keep.
-        milena_bugs::with(Some(Bug::ElectShorterLog), || self.replicate(now));
+        milena_bug_switches::with(Some(Bug::ElectShorterLog), || self.replicate(now));
         self.leader().log_end().0
     }
 

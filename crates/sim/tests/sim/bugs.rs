@@ -1,7 +1,7 @@
 //! Checks that injected bugs are detected. `cargo test --profile sim -p milena-sim --features bugs`; the table is in
 //! `crates/sim/README.md`.
 
-use milena_bugs::{Bug, Regression, with};
+use milena_bug_switches::{Bug, Regression, with};
 use milena_metadata::election::PartitionChange;
 use milena_metadata::{BrokerId, Partition};
 use milena_partition::{

@@ -1,6 +1,6 @@
 //! Logs that are emptied, shortened or damaged while the cluster is stopped.
 
-use milena_bugs::Bug;
+use milena_bug_switches::Bug;
 use milena_sim::Options;
 use milena_sim::handling::run;
 

@@ -1,6 +1,6 @@
 //! Seeds of the simulation of failure detection.
 
-use milena_bugs::Regression;
+use milena_bug_switches::Regression;
 use milena_sim::liveness::{
     Heartbeats, cut_one_way, replace_controller_during_a_long_lease, run, run_at_a_distance, shift_clocks,
 };

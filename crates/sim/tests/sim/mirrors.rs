@@ -26,7 +26,7 @@ fn first_batch_of_the_source_may_overlap_deleted_records() {
 
 #[test]
 fn each_rule_that_is_taken_back_is_noticed() {
-    use milena_bugs::Bug;
+    use milena_bug_switches::Bug;
 
     for (bug, how) in [
         (Bug::BeginOwnEpochInMirror, "not below its leader's"),

@@ -76,7 +76,7 @@ fn empty_nodes_that_start_first_leave_a_history_alone() {
 
 #[test]
 fn mistakes_of_release_0_11_on_real_networks_are_noticed() {
-    use milena_bugs::Regression;
+    use milena_bug_switches::Regression;
 
     let no_commit = "although a majority can exchange long messages";
     for (mistake, run, how) in [
@@ -111,7 +111,7 @@ fn the_same_seed_gives_the_same_run() {
 /// Checks that injected bugs are detected, as in `bugs.rs`.
 #[test]
 fn mistakes_of_the_quorum_are_noticed() {
-    use milena_bugs::Bug;
+    use milena_bug_switches::Bug;
     use milena_sim::hunt::hunt_in_quorum;
 
     // An entry that is lost after it was counted shows in more than one way.
@@ -130,7 +130,7 @@ fn mistakes_of_the_quorum_are_noticed() {
 fn a_voter_that_returns_at_once_without_its_disk_votes_twice() {
     let run = |seed| quorum::run(seed, false, Incidents::default()).violation;
     let votes_twice = |seed: &u64| {
-        milena_bugs::with(Some(milena_bugs::Bug::VoteBeforeSync), || run(*seed))
+        milena_bug_switches::with(Some(milena_bug_switches::Bug::VoteBeforeSync), || run(*seed))
             .is_some_and(|it| it.contains("votes twice"))
     };
     // Only even seeds lose disks.
@@ -143,7 +143,7 @@ fn a_read_without_a_quorum_is_noticed() {
     // A deposed leader then also takes itself for confirmed and orders a rollback, which ends most seeds earlier.
     let run = |seed| groups::run(seed, groups::STEPS, Mode::Openraft, Incidents::default()).violation;
     let notices = |seed| run(seed).is_some_and(|it| it.contains("a read at"));
-    assert!(milena_bugs::with(Some(milena_bugs::Bug::ReadWithoutQuorum), || (1..=80).any(notices)));
+    assert!(milena_bug_switches::with(Some(milena_bug_switches::Bug::ReadWithoutQuorum), || (1..=80).any(notices)));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn an_id_means_one_schema_and_none_is_lost() {
 
 #[test]
 fn each_rule_of_the_registry_that_is_taken_back_is_noticed() {
-    use milena_bugs::Bug;
+    use milena_bug_switches::Bug;
 
     for (bug, how) in [
         (Bug::ApplyOutdatedSchemas, "two schemas"),
@@ -164,7 +164,7 @@ fn each_rule_of_the_registry_that_is_taken_back_is_noticed() {
         (Bug::MissSchemasLocally, "denies"),
     ] {
         let notices = |seed| {
-            milena_bugs::with(Some(bug), || milena_sim::schemas::run(seed)).is_err_and(|it| it.contains(how))
+            milena_bug_switches::with(Some(bug), || milena_sim::schemas::run(seed)).is_err_and(|it| it.contains(how))
         };
         assert!((1..20).any(notices), "{bug:?}");
     }

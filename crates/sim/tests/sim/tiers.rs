@@ -21,7 +21,7 @@ fn cleaner_waits_for_the_first_upload_of_a_backup() {
 
 #[test]
 fn each_rule_that_is_taken_back_is_noticed() {
-    use milena_bugs::Bug;
+    use milena_bug_switches::Bug;
 
     let mut missed = vec![
         (Bug::CommitManifestOfFormerLeader, "has lost the records"),
@@ -40,7 +40,7 @@ fn each_rule_that_is_taken_back_is_noticed() {
     ];
     missed.retain(|(bug, how)| {
         let notices = |seed: &u64| {
-            milena_bugs::with(Some(*bug), || milena_sim::tiers::run(*seed)).is_err_and(|it| it.contains(how))
+            milena_bug_switches::with(Some(*bug), || milena_sim::tiers::run(*seed)).is_err_and(|it| it.contains(how))
         };
         (1..300).find(notices).inspect(|seed| println!("{bug:?}: seed {seed}")).is_none()
     });

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_wire::Uuid;
 
 use super::Draft;

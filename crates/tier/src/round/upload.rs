@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_log::tiering::encode_producers;
 use milena_metadata::tier::TierTransaction;
 use milena_partition::Producers;

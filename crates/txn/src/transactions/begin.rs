@@ -1,6 +1,6 @@
 //! Adding partitions and groups to a transaction. The first addition begins it.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::Changes;
 
 use super::Transactions;

@@ -1,6 +1,6 @@
 //! Decisions: EndTxn, time-outs, fencing.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::Changes;
 
 use super::{Answer, Applied, Settled, Transactions};

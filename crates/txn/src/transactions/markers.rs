@@ -1,6 +1,6 @@
 //! Markers that are missing, and those that were written.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state::Changes;
 
 use super::Transactions;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use super::{History, Processes};
 

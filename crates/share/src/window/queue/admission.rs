@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use super::schedule::Delayed;
 use crate::Label;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use crate::message::{HeldRange, Locks};
 use crate::window::{Acquisition, Limits, Lock, State, Window};

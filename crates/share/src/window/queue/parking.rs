@@ -1,7 +1,7 @@
 //! Makes room in a full window: the records behind a key that fails, is slow or has many of them are *parked* in the
 //! schedule. Later records of that key follow them there, and they return one by one.
 
-use milena_bugs::{Bug, is_on};
+use milena_bug_switches::{Bug, is_on};
 
 use super::schedule::Delayed;
 use crate::KeyHash;

@@ -10,7 +10,7 @@ use crate::arguments::{Arguments, World};
 pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
     println!("| switch | the mistake | seeds until noticed | how |");
     println!("|---|---|---|---|");
-    for &bug in milena_bugs::Bug::ALL.iter().filter(|it| only.is_empty() || format!("{it:?}") == only) {
+    for &bug in milena_bug_switches::Bug::ALL.iter().filter(|it| only.is_empty() || format!("{it:?}") == only) {
         let found = hunted(bug, arguments);
         let (seeds, how) = match found {
             Some((seeds, what)) => (seeds.to_string(), what),
@@ -30,10 +30,10 @@ pub(crate) fn hunt_bugs(only: &str, arguments: &Arguments) -> ExitCode {
 }
 
 /// After how many seeds a mistake was noticed, and how.
-fn hunted(bug: milena_bugs::Bug, arguments: &Arguments) -> Option<(u64, String)> {
+fn hunted(bug: milena_bug_switches::Bug, arguments: &Arguments) -> Option<(u64, String)> {
     let (mode, seeds) = (arguments.mode, arguments.seeds);
     let first_failure = |run: fn(u64) -> Result<(), String>| {
-        (1..=seeds).find_map(|seed| Some((seed, milena_bugs::with(Some(bug), || run(seed)).err()?)))
+        (1..=seeds).find_map(|seed| Some((seed, milena_bug_switches::with(Some(bug), || run(seed)).err()?)))
     };
     match arguments.world {
         World::Partitions => {
