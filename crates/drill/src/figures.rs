@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_check::{self as check, Event, History, Micros, Outcome, Settled};
+use milena_history_check::{self as check, Event, History, Micros, Outcome, Settled};
 use milena_client::{Partition, Topic};
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use milena_check::Micros;
+use milena_history_check::Micros;
 
 use crate::power::PowerLoss;
 use crate::report::Report;

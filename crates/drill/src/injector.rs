@@ -1,7 +1,7 @@
 //! What a round does to brokers, and how it is undone.
 
 use milena_admin::failure::{Failure, Outcome};
-use milena_check::{self as check, Event};
+use milena_history_check::{self as check, Event};
 use rustix::process::Signal;
 
 use crate::cluster;

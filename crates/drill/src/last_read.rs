@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{TopicPartition, offsets};
-use milena_check::{Driven, EndOffset, Event, Isolation};
+use milena_history_check::{Driven, EndOffset, Event, Isolation};
 use milena_client::{Client, Consumer, OffsetSpec};
 
 use crate::recorder::Recorder;

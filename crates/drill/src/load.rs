@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_check::Isolation;
+use milena_history_check::Isolation;
 use milena_client::{ClientOptions, Error, Producer, ProducerOptions};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_check::{Assigned, Commit, Event, Isolation, Poll};
+use milena_history_check::{Assigned, Commit, Event, Isolation, Poll};
 use milena_client::{Client, Consumer, ConsumerOptions, GroupOptions, OffsetReset};
 use tokio::time::sleep;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use milena_check::{Event, Micros, Outcome, Send};
+use milena_history_check::{Event, Micros, Outcome, Send};
 use milena_client::{Client, ClientOptions, Error, Target};
 use milena_records::{BatchBuilder, Compression};
 use milena_wire::incremental_alter_configs::{

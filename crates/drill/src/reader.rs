@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_check::{Event, Isolation, Poll};
+use milena_history_check::{Event, Isolation, Poll};
 use milena_client::{Client, Consumer, ConsumerOptions, Error, OffsetReset, OffsetSpec};
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use milena_admin::failure::Outcome;
-use milena_check::Kind;
+use milena_history_check::Kind;
 use milena_tool_common::output::{self, Align, Table};
 use serde::Serialize;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::Outcome;
 use milena_admin::topics;
-use milena_check::{self as check, Event, Micros, Verdict};
+use milena_history_check::{self as check, Event, Micros, Verdict};
 use milena_client::Topic;
 use serde::Serialize;
 use tokio::sync::mpsc;

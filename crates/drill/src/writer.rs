@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_check::{Event, Micros, Outcome, Send};
+use milena_history_check::{Event, Micros, Outcome, Send};
 use milena_client::{Delivery, Error, Producer, ProducerRecord};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
