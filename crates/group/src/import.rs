@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use milena_levels::whole;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::command::DecodeError;

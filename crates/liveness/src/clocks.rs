@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 /// Clocks that are closer than this agree.
 pub const CLOCK_TOLERANCE_MS: i64 = 5_000;

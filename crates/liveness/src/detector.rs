@@ -14,7 +14,7 @@ use crate::pace::{Pace, Paces};
 use crate::punctuality::Punctuality;
 use crate::round_trip::RoundTrip;
 use milena_bug_switches::{Bug, Regression, is_on};
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Tests of the failure detector with given events and times.
 
 use crate::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

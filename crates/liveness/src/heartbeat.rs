@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 
 use crate::{Evidence, Incarnation, Relay, RelayPosition};
 

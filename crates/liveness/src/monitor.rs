@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use crate::detector::ROUND_TRIPS;
 use crate::pace::{Contact, WITNESSES};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use crate::Expectations;
 

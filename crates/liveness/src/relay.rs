@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use crate::{HeartbeatBody, Incarnation, Verdict};
 

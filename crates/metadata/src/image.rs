@@ -7,7 +7,7 @@ use milena_config::Overrides;
 use milena_levels::Level;
 use milena_quotas::Quotas;
 use milena_security::{Acls, DelegationToken, ScramCredential, ScramHash, Secret};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use crate::deleted_epochs::DeletedEpochs;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use milena_bug_switches::{Bug, is_on};
 use milena_levels::LaterRelease;
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 
 use crate::stored::{DecodeError, number};
 use crate::{Command, Image, Record};

@@ -86,7 +86,7 @@ impl Candidacy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_state::NodeId;
+    use milena_state_machine::NodeId;
 
     #[test]
     fn others_are_needed_only_while_the_membership_in_force_is_known_to_name_some() {

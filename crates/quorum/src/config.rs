@@ -3,7 +3,7 @@
 use crate::error::OpenError;
 use crate::network::Network;
 use milena_disk::Health;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use crate::types::{
 };
 use crate::wal::{Position, RawEntry, RecordKind, StoredVote};
 use bytes::Bytes;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
 use prost::Message;

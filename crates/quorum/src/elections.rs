@@ -12,7 +12,7 @@ use crate::types::{LogId, Raft, Vote};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use milena_bug_switches::Regression;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, TokioInstant as Instant};
 use rand::RngExt;

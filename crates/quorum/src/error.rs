@@ -2,7 +2,7 @@
 
 use crate::machine::Unreadable;
 use crate::wal::Damage;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::io;
 use std::path::PathBuf;
 use thiserror::Error;

@@ -7,7 +7,7 @@ use crate::state::StateStore;
 use crate::wal::{Cut, Position, Wal};
 use crate::{GroupId, Node, NodeConfig, NodeId, ProposeError};
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

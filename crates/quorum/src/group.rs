@@ -20,7 +20,7 @@ use crate::types::{LogId, Raft, Types};
 use crate::wal::Wal;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;

@@ -11,7 +11,7 @@ use crate::state::IncomingSnapshot;
 use crate::types::{Entry, Raft, Types};
 use futures_util::future;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{

@@ -4,7 +4,7 @@
 
 use crate::answered::unless_ended;
 use crate::types::{LogId, Raft, Types};
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, Precondition, ServerState};

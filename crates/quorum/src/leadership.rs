@@ -3,7 +3,7 @@
 use crate::candidacy::Candidacy;
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Membership, Raft};
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;

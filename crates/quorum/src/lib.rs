@@ -56,8 +56,8 @@ pub use group::{Applied, GroupHandle, Proposer, Submitted};
 pub use history::copies::{delete_expired_copies, has_replaced_history};
 pub use inbound::{Inbound, Refused};
 pub use machine::{StateMachine, Unreadable};
-pub use milena_state::Changes;
-pub use milena_state::{Founding, GroupId, NodeId};
+pub use milena_state_machine::Changes;
+pub use milena_state_machine::{Founding, GroupId, NodeId};
 pub use network::{Network, Unreachable};
 pub use node::Node;
 /// The name of release 0.5.0.

@@ -7,7 +7,7 @@ use crate::wal::{Cut, RawEntry, RecordKind, Wal};
 use futures_util::Stream;
 use futures_util::stream;
 use milena_bug_switches::{Bug, is_on};
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use std::fmt::Debug;

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use thiserror::Error;
 
 /// A replicated state machine: committed commands in, changed pairs and an answer out.

@@ -3,7 +3,7 @@
 use crate::state::StateWriter;
 use crate::types::Raft;
 use crate::wal::Wal;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use std::sync::Arc;
 
 /// Limits of a group's log.

@@ -6,7 +6,7 @@ use crate::message::{
 };
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use thiserror::Error;
 
 /// The other node did not answer in time. Consensus retries with a growing pause.

@@ -16,7 +16,7 @@ use crate::state::StateStore;
 use crate::state::StateWriter;
 use crate::wal::{Recovery, Wal};
 use futures_util::future::BoxFuture;
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

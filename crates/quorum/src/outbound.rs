@@ -15,7 +15,7 @@ use crate::types::{LogId, Snapshot, Types, Vote};
 use futures_util::future::{self, BoxFuture};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use futures_util::{Stream, pin_mut};
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::OptionalSend;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};

@@ -6,7 +6,7 @@
 
 use crate::network::Unreachable;
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;

@@ -1,6 +1,6 @@
 //! A node's view of a group to which it belongs.
 
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_state::{Changes, GroupId, NodeId};
+use milena_state_machine::{Changes, GroupId, NodeId};
 
 use crate::config::NodeConfig;
 use crate::convert::{entry_from_raw, entry_to_raw, log_id_of, position};

@@ -3,7 +3,7 @@
 use crate::machine::AnyAnswer;
 use crate::runtime::Runtime;
 use bytes::Bytes;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::fmt;
 
 /// A command of a state machine. Its contents are never printed.

@@ -8,7 +8,7 @@ use milena_cluster::{Committed, unreadable};
 use milena_levels::{LaterRelease, whole};
 use milena_quorum::{Changes, StateMachine, Unreadable};
 use milena_registry::Registry;
-use milena_state::Replicated;
+use milena_state_machine::Replicated;
 
 /// The applied state. Clones share it.
 pub type StoredSchemas = Arc<ArcSwap<Registry>>;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use milena_bug_switches::{Bug, is_on};
 use milena_levels::whole;
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 use prost::Message;
 
 use crate::digests::Digests;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_config::BrokerConfig;
 use milena_reports::registry::RegistryRequest;
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -8,7 +8,7 @@ use milena_levels::{LaterRelease, whole};
 use milena_quorum::{Changes, StateMachine, Unreadable};
 use milena_share::ShareStates;
 use milena_share::message::{Answer, Command};
-use milena_state::Replicated;
+use milena_state_machine::Replicated;
 
 /// The applied state. Clones share it.
 pub type StoredShares = Arc<RwLock<ShareStates>>;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use milena_bug_switches::{Bug, is_on};
 use milena_levels::{NotWhole, whole};
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 use prost::Message;
 
 use crate::message::{

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use milena_group::{Command, Coordinator, Effect, Event, Failure, Groups, Now, ProposalId, Settings};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::random::Random;
 

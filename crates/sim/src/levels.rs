@@ -19,7 +19,7 @@ use milena_metadata::decide::features::{FeatureUpdate, UpgradeType, update};
 use milena_metadata::decide::upgrade::{Member, ReleaseReport, due};
 use milena_metadata::records::{ConfigSet, FeatureSet};
 use milena_metadata::{BrokerId, Command, Image, Outcome, Record, Resource, State};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use crate::promise::broken_promise;

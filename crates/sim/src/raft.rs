@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use milena_metadata::{Command, Image, Outcome, State};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::message::{Event, Message, Proposed};
 use crate::queue::Time;

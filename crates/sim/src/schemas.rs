@@ -12,7 +12,7 @@ use milena_registry::stored::Command;
 use milena_registry::transfer::Item;
 use milena_registry::{ParsedSchemas, Policy, Registry};
 use milena_reports::registry::RegistryRequest;
-use milena_state::{Changes, GroupId, Replicated};
+use milena_state_machine::{Changes, GroupId, Replicated};
 use prost::Message;
 
 use crate::consensus::{Consensus, News};

@@ -8,7 +8,7 @@ use milena_metadata::records::{
     TierPointerSet, TopicCreated,
 };
 use milena_metadata::{Image, Record, Resource, names};
-use milena_state::RaftGroup;
+use milena_state_machine::RaftGroup;
 
 macro_rules! kinds {
     ($($kind:ident $name:literal,)+) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_config::Overrides;
-use milena_state::RaftGroup;
+use milena_state_machine::RaftGroup;
 use milena_transfer::{
     Access, ClusterState, Kind, Part, Target, Transfer, Verdict, follow, kept_defaults, plan,
 };

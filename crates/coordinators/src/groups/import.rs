@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use milena_group::{Groups, ImportCommand};
 use milena_quorum::Changes;
-use milena_state::Replicated;
+use milena_state_machine::Replicated;
 use milena_txn::{KEY_PREFIX, ProducerIdAndEpoch, Transactions};
 
 /// First byte of such a command. No Protobuf tag begins with it.

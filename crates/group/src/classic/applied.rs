@@ -1,7 +1,7 @@
 //! Applies the commands about generations and assignments of classic groups.
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::CONSUMER_PROTOCOL_TYPE;
 use crate::classic::live::ClassicState;

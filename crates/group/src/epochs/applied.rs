@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::epochs::group::EpochGroup;

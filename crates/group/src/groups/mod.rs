@@ -7,7 +7,7 @@ pub(crate) mod view;
 
 use std::collections::BTreeMap;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::command::Command;

@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 
 use crate::groups::Groups;
 use crate::offsets::committed::Committed;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::fence::Committer;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::command::Command;
 use crate::groups::kinds::Membership;

@@ -1,6 +1,6 @@
 //! The offsets that groups had before a reset or a deletion. An undo is an ordinary commit of them.
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::groups::{Answer, Groups};
 use crate::offsets::kept::Limits;

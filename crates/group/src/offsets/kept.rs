@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::groups::records::earlier_key;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::classic::messages::{Leave, LeavingMember};
 use crate::command::Command;

@@ -4,7 +4,7 @@
 //! the loss, or by being the very offset that was lowered. Some clients always send epoch 0, so no rule holds a group back
 //! once it has passed the highest lost position.
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::fence::Committer;

@@ -212,7 +212,7 @@ mod tests {
             ..Default::default()
         });
         let batch = stored::CommitBatch { leader_time_ms: 1_797_979_629_436, items: items.collect() };
-        groups.apply(1, &Command(Kind::CommitBatch(batch)), &mut milena_state::Changes::ignored());
+        groups.apply(1, &Command(Kind::CommitBatch(batch)), &mut milena_state_machine::Changes::ignored());
         groups
     }
 

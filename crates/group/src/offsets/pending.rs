@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::fence::Committer;

@@ -3,7 +3,7 @@
 //! The caller removes the members, which makes most of them fetch their offsets again. A commit does not say which topic it
 //! means, so its offset and the past of its connection decide.
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::classic::messages::Leave;
 use crate::command::Command;

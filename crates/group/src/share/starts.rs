@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_levels::Ability;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::assign::SubscribedTopics;

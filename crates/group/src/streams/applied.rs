@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use prost::Message;
 
 use crate::epochs::group::EpochGroup;

@@ -11,7 +11,7 @@ use crate::{
     RequestId, Settings,
 };
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 /// Room for the names of a group and for framing, which come on top of what an entry holds.
 const NAMES: usize = 100;

@@ -5,7 +5,7 @@ use std::thread::spawn;
 
 use bytes::Bytes;
 use milena_bug_switches::{Bug, with};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

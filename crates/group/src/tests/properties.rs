@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -1,7 +1,7 @@
 //! The stored form: what is on disk today must be read tomorrow.
 
 use milena_levels::NotWhole;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use proptest::prelude::*;
 
 use super::lab::Lab;

@@ -1,7 +1,7 @@
 //! The identity of the cluster's history, and the founders that have not come yet. Both are stored as notes.
 
 use milena_levels::Level;
-use milena_state::Founding;
+use milena_state_machine::Founding;
 
 use crate::records::{FOUNDING, ImportNoteSet};
 use crate::{BrokerId, Image, Record};

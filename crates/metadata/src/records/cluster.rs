@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use milena_levels::Ability;
 use milena_security::Secret;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Kind, Record};
 use crate::Image;

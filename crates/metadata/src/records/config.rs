@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_config::{Overrides, budgets, kind, tables};
 use milena_levels::{Ability, Level, whole};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Kind, Record};
 use crate::decide::protection;

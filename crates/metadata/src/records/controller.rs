@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_levels::whole;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Kind, Record};
 use crate::stored::{DecodeError, encoded, proto, uuid};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_levels::{Ability, Level, whole};
 use milena_security::{DelegationToken, Principal};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Kind, Record, user};
 use crate::Image;

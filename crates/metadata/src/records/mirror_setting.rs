@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use milena_levels::{Ability, whole};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Kind, QuotaSet, Record};
 use crate::Image;

@@ -36,7 +36,7 @@ pub use import::{IMPORT_STAGE, IMPORTED_COORDINATOR_EPOCH};
 
 use bytes::Bytes;
 use milena_levels::{Ability, Level};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use crate::Image;
 use crate::stored::{DecodeError, proto};

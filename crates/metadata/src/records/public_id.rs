@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_levels::{Ability, whole};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use super::{Kind, Record};

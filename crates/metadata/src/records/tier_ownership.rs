@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_levels::{Ability, whole};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use super::{Kind, Record};

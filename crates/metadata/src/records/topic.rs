@@ -6,7 +6,7 @@ use bytes::Bytes;
 use imbl::Vector;
 use milena_config::Overrides;
 use milena_levels::whole;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 pub use super::partition::PartitionSet;

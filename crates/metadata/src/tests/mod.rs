@@ -26,7 +26,7 @@ mod upgrades;
 mod upkeep;
 
 use milena_config::{BrokerConfig, Overrides};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use crate::decide::brokers::{self, Kept, Registration};

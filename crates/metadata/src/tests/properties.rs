@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use milena_state::Change;
+use milena_state_machine::Change;
 use proptest::prelude::*;
 
 use super::*;

@@ -9,7 +9,7 @@ use crate::answered::unless_ended;
 use crate::error::{ChangeError, OpenError};
 use crate::types::Types;
 use futures_util::future::BoxFuture;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
 use openraft::{ChangeMembers, ServerState};

@@ -8,7 +8,7 @@ use crate::types::{Command, LogId, Types};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::{WriteOption, WriteResult};
 use std::marker::PhantomData;

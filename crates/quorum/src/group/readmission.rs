@@ -9,7 +9,7 @@ use super::GroupHandle;
 use crate::error::ChangeError;
 use futures_util::future::BoxFuture;
 use milena_bug_switches::Bug;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use std::time::Duration;
 
 /// A member that has answered within this time still runs.

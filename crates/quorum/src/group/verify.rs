@@ -1,7 +1,7 @@
 //! Verifies the files of a running group.
 
 use futures_util::future::BoxFuture;
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 
 use super::GroupHandle;
 use crate::disk::run_blocking;

@@ -1,7 +1,7 @@
 //! The folders that keep what a leader's history has replaced: their names, and their limits in number and age.
 
 use milena_disk::ASIDE_MS;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};

@@ -19,7 +19,7 @@ use crate::state::StateStore;
 use crate::types::{LogId, Vote};
 use crate::wal::{Position, RecordKind, StoredVote, Wal, crc32c};
 use futures_util::future::{join, join_all};
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::AtomicU64;

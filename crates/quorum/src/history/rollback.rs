@@ -8,7 +8,7 @@ use crate::disk::{Disk, read_all};
 use crate::error::OpenError;
 use crate::state::SnapshotFile;
 use crate::wal::{Cut, Wal};
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};

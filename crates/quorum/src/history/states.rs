@@ -8,7 +8,7 @@ use crate::message::{DifferingStates, StateSum};
 use crate::status::LeaderInfo;
 use crate::types::Raft;
 use futures_util::future::join_all;
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::error::OpenError;
 use crate::state::{GroupState, LaterSnapshot, SnapshotFile, StateWriter};
 use crate::types::LogId;
 use crate::wal::{Cut, Position, StoredVote};
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -22,7 +22,7 @@ use crate::state::{Amount, Applier, RestoreError, StateWriter, StateWriterSetup,
 use crate::status::LeaderInfo;
 use crate::types::{LogId, Raft, StoredMembership};
 use futures_util::future::BoxFuture;
-use milena_state::{GroupId, NodeId};
+use milena_state_machine::{GroupId, NodeId};
 use openraft::{Config, SnapshotPolicy};
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;

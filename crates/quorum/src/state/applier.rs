@@ -9,7 +9,7 @@ use crate::machine::{AnyAnswer, AnyMachine, Unreadable};
 use crate::types::{LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use std::io;

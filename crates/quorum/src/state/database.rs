@@ -13,7 +13,7 @@ use super::sum;
 use super::table::{BlockChanges, Table};
 use crate::message::Applied;
 use bytes::Bytes;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use prost::Message;
 use sled::{Db, IVec};
 use std::collections::BTreeMap;

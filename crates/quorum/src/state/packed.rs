@@ -4,7 +4,7 @@
 //! would stay with the first thread, between those of the state machine.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use milena_state::Change;
+use milena_state_machine::Change;
 
 /// Size of a buffer, unless a batch needs more.
 const BUFFER_BYTES: usize = 1 << 20;

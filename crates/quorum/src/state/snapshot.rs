@@ -11,7 +11,7 @@ use crate::message;
 use crate::types::SnapshotMeta;
 use crate::wal::crc32c;
 use bytes::{Buf, BufMut, Bytes};
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use prost::Message;
 use std::io;
 use std::path::{Path, PathBuf};

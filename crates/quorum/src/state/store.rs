@@ -10,7 +10,7 @@ use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::message::Applied;
 use bytes::Bytes;
-use milena_state::{Change, GroupId};
+use milena_state_machine::{Change, GroupId};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::TryLockError;

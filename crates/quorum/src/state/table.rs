@@ -9,7 +9,7 @@ use super::sum;
 use crate::message::Applied;
 use bytes::{Buf, Bytes};
 use lz4_flex::block::uncompressed_size;
-use milena_state::Change;
+use milena_state_machine::Change;
 use prost::Message;
 use sled::IVec;
 use std::collections::BTreeMap;

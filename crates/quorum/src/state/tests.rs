@@ -6,7 +6,7 @@ use crate::sim_disk::SimDisk;
 use crate::types::{SnapshotMeta, log_id};
 use crate::wal::crc32c;
 use bytes::Bytes;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use proptest::prelude::*;
 use std::io;
 use std::path::Path;

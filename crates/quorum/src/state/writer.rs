@@ -8,7 +8,7 @@ use crate::convert::{log_id_to, meta_to, stored_membership_from};
 use crate::disk::{Disk, run_blocking};
 use crate::history::copies::Before;
 use crate::types::{LogId, SnapshotMeta};
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};

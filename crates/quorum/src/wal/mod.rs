@@ -22,7 +22,7 @@ mod tests;
 use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
 use bytes::Bytes;
-use milena_state::GroupId;
+use milena_state_machine::GroupId;
 use record::{HEADER, Head};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Takes and gives the state as it is, for `milena schema import`, `export` and backups.
 
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 
 use super::{Call, Recency, Reply};
 use crate::entry::{Entry, to_json};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 use serde::{Deserialize, Serialize};
 
 use super::Item;

@@ -267,7 +267,7 @@ impl World {
     fn apply(&mut self, command: &milena_group::Command) -> milena_group::Answer {
         self.index += 1;
         let before = self.groups.clone();
-        let answer = self.groups.apply(self.index, command, &mut milena_state::Changes::ignored());
+        let answer = self.groups.apply(self.index, command, &mut milena_state_machine::Changes::ignored());
         self.oracle.applied(&before, &self.groups, self.now, &self.settings);
         answer
     }

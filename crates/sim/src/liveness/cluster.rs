@@ -7,7 +7,7 @@ use milena_liveness::{
     Clocks, Evidence, Expectations, Health, Heartbeat, Incarnation, Leading, Members, Monitor, Paces, Path,
     Verdict,
 };
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use crate::queue::{Queue, Time};
 use crate::random::Random;

@@ -1,6 +1,6 @@
 //! Failure detection with distant nodes, and with lost packets.
 
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use super::cluster::{Cluster, MS, Outage};
 use super::{KILL_NOTICED, SILENCE_NOTICED, are_all_alive, have_leases};

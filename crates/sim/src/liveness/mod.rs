@@ -12,7 +12,7 @@ pub use distance::run_at_a_distance;
 use std::time::Duration;
 
 use milena_liveness::{HeartbeatBody, PeerHealth, Verdict};
-use milena_state::NodeId;
+use milena_state_machine::NodeId;
 
 use crate::queue::Time;
 use crate::random::Random;

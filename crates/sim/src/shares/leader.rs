@@ -3,7 +3,7 @@
 use milena_group::{ShareStart, StartFrom};
 use milena_share::message::{Answer, Command, TakeOver};
 use milena_share::{Acknowledgement, Acquisition, LeaderState, Refusal, SharePartitionId, Verdict};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use super::log::RecordId;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_group::{HeartbeatRefused, MemberUpdate, Refusal, ShareStart, StartFrom};
 use milena_share::message::PartitionState;
 use milena_share::{KeyHash, ShareStates, Verdict};
-use milena_state::Replicated;
+use milena_state_machine::Replicated;
 
 use super::leader::{Delivery, id};
 use super::log::RecordId;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_txn::{
     AddOffsets, AddPartitions, Answer, Applied, Command, CommitOffsets, EndTransaction, InitProducerId,
     MarkersOutcome, MarkersWritten, ProducerIdAndEpoch, Refusal, State, TimeOut, Transactions,

@@ -17,7 +17,7 @@ mod rest;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_txn::{Command, EndTransaction, InitProducerId, ProducerIdAndEpoch, TopicId, Transactions};
 
 use crate::promise::broken_promise;

@@ -28,7 +28,7 @@ use crate::{
     MarkersOutcome, MarkersWritten, Partitions, ProducerIdAndEpoch, Refusal, TimeOut, TopicId, Transactions,
 };
 use bytes::Bytes;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 #[derive(Default)]
 pub struct Script {

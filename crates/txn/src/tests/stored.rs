@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_levels::NotWhole;
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -1,7 +1,7 @@
 //! Adding partitions and groups to a transaction. The first addition begins it.
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::Transactions;
 use crate::command::{AddOffsets, AddPartitions, CommitOffsets};

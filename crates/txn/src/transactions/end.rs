@@ -1,7 +1,7 @@
 //! Decisions: EndTxn, time-outs, fencing.
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Answer, Applied, Settled, Transactions};
 use crate::command::{EndTransaction, TimeOut};

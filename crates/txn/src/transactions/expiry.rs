@@ -1,6 +1,6 @@
 //! Expiry of unused transactional ids.
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Transactions, records};
 use crate::command::Idle;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::{Transactions, records};
 use crate::state::{State, TransactionVersion};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::end::Ending;
 use super::{Answer, Applied, Transactions};

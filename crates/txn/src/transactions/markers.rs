@@ -1,7 +1,7 @@
 //! Markers that are missing, and those that were written.
 
 use milena_bug_switches::{Bug, is_on};
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 use super::Transactions;
 use crate::command::MarkersWritten;

@@ -11,7 +11,7 @@ mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 
 pub use import::ImportedTransaction;
 pub use markers::{MarkersDue, MarkersOutcome};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_levels::{NotWhole, whole};
-use milena_state::{Changes, Replicated};
+use milena_state_machine::{Changes, Replicated};
 use prost::Message;
 
 use super::Transactions;

@@ -1,6 +1,6 @@
 //! Scenarios of order, pauses and delays, through the stored state. The simulator has the random ones.
 
-use milena_state::Changes;
+use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use super::*;
