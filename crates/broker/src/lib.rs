@@ -9,7 +9,7 @@ mod node;
 
 pub use log_targets::with_moved_targets;
 pub use milena_cluster::MembersError;
-pub use milena_formatting as formatting;
+pub use milena_storage_format as formatting;
 pub use milena_http::{HttpPages, HttpPeer};
 pub use milena_listeners::peer::credentials::NodeProof;
 pub use milena_listeners::peer::credentials_error::CredentialsError;

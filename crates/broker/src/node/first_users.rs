@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_cluster::{ChangeError, Controller, Explained};
 use milena_config::BrokerConfig;
 use milena_config::first_user::FirstUser;
-use milena_formatting::stored_users;
+use milena_storage_format::stored_users;
 use milena_listeners::sockets::Bound;
 use milena_metadata::decide::users;
 use milena_metadata::records::ScramCredentialSet;
@@ -139,7 +139,7 @@ fn explain(image: &Image, has_left: bool, administrator: Option<&FirstUser>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_formatting::stored_users::{decode, encode};
+    use milena_storage_format::stored_users::{decode, encode};
 
     #[test]
     fn users_are_read_as_they_were_left() {

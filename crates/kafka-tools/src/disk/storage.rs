@@ -9,7 +9,7 @@ use clap::{Args, Parser};
 use milena_config::load::Sources;
 use milena_config::quorum::join_address;
 use milena_config::{BrokerConfig, StartError};
-use milena_formatting::{self as formatting, FirstVoter, FormatError, Formatting, State};
+use milena_storage_format::{self as formatting, FirstVoter, FormatError, Formatting, State};
 use milena_tool_common::output::{self, complain};
 use milena_tool_common::outside::Outside;
 

@@ -239,7 +239,7 @@ async fn consumer(options: &Options) -> Result<(Consumer, String), Refusal> {
     };
     let group = match options.value("group")? {
         Some(group) => group.to_owned(),
-        None => format!("perf-consumer-{}", milena_formatting::random_id()),
+        None => format!("perf-consumer-{}", milena_storage_format::random_id()),
     };
     let group = GroupOptions::new(group);
     let consumer = match options.value("include")? {

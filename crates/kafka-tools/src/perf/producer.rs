@@ -250,7 +250,7 @@ impl Arguments {
         if let Some(id) = &self.transactional_id {
             properties.insert("transactional.id".to_owned(), id.clone());
         } else if self.transaction_duration_ms.is_some() {
-            let random = || format!("performance-producer-{}", milena_formatting::random_id());
+            let random = || format!("performance-producer-{}", milena_storage_format::random_id());
             properties.entry("transactional.id".to_owned()).or_insert_with(random);
         }
         Ok(properties)

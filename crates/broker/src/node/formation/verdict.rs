@@ -287,5 +287,5 @@ pub(crate) fn list(voters: &[Peer]) -> String {
     if voters.is_empty() {
         return "empty".to_owned();
     }
-    milena_formatting::voter_list(voters.iter().map(|voter| (voter.node, voter.address.as_str())))
+    milena_storage_format::voter_list(voters.iter().map(|voter| (voter.node, voter.address.as_str())))
 }
