@@ -106,6 +106,6 @@ def test_page_has_each_metric_with_its_help(tmp_path):
             PAGE.write_text(page)
         assert PAGE.read_text() == page
     # A family that needs a further feature needs it here too.
-    code = "".join(path.read_text() for path in REPO.glob("crates/operations/src/http/**/*.rs"))
+    code = "".join(path.read_text() for path in REPO.glob("crates/monitoring/src/http/**/*.rs"))
     named = set(re.findall(r'"((?:milena|kafka|process)_\w*[a-z])"', re.sub(r"(?s)#\[cfg\(test\)\].*?\n}\n", "", code)))
     assert {name for name in named if f"`{name}" not in page and "idlepercent" not in name} == set()

@@ -2,7 +2,7 @@
 //!
 //! This crate starts and stops the parts of a node, which are crates of their own. A request passes `milena-requests`, and
 //! reaches `milena-replica-manager`, `milena-coordinators` or `milena-share-manager`. `milena-controller` runs the tasks of
-//! the active controller, and `milena-operations` answers probes and reports.
+//! the active controller, and `milena-monitoring` answers probes and reports.
 
 mod log_targets;
 mod node;

@@ -7,7 +7,7 @@ use milena_config::BrokerConfig;
 use milena_listeners::sasl::ListenerSasl;
 use milena_listeners::sockets::{self, Bound, ListenError};
 use milena_metadata::Endpoint;
-use milena_operations::monitor::BrokerMonitor;
+use milena_monitoring::monitor::BrokerMonitor;
 use milena_requests::api::services::Services;
 use milena_requests::network::accepting::{self, ClientListener};
 use milena_requests::network::alternatives::Alternatives;

@@ -9,7 +9,7 @@ use milena_cluster::{ChangeError, Cluster, Committed, Explained, raft_leadership
 use milena_controller::{failure_detection, levels};
 use milena_metadata::decide::controllers;
 use milena_metadata::{BrokerId, DedicatedController, Refusal};
-use milena_operations::http::ControllerProbe;
+use milena_monitoring::http::ControllerProbe;
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_server_common::access::Access;
 use milena_server_common::settings::Settings;

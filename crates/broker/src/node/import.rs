@@ -20,7 +20,7 @@ use milena_log::apache::ApacheKafka;
 use milena_log::fs::RealFs;
 use milena_metadata::Image;
 use milena_metadata::decide::Decision;
-use milena_operations::http::Startup;
+use milena_monitoring::http::Startup;
 use milena_peer::message::{ProposeRequest, propose_response};
 use milena_server_common::clock;
 use tokio::time::{Instant, sleep, timeout};

@@ -8,7 +8,7 @@ use milena_config::BrokerConfig;
 use milena_controller::{levels, peer_addresses, peer_mode};
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
-use milena_operations::http::Startup;
+use milena_monitoring::http::Startup;
 use milena_peer::message::Peer;
 use milena_peer::message::change_members_request::Change;
 use milena_peer::security::Mode;

@@ -15,7 +15,7 @@ use milena_controller::{
 };
 use milena_log::MetaProperties;
 use milena_metadata::BrokerId;
-use milena_operations::http::{self, HttpPort, Startup};
+use milena_monitoring::http::{self, HttpPort, Startup};
 use milena_peer::liveness::{Incarnation, Lease, RaftStatus};
 use milena_replica_manager::data_dirs::DataDirs;
 use milena_replica_manager::disk_space::DiskSpace;

@@ -13,7 +13,7 @@ use milena_listeners::sockets;
 use milena_listeners::tls::ListenerTls;
 use milena_listeners::tokens::Tokens;
 use milena_metadata::Endpoint;
-use milena_operations::http::ApiPort;
+use milena_monitoring::http::ApiPort;
 use milena_registry_manager::RegistryPages;
 use milena_server_common::task;
 use tokio::runtime::Handle;

@@ -6,7 +6,7 @@ use milena_config::BrokerConfig;
 use milena_listeners::peer::credentials::Proving;
 use milena_listeners::peer::node_port::NodePort;
 use milena_listeners::sockets::{self, ListenError};
-use milena_operations::http;
+use milena_monitoring::http;
 use milena_peer::Addresses;
 use milena_server_common::access::Access;
 use milena_server_common::view::View;

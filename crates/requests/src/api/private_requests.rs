@@ -1,6 +1,6 @@
 //! Milena's own requests. They travel as tagged fields of DescribeCluster, which Apache Kafka ignores.
 //!
-//! A new one is a variant of `ReportQuery` in `report_query`, not a further tag. `milena-operations` has the table of
+//! A new one is a variant of `ReportQuery` in `report_query`, not a further tag. `milena-monitoring` has the table of
 //! queries and permissions, and answers them.
 
 use std::sync::Arc;

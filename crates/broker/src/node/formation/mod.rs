@@ -23,7 +23,7 @@ use futures_util::future::join_all;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_log::MetaProperties;
-use milena_operations::http::progress::Progress;
+use milena_monitoring::http::progress::Progress;
 use milena_peer::message::{Peer, Stage};
 use milena_quorum::{Founding, StoredLog};
 use milena_replica_manager::data_dir::DataDir;
