@@ -10,7 +10,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::time;
 use milena_tier_manager::{TierError, verify_backup};
 use milena_tool_common::output::{self, Align, Format, Table};
-use milena_tools::restore::{BackupArgs, tables};
+use milena_commands::restore::{BackupArgs, tables};
 
 use crate::broker_settings::SettingsArgs;
 

@@ -14,7 +14,7 @@ use milena_drill::{DrillArgs, check, dev};
 use milena_tool_common::output::complain;
 use milena_tool_common::profiles::flags;
 use milena_tool_common::runtime::block_on;
-use milena_tools::{
+use milena_commands::{
     cluster, config, console, consume, copy, debug, doctor, explain, group, health, mirror, produce, profile,
     schema, tier, top, topic, txn,
 };

@@ -4,9 +4,9 @@ mod check;
 
 use clap::Subcommand;
 use milena_admin::failure::Outcome;
-use milena_tools::security::explain::ExplainArgs;
-use milena_tools::security::init::InitArgs;
-use milena_tools::security::user::UserCommand;
+use milena_commands::security::explain::ExplainArgs;
+use milena_commands::security::init::InitArgs;
+use milena_commands::security::user::UserCommand;
 
 /// Protection of a cluster, users and what they may do: init, check, user, explain.
 #[derive(Debug, Subcommand)]

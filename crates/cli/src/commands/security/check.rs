@@ -10,7 +10,7 @@ use milena_config::load::Loaded;
 use milena_tls::Settings;
 use milena_tool_common::output::{self, Align, Format, Table, complain};
 use milena_tool_common::outside;
-use milena_tools::security::init::random_text;
+use milena_commands::security::init::random_text;
 use serde::Serialize;
 
 use crate::broker_settings::{self, SettingsArgs};
