@@ -23,7 +23,7 @@ mod worker;
 
 pub use admin_groups::AdminGroups;
 pub use http::{HttpRequest, HttpResponse, PathPrefix, PublicUrl, ROOT};
-pub use milena_fetch::{Document, InvalidAddress};
+pub use milena_http_client::{Document, InvalidAddress};
 pub use milena_http::logins::new_token;
 pub use options::{
     Admission, ClientEndpoint, ConsoleOptions, GroupFacts, GroupReply, GroupSource, MemberFacts,

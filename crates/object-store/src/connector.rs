@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::TryStreamExt;
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode};
-use milena_fetch::WebClient;
+use milena_http_client::WebClient;
 use milena_tier::{TierError, keys};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,

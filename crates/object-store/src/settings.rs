@@ -193,7 +193,7 @@ fn azure(config: &BrokerConfig, container: &str) -> Opened {
 
 /// The library panics on an address that it cannot sign.
 fn check_endpoint(endpoint: Option<&str>) -> Result<(), String> {
-    match endpoint.is_none_or(|it| is_word(it) && milena_fetch::WebFolder::new(it).is_ok()) {
+    match endpoint.is_none_or(|it| is_word(it) && milena_http_client::WebFolder::new(it).is_ok()) {
         true => Ok(()),
         false => {
             Err("the endpoint must be https://HOST or http://HOST, with a port if it needs one".to_owned())

@@ -9,7 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 use futures_util::future::LocalBoxFuture;
 use milena_admin::failure::Failure;
 use milena_client::{Client, Target};
-use milena_fetch::{FetchError, WebClient, WebFolder};
+use milena_http_client::{FetchError, WebClient, WebFolder};
 use milena_registry::Code;
 use milena_registry::entry::{Entry, to_json};
 use milena_reports::ReportQuery;

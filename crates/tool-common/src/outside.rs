@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use milena_config::{JavaProperties, providers, text};
-use milena_fetch::Proxies;
+use milena_http_client::Proxies;
 
 /// The text of a file that people wrote, see [`text::decode`].
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {

@@ -95,7 +95,7 @@ impl SecurityArgs {
 pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<Security, String> {
     let (java, mut properties) = (JavaProperties::read(&variables().collect::<Vec<_>>()), properties.clone());
     if properties.get("sasl.oauthbearer.token.endpoint.url").is_some_and(|it| java.allows_url(it)) {
-        properties.insert(milena_fetch::ALLOW_HTTP.to_owned(), "true".to_owned());
+        properties.insert(milena_http_client::ALLOW_HTTP.to_owned(), "true".to_owned());
     }
     Security::from_properties_or(&properties, module_of_file).map_err(|error| error.to_string())
 }

@@ -52,7 +52,7 @@ pub enum InvalidSecurity {
     NoToken,
     /// The address of the token is not usable.
     #[error("sasl.oauthbearer.token.endpoint.url: {0}")]
-    TokenAddress(#[from] milena_fetch::InvalidAddress),
+    TokenAddress(#[from] milena_http_client::InvalidAddress),
     /// A setting that is neither on nor off.
     #[error("{0} must be true or false")]
     Boolean(&'static str),

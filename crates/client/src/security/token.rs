@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use milena_fetch::{ALLOW_HTTP, Document, Unencrypted};
+use milena_http_client::{ALLOW_HTTP, Document, Unencrypted};
 use milena_security::jaas::JaasModule;
 use milena_security::{Secret, TokenExtension};
 use milena_tls::Settings;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use milena_fetch::{Document, FetchError, InvalidAddress, Unencrypted};
+use milena_http_client::{Document, FetchError, InvalidAddress, Unencrypted};
 use milena_security::{
     ClaimRules, ClientLogin, InvalidKeySet, KeySet, Principal, Secret, TokenFault, TokenRules,
 };

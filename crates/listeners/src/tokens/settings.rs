@@ -6,7 +6,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use milena_config::BrokerConfig;
 use milena_config::listeners::Listener;
-use milena_fetch::{Document, InvalidAddress, Unencrypted};
+use milena_http_client::{Document, InvalidAddress, Unencrypted};
 use milena_security::jaas::{JaasModule, ModuleKind};
 use milena_security::{ClaimPath, TokenRules};
 use milena_tls::Settings;
