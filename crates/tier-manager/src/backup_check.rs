@@ -19,7 +19,7 @@ pub async fn verify_backup(
     settings.insert("milena.tier.store".to_owned(), address.to_owned());
     let opened = BrokerConfig::new(settings)
         .map_err(|it| it.to_string())
-        .and_then(|it| milena_store::open(&it)?.ok_or_else(|| "--from is empty".to_owned()));
+        .and_then(|it| milena_object_store::open(&it)?.ok_or_else(|| "--from is empty".to_owned()));
     let (store, now_ms) = (opened.map_err(TierError::Refused)?, clock::unix_ms());
     let mut survey = Survey::read((&store, &store.address), options, &Image::default(), now_ms).await?;
     survey.check_objects(&store, is_deep, progress).await?;

@@ -15,7 +15,7 @@ use milena_replica::{FetchRefusal, FoundOffset, RemoteRange};
 use milena_replica_manager::data_dir::DataDir;
 use milena_replica_manager::replica::{ReadPattern, RemoteReader, Replica};
 use milena_server_common::settings::Settings;
-use milena_store::{LimitedStore, Pace};
+use milena_object_store::{LimitedStore, Pace};
 use milena_tier::owner::SUSPECTS;
 use milena_tier::{Answer, Content, FetchLimits, Part, PartKind, Parts, RemoteBatches, Sizes, TierError};
 use milena_wire::ErrorCode;

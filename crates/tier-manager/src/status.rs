@@ -8,7 +8,7 @@ use milena_replica::Replica;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::tiers::{DeletedTopic, Requests, TierReport, TopicTier};
 use milena_server_common::clock;
-use milena_store::{Meter, OPERATIONS};
+use milena_object_store::{Meter, OPERATIONS};
 use milena_tier::keys;
 
 use crate::TierManager;

@@ -16,7 +16,7 @@ use milena_replica::{FetchRead, FetchRefusal, Fetched};
 use milena_replica_manager::replica::{RemoteReader, Replica};
 use milena_server_common::clock;
 use milena_server_common::task;
-use milena_store::Pace;
+use milena_object_store::Pace;
 use milena_tier::{
     Answer, Content, Leader, Part, Reservation, Round, RoundResult, Schedule, Sizes, TierError, Timing, Work,
 };

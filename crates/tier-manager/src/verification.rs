@@ -38,7 +38,7 @@ pub async fn open(
     dirs: &DataDirs,
 ) -> Result<Option<Arc<Downloads>>, String> {
     let config = Arc::clone(&settings.broker());
-    let Some(store) = milena_store::open(&config)? else {
+    let Some(store) = milena_object_store::open(&config)? else {
         crate::without_store(image)
             .problems
             .iter()
