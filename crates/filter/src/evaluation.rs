@@ -4,7 +4,7 @@
 use std::cell::{Cell, OnceCell};
 use std::cmp::Ordering;
 
-use milena_formats::RecordPart::{self, Key, Value};
+use milena_schema_formats::RecordPart::{self, Key, Value};
 use milena_records::{Record, RecordHeader};
 
 use crate::condition::{Condition, FIELDS, Operand, Path, Segment, Selector};

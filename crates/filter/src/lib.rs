@@ -15,7 +15,7 @@ mod tests;
 
 use std::fmt;
 
-use milena_formats::{RecordPart, SchemaId};
+use milena_schema_formats::{RecordPart, SchemaId};
 use milena_records::Record;
 
 use condition::{Condition, Operand, Path};

@@ -1,6 +1,6 @@
 //! Regular expressions of bounded size, which also look behind JSON's escapes and at binary data as hex.
 
-use milena_formats::{hex, json};
+use milena_schema_formats::{hex, json};
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
 

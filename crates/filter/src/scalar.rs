@@ -7,7 +7,7 @@ use std::cmp::Ordering::{self, Equal};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use milena_formats::hex;
+use milena_schema_formats::hex;
 use serde_json::Value;
 
 use crate::json;

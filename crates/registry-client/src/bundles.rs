@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{LocalBoxFuture, join_all};
-use milena_formats::SchemaId;
+use milena_schema_formats::SchemaId;
 use milena_registry::entry::{Bundle, Entry};
 
 use crate::client::encoded;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use milena_client::Client;
-use milena_formats::{Format, RecordPart, Schema, SchemaId, SchemaSource, Unions, frame_prefix, json};
+use milena_schema_formats::{Format, RecordPart, Schema, SchemaId, SchemaSource, Unions, frame_prefix, json};
 use milena_records::Record;
 use milena_registry::entry::{Bundle, RuleSet};
 use milena_registry::validation::part_of;

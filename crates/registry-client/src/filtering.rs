@@ -5,7 +5,7 @@ use std::cell::Cell;
 use futures_util::future::LocalBoxFuture;
 use milena_admin::record::Consumed;
 use milena_filter::{Filter, Shown};
-use milena_formats::{Format, RecordPart, Unions};
+use milena_schema_formats::{Format, RecordPart, Unions};
 
 use crate::{Codec, RegistryError};
 

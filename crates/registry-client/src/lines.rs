@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::LocalBoxFuture;
 use milena_admin::record::{Consumed, NewRecord, json};
-use milena_formats::{RecordPart, Unions};
+use milena_schema_formats::{RecordPart, Unions};
 use milena_registry::entry::to_json;
 use serde_json::value::RawValue;
 

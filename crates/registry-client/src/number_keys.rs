@@ -1,6 +1,6 @@
 //! Tells a key that is a number of eight bytes from one with a schema. Most such numbers begin with a zero, like an id.
 
-use milena_formats::RecordPart;
+use milena_schema_formats::RecordPart;
 use milena_records::Record;
 
 /// Whether the bytes alone cannot tell.

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, OnceLock};
 
-use milena_formats::Form;
+use milena_schema_formats::Form;
 
 /// Each is computed when it is first needed. They are only in memory, because another release may print differently.
 #[derive(Debug, Clone, Default)]

@@ -1,6 +1,6 @@
 //! A schema as the API writes it. Unknown fields are ignored, and null counts as absent.
 
-use milena_formats::{Format, SchemaId};
+use milena_schema_formats::{Format, SchemaId};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Version;
@@ -66,7 +66,7 @@ pub struct Reference {
 pub struct Bundle {
     /// The schema.
     pub entry: Entry,
-    /// See [`milena_formats::SchemaSource::references`].
+    /// See [`milena_schema_formats::SchemaSource::references`].
     pub references: Vec<(String, String)>,
 }
 

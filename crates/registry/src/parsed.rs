@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use milena_formats::{Form, Format, Invalid, Schema, SchemaSource};
+use milena_schema_formats::{Form, Format, Invalid, Schema, SchemaSource};
 
 use crate::stored::Content;
 use crate::{Registry, Version, subject};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_config::{NameStrategy, SchemaRules};
-use milena_formats::{Format, Framed, Invalid, RecordPart, SchemaId};
+use milena_schema_formats::{Format, Framed, Invalid, RecordPart, SchemaId};
 use milena_records::{BatchRecords, MAX_RECORD_ERRORS, Prefix, Prefixes, Record};
 
 use crate::parsed::{KEPT_BYTES, Parsed};
@@ -73,7 +73,7 @@ pub fn passes_by_prefixes(
     let passes = |part: RecordPart, found: Option<&[Prefix]>| {
         let subject = registry.without_alias(part.subject(topic));
         let is_known = |it: &Prefix| {
-            milena_formats::framed(it).is_some_and(|(id, _)| registry.has_id(&subject, id as i32))
+            milena_schema_formats::framed(it).is_some_and(|(id, _)| registry.has_id(&subject, id as i32))
         };
         !prefixes.may_have_header(part.header()) && found.is_some_and(|all| all.iter().all(is_known))
     };

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use milena_filter::{Shown, as_text, header_number};
-use milena_formats::{RecordPart, SchemaId, hex, json};
+use milena_schema_formats::{RecordPart, SchemaId, hex, json};
 use milena_records::{Record, RecordHeader};
 use milena_schemas::number_keys;
 

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use milena_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
+use milena_schema_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
 use milena_schemas::{Entry, RegistryClient, RegistryError};
 
 pub use registry::SchemaRegistry;

@@ -1,6 +1,6 @@
 //! Compares a schema with earlier versions, as the level of its subject requires.
 
-use milena_formats::{Finding, Invalid};
+use milena_schema_formats::{Finding, Invalid};
 use milena_security::Operation::Describe;
 use serde_json::json;
 

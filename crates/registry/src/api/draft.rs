@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-use milena_formats::{Form, Format};
+use milena_schema_formats::{Form, Format};
 use milena_security::Operation::Describe;
 use prost::Message;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_formats::Form;
+use milena_schema_formats::Form;
 use serde_json::json;
 
 use super::{Call, Recency, Reply, no_route};

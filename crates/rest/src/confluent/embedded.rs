@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
-use milena_formats::json::{self, JsonPiece};
+use milena_schema_formats::json::{self, JsonPiece};
 use milena_records::Record;
 use milena_schemas::{Choice, Codec, Encoder, Entry, Format, RecordPart, Unions, subject_path};
 use serde_json::json;
@@ -96,7 +96,7 @@ impl Embedded {
             (Self::Schema(_), Some(encoder)) => {
                 let mut bytes = encoder.encode(data.as_bytes(), None, part, Unions::Wrapped)?;
                 if let Some((_, payload)) =
-                    milena_formats::framed(&bytes).filter(|_| encoder.format == Format::Json)
+                    milena_schema_formats::framed(&bytes).filter(|_| encoder.format == Format::Json)
                     && let Some(printed) = as_proxy(payload, part)
                 {
                     bytes.splice(bytes.len() - payload.len().., printed.bytes());

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use milena_formats::{Form, Format, SchemaSource, Unions};
+use milena_schema_formats::{Form, Format, SchemaSource, Unions};
 
 fuzz_target!(|data: &[u8]| {
     let mut parts = data.splitn(3, |byte| *byte == 0);

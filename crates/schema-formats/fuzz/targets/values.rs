@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use milena_formats::{AvroSchema, ProtobufSchema, json};
+use milena_schema_formats::{AvroSchema, ProtobufSchema, json};
 
 fuzz_target!(|data: &[u8]| {
     let mut parts = data.splitn(2, |byte| *byte == 0);

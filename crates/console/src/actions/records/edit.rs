@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use maud::{Markup, html};
 use milena_admin::TopicPartition;
-use milena_formats::RecordPart;
+use milena_schema_formats::RecordPart;
 use serde_json::json;
 
 use super::notation::Editable;

@@ -1,7 +1,7 @@
 //! Headers as lines that a browser's text area does not change: `name=text`, or `name:KIND=...` for all others.
 
 use milena_filter::as_text;
-use milena_formats::hex;
+use milena_schema_formats::hex;
 use serde_json::Value;
 
 use crate::records::stored::Header;

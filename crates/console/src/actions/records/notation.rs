@@ -1,7 +1,7 @@
 //! A key or value as text to edit, and that text as bytes again.
 
-use milena_formats::json::{self, JsonPiece};
-use milena_formats::{Format, Framed, RecordPart, Schema, SchemaSource, Unions, hex};
+use milena_schema_formats::json::{self, JsonPiece};
+use milena_schema_formats::{Format, Framed, RecordPart, Schema, SchemaSource, Unions, hex};
 use milena_records::Record;
 use serde_json::Value;
 
