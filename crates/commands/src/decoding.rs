@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use milena_client::Client;
-use milena_schemas::{Codec, RecordPart, RegistryError, Unions};
+use milena_registry_client::{Codec, RecordPart, RegistryError, Unions};
 use milena_tool_common::output::{complain, printable};
 use milena_tool_common::record::Consumed;
 use milena_tool_common::record::template::RecordFormat;

@@ -8,8 +8,8 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::{counted, time};
 use milena_client::{Acks, ProducerOptions};
 use milena_records::Compression;
-use milena_schemas::Choice;
-use milena_schemas::lines::{self, Encoding, Encodings};
+use milena_registry_client::Choice;
+use milena_registry_client::lines::{self, Encoding, Encodings};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::complain;
 use milena_tool_common::progress::Progress;
@@ -162,7 +162,7 @@ impl ProduceArgs {
         };
         let mut work = Work {
             sending: Sending::start(&client, self.options()).await?,
-            codec: milena_schemas::Codec::new(&client),
+            codec: milena_registry_client::Codec::new(&client),
             each: Each::new(),
             sent: 0,
             failed: 0,
@@ -295,7 +295,7 @@ error => error.into(), })?;
 /// The unacknowledged records, and the results of the earlier ones.
 struct Work {
     sending: Sending,
-    codec: milena_schemas::Codec,
+    codec: milena_registry_client::Codec,
     each: Each,
     sent: usize,
     failed: usize,

@@ -6,7 +6,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_client::Client;
 use milena_filter::{Filter, Shown};
 use milena_records::{BatchHeader, Record};
-use milena_schemas::{Codec, RegistryError};
+use milena_registry_client::{Codec, RegistryError};
 use milena_tool_common::output::{complain, printable};
 use milena_tool_common::progress::Progress;
 use milena_tool_common::record::Consumed;

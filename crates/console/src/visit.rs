@@ -14,7 +14,7 @@ use milena_admin::topics::{self, TopicDescription};
 use milena_admin::{TopicPartition, log_dirs};
 use milena_client::{Client, Target};
 use milena_reports::TrafficReport;
-use milena_schemas::RegistryClient;
+use milena_registry_client::RegistryClient;
 use milena_security::Operation;
 use milena_wire::describe_cluster::DescribeClusterRequest;
 use tokio::sync::Semaphore;

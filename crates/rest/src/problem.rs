@@ -5,7 +5,7 @@ use std::fmt::Display;
 use milena_client::Error;
 use milena_http::HttpResponse;
 use milena_http::api::response;
-use milena_schemas::RegistryError;
+use milena_registry_client::RegistryError;
 use milena_wire::ErrorCode;
 use serde_json::{Value, json};
 

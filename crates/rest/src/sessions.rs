@@ -8,7 +8,7 @@ use milena_admin::record::NewRecord;
 use milena_client::{Client, ClientOptions, Delivered, Login, Producer, ProducerOptions, ProducerRecord};
 use milena_http::logins::{basic_credentials, bearer_token, is_same_token};
 use milena_records::RecordHeader;
-use milena_schemas::Codec;
+use milena_registry_client::Codec;
 
 use crate::RestOptions;
 use crate::admission::AT_ONCE;

@@ -3,8 +3,8 @@
 use milena_admin::record::NewRecord;
 use milena_client::Delivered;
 use milena_http::api::response;
-use milena_schemas::Choice;
-use milena_schemas::lines::{self, Encoding};
+use milena_registry_client::Choice;
+use milena_registry_client::lines::{self, Encoding};
 
 use crate::problem::{Answer, JSON, LINES, Problem};
 use crate::request::{BODY_BYTES, Request};

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
-use milena_schemas::{Entry, Reference, RegistryClient, subject_path};
+use milena_registry_client::{Entry, Reference, RegistryClient, subject_path};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Format, printable, say};
 use serde_json::Value;

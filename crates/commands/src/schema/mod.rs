@@ -5,7 +5,7 @@ mod moving;
 
 use clap::{Args, Subcommand};
 use milena_admin::failure::Outcome;
-use milena_schemas::{RegistryClient, subject_path};
+use milena_registry_client::{RegistryClient, subject_path};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
 use milena_tool_common::output::{self, Format, Table, printable, say};

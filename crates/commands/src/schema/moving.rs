@@ -6,8 +6,8 @@ use clap::{ArgGroup, Args};
 use milena_admin::counted;
 use milena_admin::failure::{Failure, Outcome};
 use milena_client::Client;
-use milena_schemas::RegistryClient;
-use milena_schemas::moving::{self, Moved, Place, TOPIC};
+use milena_registry_client::RegistryClient;
+use milena_registry_client::moving::{self, Moved, Place, TOPIC};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{complain, printable, say};
 

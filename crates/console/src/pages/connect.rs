@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use maud::html;
-use milena_schemas::{Entry, Format, RecordPart, subject_path};
+use milena_registry_client::{Entry, Format, RecordPart, subject_path};
 
 use crate::connections::address;
 use crate::html::{Screen, Tone, code, notice, tabs};

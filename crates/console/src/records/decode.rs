@@ -7,7 +7,7 @@ use std::rc::Rc;
 use milena_filter::{Shown, as_text, header_number};
 use milena_schema_formats::{RecordPart, SchemaId, hex, json};
 use milena_records::{Record, RecordHeader};
-use milena_schemas::number_keys;
+use milena_registry_client::number_keys;
 
 use crate::http::PageResult;
 use crate::schemas::{Purpose, Registered, Schemas};

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use milena_schema_formats::{AvroSchema, ProtobufSchema, SchemaId, Undecodable};
-use milena_schemas::{Entry, RegistryClient, RegistryError};
+use milena_registry_client::{Entry, RegistryClient, RegistryError};
 
 pub use registry::SchemaRegistry;
 

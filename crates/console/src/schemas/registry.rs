@@ -1,6 +1,6 @@
 //! The registry that a console is given in place of the cluster's own.
 
-use milena_schemas::RegistryClient;
+use milena_registry_client::RegistryClient;
 
 /// A schema registry.
 pub struct SchemaRegistry {

@@ -9,7 +9,7 @@ use milena_client::{Login, OffsetSpec};
 use milena_http::api::response;
 use milena_http::limits::RequestPermit;
 use milena_http::logins::bearer_token;
-use milena_schemas::subject_path;
+use milena_registry_client::subject_path;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 

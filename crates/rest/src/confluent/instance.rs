@@ -11,7 +11,7 @@ use milena_admin::group_offsets::{self, Committed};
 use milena_client::{Consumer, Error, Fetched, GroupOptions, OffsetReset, OffsetSpec, TopicPartition};
 use milena_http::api::response;
 use milena_records::Record;
-use milena_schemas::RecordPart;
+use milena_registry_client::RecordPart;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 

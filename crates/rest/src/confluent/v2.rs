@@ -2,8 +2,8 @@
 
 use milena_admin::record::{NewHeader, NewRecord};
 use milena_http::api::response;
-use milena_schemas::Choice;
-use milena_schemas::RecordPart::{Key, Value};
+use milena_registry_client::Choice;
+use milena_registry_client::RecordPart::{Key, Value};
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;

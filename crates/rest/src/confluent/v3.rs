@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use milena_admin::record::NewRecord;
 use milena_http::api::response;
-use milena_schemas::{Choice, Codec, Format, RecordPart};
+use milena_registry_client::{Choice, Codec, Format, RecordPart};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value, json};

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use maud::{Markup, html};
-use milena_schemas::{Choice, Codec, RecordPart, RegistryError, Unions};
+use milena_registry_client::{Choice, Codec, RecordPart, RegistryError, Unions};
 
 use super::placement::place;
 use super::sending::send;
