@@ -7,7 +7,7 @@
 mod log_targets;
 mod node;
 
-pub use log_targets::with_moved_targets;
+pub use log_targets::with_all_broker_crates;
 pub use milena_cluster::MembersError;
 pub use milena_storage_format as formatting;
 pub use milena_http::{HttpPages, HttpPeer};

@@ -302,7 +302,7 @@ impl Regression {
     /// Makes this mistake for as long as `act` runs, on this thread.
     pub fn during<T>(self, act: impl FnOnce() -> T) -> T {
         let before = REGRESSION.replace(Some(self));
-        assert!(self.is_on(), "this build has no switches: add `--features milena-bugs/on`");
+        assert!(self.is_on(), "this build has no switches: add `--features milena-bug-switches/on`");
         let outcome = act();
         REGRESSION.set(before);
         outcome
@@ -330,7 +330,7 @@ pub const fn is_on(_: Bug) -> bool {
 /// Makes a mistake for as long as `act` runs, on this thread.
 pub fn with<T>(bug: Option<Bug>, act: impl FnOnce() -> T) -> T {
     let before = ON.replace(bug);
-    assert!(bug.is_none_or(is_on), "this build has no switches: add `--features milena-bugs/on`");
+    assert!(bug.is_none_or(is_on), "this build has no switches: add `--features milena-bug-switches/on`");
     let outcome = act();
     ON.set(before);
     outcome

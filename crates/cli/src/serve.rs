@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use milena_broker::{LogLevels, Server, with_moved_targets};
+use milena_broker::{LogLevels, Server, with_all_broker_crates};
 use milena_config::load::Loaded;
 use milena_tool_common::output::complain;
 use milena_tool_common::platform;
@@ -96,10 +96,10 @@ fn raise_open_files_limit() {
 pub fn start_logging(format: LogFormat) {
     let filter = std::env::var("MILENA_LOG").ok().or_else(rust_log);
     let text = format!("{QUIET_HEARTBEATS},{}", filter.unwrap_or_else(default_log));
-    let (filter, handle) = reload::Layer::new(EnvFilter::new(with_moved_targets(&text)));
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(with_all_broker_crates(&text)));
     LogLevels::install(
         &text,
-        with_moved_targets,
+        with_all_broker_crates,
         Box::new(move |text| drop(handle.reload(EnvFilter::new(text)))),
     );
     // A report of a failed write would go to standard error, and panic if that fails too.

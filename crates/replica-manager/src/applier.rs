@@ -19,7 +19,7 @@ use milena_log::{Error, LastShutdown, Reason};
 use milena_metadata::{BrokerId, Delta, Image, Partition, PartitionChanged, Resource, Topic};
 use milena_partition::Lives;
 use milena_replica::{owner_of, step_while_open};
-use milena_roles::{lives, origin};
+use milena_replica::{lives, origin};
 use milena_server_common::settings::Settings;
 use milena_server_common::task::{self, Task};
 use milena_server_common::view::View;

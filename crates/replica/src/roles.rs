@@ -20,7 +20,7 @@ impl Replica {
         self.is_handing_over = partition.moving.is_some()
             && leader_changes
             && partition.isr.len() >= partition.effective_min_isr();
-        self.lead(milena_roles::leadership(partition), now)
+        self.lead(crate::leadership(partition), now)
     }
 
     /// See [`milena_partition::ReplicaState::set_reports_end`].

@@ -13,7 +13,7 @@ use milena_metadata::decide::{deletions, topics::TopicToDelete};
 use milena_metadata::{BrokerEpoch, BrokerId, Command, PartitionEpoch, Record, Refusal};
 use milena_partition::{IsrAnswer, IsrChange, Leadership};
 use milena_replica::Replica;
-use milena_roles::leadership;
+use milena_replica::leadership;
 
 use crate::message::{Message, Proposed};
 use crate::world::{TOPIC, TOPIC_NAME, World};

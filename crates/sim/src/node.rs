@@ -6,7 +6,7 @@ use milena_metadata::decide::brokers::Kept;
 use milena_metadata::{BrokerEpoch, BrokerId, Delta, Image};
 use milena_partition::Lives;
 use milena_replica::Now;
-use milena_roles::lives;
+use milena_replica::lives;
 use milena_wire::Uuid;
 
 use crate::control::Proposal;

@@ -1,4 +1,4 @@
-//! The top-level parser of `milena NOUN VERB`. The commands themselves are in the crates `tools` and `drill`.
+//! The top-level parser of `milena NOUN VERB`. The commands themselves are in the crates `commands` and `drill`.
 
 mod backup;
 mod help;

@@ -17,7 +17,7 @@ use milena_metadata::decide::{Decision, longest_log, lost_ends};
 use milena_metadata::{BrokerEpoch, BrokerId, PartitionEpoch, Refusal};
 use milena_partition::{FollowerDelays, IsrAnswer, IsrChange, IsrLimits};
 use milena_records::{LeaderEpoch, Offset};
-use milena_roles::leadership;
+use milena_replica::leadership;
 use milena_server_common::clock;
 use milena_server_common::settings::Settings;
 use tokio::sync::Notify;

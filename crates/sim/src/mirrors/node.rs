@@ -49,8 +49,8 @@ impl Node {
 
     pub fn apply(&mut self, image: &Image) {
         let topic = image.topic_by_id(TOPIC).expect("it is never deleted");
-        self.replica.see_brokers(&milena_roles::lives(image));
-        self.replica.set_origin(milena_roles::origin(image, topic, 0));
+        self.replica.see_brokers(&milena_replica::lives(image));
+        self.replica.set_origin(milena_replica::origin(image, topic, 0));
         if self.replica.apply(&topic.partitions[0], NOW).is_new_epoch() {
             self.exchange = Exchange::Idle;
         }
