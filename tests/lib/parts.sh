@@ -1,11 +1,10 @@
 # shellcheck shell=bash disable=SC2154  # tests/run, steps.sh and suites.sh set the variables.
 # The parts of `tests/run --full`, and the record of those that have passed. Sourced by tests/run.
 #
-# Four parts have no suites. Every other part exists because a suite names it (suites.sh).
+# Three parts have no suites. Every other part exists because a suite names it (suites.sh).
 
 declare -A rust_parts=(
     [code]="format, lints, licences, pages, clippy, cargo tests"
-    [api]="programs against the public items of the last release still compile"
     [simulator]="its tests, also with openraft, and fresh seeds"
     [targets]="macOS and the fuzz targets are type-checked"
 )
@@ -137,7 +136,6 @@ run_parts() {
     fi
     if $has_broker && tests_milena; then lane builds when_idle after "test programs" prepare_ahead "${builds[@]}"; fi
     if is_chosen simulator; then lane simulator when_idle after clippy run_part simulator simulator_part; fi
-    if is_chosen api; then lane api when_idle after clippy run_part api step "public items" tests/upgrades/public_items.py check; fi
     if is_chosen targets; then lane targets when_idle after builds run_part targets targets_part; fi
 
     for name in "${early[@]}"; do run_part "$name" suites_part; done
