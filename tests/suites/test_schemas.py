@@ -200,9 +200,14 @@ def test_modes_contexts_aliases_and_metadata(api):
 def test_files_as_editors_save_them_have_one_id(node, tmp_path):
     texts = {"a.avsc": json.dumps(ONE, indent=1), "b.PROTO": PROTO, "c.json": '{\n"title": "café"\n}'}
     for number, (name, text) in enumerate(texts.items(), 1):
-        for encoding, newline in (("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("latin-1", "\n")):
+        for encoding, newline in (("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")):
             (tmp_path / name).write_text(text, encoding=encoding, newline=newline)
             assert milena_json(node, "schema", "register", name, tmp_path / name)["id"] == number
+    # Latin-1 is harmless in a comment, and refused anywhere else.
+    (tmp_path / "b.PROTO").write_text(f"// café\n{PROTO}", encoding="latin-1")
+    assert milena_json(node, "schema", "register", "b.PROTO", tmp_path / "b.PROTO")["id"] == 2
+    (tmp_path / "c.json").write_text(texts["c.json"], encoding="latin-1")
+    assert "line 2: " in milena(node, "schema", "register", "c.json", tmp_path / "c.json", code=1).stderr
     assert [it["type"] for it in milena_json(node, "schema", "list")] == ["AVRO", "PROTOBUF", "JSON"]
     assert json.loads(milena(node, "schema", "get", "a.avsc", "--version", 1).stdout) == ONE
     assert "default" in milena(node, "schema", "check", "a.avsc", "-", stdin=json.dumps(OTHER), code=1).stdout

@@ -32,7 +32,7 @@ pub fn read(paths: &[PathBuf], manifests: &mut Manifests, findings: &mut Finding
         let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
         let mut add = |bytes: Vec<u8>| {
             files.extend([path.clone(), real.clone()]);
-            manifests.read(&name, &milena_config::text::decode(bytes), findings)
+            manifests.read(&name, &milena_config::text::decode(&bytes), findings)
         };
         let done = if is_stdin {
             let mut bytes = Vec::new();
@@ -87,7 +87,7 @@ fn children(folder: &Path, manifests: &mut Manifests, findings: &mut Findings) -
             // A file that the caller may not read, such as a key, is judged by its name.
             let mut bytes = Vec::new();
             let _ = File::open(&path).and_then(|it| it.take(SEARCHED_BYTES).read_to_end(&mut bytes));
-            let text = milena_config::text::decode(bytes);
+            let text = milena_config::text::decode(&bytes);
             manifests.pass_over_file(&path.display().to_string(), &text, &mut findings.warnings);
         }
     }

@@ -55,7 +55,7 @@ pub fn check(
 fn check_above(folder: &Path, read: &BTreeMap<PathBuf, Summary>, manifests: &mut Manifests) -> Vec<Remark> {
     let mut mistakes = Vec::new();
     for file in FILE_NAMES.iter().map(|it| folder.join(it)).filter(|it| it.is_file()) {
-        let text = milena_config::text::decode(fs::read(&file).unwrap_or_default());
+        let text = milena_config::text::decode(&fs::read(&file).unwrap_or_default());
         manifests.pass_over_generators(&file.display().to_string(), &text);
         for (path, named_at) in kustomization::patches(&file.display().to_string(), &text) {
             let patch = folder.join(path).canonicalize().ok().and_then(|it| read.get(&it)?.resource.as_ref());

@@ -73,7 +73,7 @@ fn load(sources: Sources) -> Result<Loaded, String> {
 
 /// Name and text of a properties file.
 fn read(path: &Path) -> Result<(String, String), String> {
-    let text = outside::read_text(path)
+    let text = outside::read_settings(path)
         .map_err(|error| format!("cannot read the configuration {}: {error}", path.display()))?;
     Ok((path.display().to_string(), text))
 }

@@ -161,7 +161,9 @@ impl Variables<'_> {
     fn read(&self, setting: &str, file: &str) -> Result<String, Invalid> {
         let content =
             self.outside.read(Path::new(file)).map_err(|reason| Invalid::value(setting, file, reason))?;
-        Ok(text::secret(&text::decode(content)).to_owned())
+        let content =
+            text::decode_exactly(&content).map_err(|why| Invalid::value(setting, file, why.to_string()))?;
+        Ok(text::secret(&content).to_owned())
     }
 
     fn mounted(&self, name: &str) -> Option<String> {

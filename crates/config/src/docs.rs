@@ -80,8 +80,9 @@ Settings below `milena.` that end in `.bytes` or `.ms` take units, and store the
 Backslashes in a variable are read as in a properties file, as Kafka's images do: `\\\\` is one backslash, and `\\n` a line
 end. The values of `--set` and the variables for `milena.*` are taken as they are.
 
-A properties file may be UTF-8, Latin-1 or UTF-16, with or without a byte-order mark, and its lines may end as on any
-system. A comment needs a line of its own: ` #` after a value is part of the value, and the broker warns of it.
+A properties file is UTF-8, or UTF-16 with a byte-order mark, and its lines may end as on any system. A comment may also
+be in Latin-1. A key or value in another encoding is refused with its line, and so is a variable that is not UTF-8.
+A comment needs a line of its own: ` #` after a value is part of the value, and the broker warns of it.
 
 ## Secrets outside of the file
 

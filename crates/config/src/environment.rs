@@ -8,7 +8,7 @@ use crate::first_user::{self, FirstUser};
 use crate::topic_list::{self, TopicToCreate};
 use crate::{
     Invalid, JavaProperties, Overrides, StartError, http_apis, of_listener, own, properties, providers,
-    tables,
+    tables, text,
 };
 
 /// What the environment says.
@@ -61,6 +61,16 @@ where
     I: IntoIterator<Item = (String, String)>,
 {
     let variables: Vec<_> = variables.into_iter().collect();
+    // A variable of another program may have any bytes.
+    let is_ignored =
+        |it: &(String, String)| interpret(vec![it.clone()]).is_ok_and(|it| it == Environment::default());
+    match variables.iter().find(|it| text::is_unreadable(&it.1) && !is_ignored(it)) {
+        Some((name, _)) => Err(Invalid::Conflict(format!("{name} is not UTF-8")).into()),
+        None => interpret(variables),
+    }
+}
+
+fn interpret(variables: Vec<(String, String)>) -> Result<Environment, StartError> {
     let mut found = Environment { java: JavaProperties::read(&variables), ..Environment::default() };
     for (name, value) in variables {
         match name.as_str() {

@@ -22,9 +22,10 @@ pub(crate) fn adopt(settings: &mut Overrides, outside: &dyn Outside) -> Result<(
         let name = format!("ssl.{part}.credentials");
         let Some(file) = settings.remove(&name) else { continue };
         let path = format!("{FOLDER}/{}", file.trim());
+        let refuse = |reason: String| Invalid::value(&name, file.trim(), reason);
+        let password = outside.read(Path::new(&path)).map_err(refuse)?;
         let password =
-            outside.read(Path::new(&path)).map_err(|reason| Invalid::value(&name, file.trim(), reason))?;
-        let password = text::decode(password).trim_end().to_owned();
+            text::decode_exactly(&password).map_err(|why| refuse(why.to_string()))?.trim_end().to_owned();
         settings.entry(format!("ssl.{part}.password")).or_insert(password);
     }
     Ok(())

@@ -140,7 +140,8 @@ impl Sources {
 fn read_first_user(file: &str, outside: &dyn Outside) -> Result<FirstUser, StartError> {
     let failed = |reason| StartError::FirstUser { variable: FIRST_USER_FILE, reason };
     let content = outside.read(Path::new(file)).map_err(failed)?;
-    let user = first_user::parse(FIRST_USER_FILE, &text::decode(content))?;
+    let content = text::decode_exactly(&content).map_err(|why| failed(format!("{file}: {why}")))?;
+    let user = first_user::parse(FIRST_USER_FILE, &content)?;
     user.ok_or_else(|| failed(format!("{file} is empty, but must contain name:password")))
 }
 
@@ -248,26 +249,10 @@ pub(crate) fn suggestion(name: &str) -> String {
     let nearest = tables::BROKER
         .iter()
         .flat_map(|(_, rows)| rows.iter())
-        .map(|row| (distance(name, row.name), row.name))
+        .map(|row| (strsim::levenshtein(name, row.name), row.name))
         .min();
     match nearest {
         Some((distance, known)) if distance <= 3 => format!("; did you mean {known}?"),
         _ => String::new(),
     }
-}
-
-/// Edit distance of two names.
-pub(crate) fn distance(one: &str, other: &str) -> usize {
-    let other: Vec<u8> = other.bytes().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (at, byte) in one.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = at + 1;
-        for (column, wanted) in other.iter().enumerate() {
-            let replaced = diagonal + usize::from(byte != *wanted);
-            diagonal = row[column + 1];
-            row[column + 1] = replaced.min(row[column] + 1).min(diagonal + 1);
-        }
-    }
-    row[other.len()]
 }

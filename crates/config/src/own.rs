@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::amounts::Amount;
-use crate::load::{distance, suggestion};
+use crate::load::suggestion;
 use crate::tables::resources::group::GROUP;
 use crate::{BrokerConfig, ConfigType, DEFAULT_MIN_ISR, Invalid, Layer, Overrides, Setting};
 use crate::{budgets, of_listener, tables};
@@ -96,7 +96,8 @@ pub(crate) fn why_unread(name: &str) -> Option<String> {
         let variable = meant.to_uppercase().replace('.', "_");
         format!("; did you mean {meant}, or the variable KAFKA_{variable}?")
     } else {
-        let is_near = |row: &Setting| row.name.starts_with(PREFIX) && distance(name, row.name) <= 2;
+        let is_near =
+            |row: &Setting| row.name.starts_with(PREFIX) && strsim::levenshtein(name, row.name) <= 2;
         let is_own = name.trim().to_lowercase().starts_with(PREFIX)
             || (name.len() <= LONGEST_NAME && tables::BROKER.iter().flat_map(|it| it.1).any(is_near));
         is_own.then(|| suggestion(name))?

@@ -12,6 +12,9 @@ pub fn parse(file: &str, text: &str) -> Result<Overrides, StartError> {
     for (line, logical) in logical_lines(text) {
         let fault =
             |reason: &str| StartError::Properties { file: file.to_owned(), line, reason: reason.to_owned() };
+        if text::is_unreadable(&logical) {
+            return Err(fault(text::UNREADABLE));
+        }
         let (key, value) = split(&logical);
         let key = unescape(key).ok_or_else(|| fault("bad \\u escape"))?;
         let value = unescape(trim_end(value)).ok_or_else(|| fault("bad \\u escape"))?;

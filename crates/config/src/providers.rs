@@ -177,16 +177,22 @@ impl Provider {
             }
             Source::Environment => {
                 let is_allowed = self.names.as_ref().is_none_or(|names| names.is_match(key));
-                Ok(outside.variable(key).filter(|_| is_allowed))
+                match outside.variable(key).filter(|_| is_allowed) {
+                    Some(value) if text::is_unreadable(&value) => Err(format!("{key} is not UTF-8")),
+                    value => Ok(value),
+                }
             }
             _ if path.is_empty() || !self.allows(path, outside) => Ok(None),
             Source::File => {
-                let text = text::decode(outside.read(Path::new(path))?);
+                let text = text::decode(&outside.read(Path::new(path))?);
                 Ok(properties::parse(path, &text).map_err(|error| error.to_string())?.remove(key))
             }
             // A key is the name of a file, never a path that leads elsewhere.
             Source::Directory if key.contains('/') || matches!(key, "" | "." | "..") => Ok(None),
-            Source::Directory => outside.read(&Path::new(path).join(key)).map(text::decode).map(Some),
+            Source::Directory => {
+                let content = outside.read(&Path::new(path).join(key))?;
+                text::decode_exactly(&content).map(Some).map_err(|why| format!("{path}/{key}: {why}"))
+            }
         }
     }
 

@@ -1,40 +1,42 @@
 //! Text files as editors save them: which bytes are which characters, and where lines end.
 
-/// How two bytes are a unit of UTF-16.
-pub type Unit = fn([u8; 2]) -> u16;
+/// What to tell of characters that [`is_unreadable`] finds. It repeats none of them, because they may be a secret.
+pub const UNREADABLE: &str = "the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8";
 
-/// The length of the byte-order mark at the start of `bytes`, and the byte order if it is that of UTF-16.
-pub fn byte_order_mark(bytes: &[u8]) -> (usize, Option<Unit>) {
-    match bytes {
-        [0xef, 0xbb, 0xbf, ..] => (3, None),
-        [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => (2, Some(u16::from_be_bytes)),
-        _ => (0, None),
-    }
+/// A line that [`decode`] could not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {UNREADABLE}")]
+pub struct Unreadable {
+    /// Counted from 1.
+    pub line: usize,
 }
 
-/// The characters of a file.
+/// The characters of a file that may have comments.
 ///
-/// A byte-order mark identifies UTF-8 or UTF-16, and is dropped. Without one, a zero byte in the first pair means
-/// UTF-16. Any other text that is not UTF-8 is read as Latin-1, as Java reads properties. No byte is invalid in
-/// Latin-1, so a comment in another encoding does no harm.
-pub fn decode(bytes: Vec<u8>) -> String {
-    match (byte_order_mark(&bytes), bytes.as_slice()) {
-        ((mark, Some(unit)), _) => utf16(&bytes[mark..], unit),
-        ((0, None), [1..=255, 0, ..]) => utf16(&bytes, u16::from_le_bytes),
-        ((0, None), [0, 1..=255, ..]) => utf16(&bytes, u16::from_be_bytes),
-        ((0, None), _) => utf8_or_latin1(bytes),
-        ((mark, None), _) => utf8_or_latin1(bytes[mark..].to_vec()),
+/// A byte order mark identifies UTF-8 or UTF-16, and is dropped. Without one the file is UTF-8. Invalid bytes become
+/// U+FFFD, so a comment in Latin-1 does no harm. The parser must refuse all else that [`is_unreadable`].
+pub fn decode(bytes: &[u8]) -> String {
+    encoding_rs::UTF_8.decode(bytes).0.into_owned()
+}
+
+/// As [`decode`], for a file in which every character counts.
+pub fn decode_exactly(bytes: &[u8]) -> Result<String, Unreadable> {
+    let (text, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
+    // A file may spell U+FFFD correctly.
+    if has_invalid_bytes || text.contains('\0') {
+        check(&text)?;
     }
+    Ok(text.into_owned())
 }
 
-fn utf8_or_latin1(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes).unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
+/// Whether a part of a decoded text had invalid bytes, or the zeros of UTF-16 without a byte order mark.
+pub fn is_unreadable(text: &str) -> bool {
+    text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
-fn utf16(bytes: &[u8], unit: Unit) -> String {
-    let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    String::from_utf16_lossy(&units)
+/// Refuses the first line that [`is_unreadable`].
+pub fn check(text: &str) -> Result<(), Unreadable> {
+    lines(text).position(is_unreadable).map_or(Ok(()), |at| Err(Unreadable { line: at + 1 }))
 }
 
 /// Lines without their ends: `\n`, `\r\n`, or a lone `\r`.
@@ -60,24 +62,36 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_gives_the_same_text() {
-        let text = "# Größe\nbroker.id=3\n";
-        let units = || text.encode_utf16();
-        let latin1: Vec<u8> = text.chars().map(|it| it as u8).collect();
-        let with = |mark: &[u8], bytes: Vec<u8>| [mark, &bytes].concat();
-        for (name, bytes) in [
-            ("UTF-8", text.as_bytes().to_vec()),
-            ("UTF-8 with its mark", with(b"\xef\xbb\xbf", text.into())),
-            ("Latin-1", latin1),
-            ("UTF-16LE with its mark", with(b"\xff\xfe", units().flat_map(u16::to_le_bytes).collect())),
-            ("UTF-16BE with its mark", with(b"\xfe\xff", units().flat_map(u16::to_be_bytes).collect())),
-            ("UTF-16LE", units().flat_map(u16::to_le_bytes).collect()),
-            ("UTF-16BE", units().flat_map(u16::to_be_bytes).collect()),
+    fn file_gives_its_text_or_the_line_that_cannot_be_read() {
+        let text = "a=1\nb=Größe\n";
+        let utf16 = |mark: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            mark.encode_utf16().chain(text.encode_utf16()).flat_map(unit).collect()
+        };
+        for (name, bytes, want) in [
+            ("UTF-8", Vec::from(text), Ok(text)),
+            ("UTF-8 with its mark", format!("\u{feff}{text}").into_bytes(), Ok(text)),
+            ("UTF-16LE with its mark", utf16("\u{feff}", u16::to_le_bytes), Ok(text)),
+            ("UTF-16BE with its mark", utf16("\u{feff}", u16::to_be_bytes), Ok(text)),
+            ("nothing", Vec::new(), Ok("")),
+            ("U+FFFD itself", Vec::from("\u{fffd}"), Ok("\u{fffd}")),
+            ("Latin-1", text.chars().map(|it| it as u8).collect(), Err(2)),
+            ("UTF-16LE", utf16("", u16::to_le_bytes), Err(1)),
+            ("UTF-16BE", utf16("", u16::to_be_bytes), Err(1)),
+            ("half a unit", b"\xff\xfea".to_vec(), Err(1)),
         ] {
-            assert_eq!(decode(bytes), text, "{name}");
+            assert_eq!(decode_exactly(&bytes).as_deref().map_err(|it| it.line), want, "{name}");
         }
-        assert_eq!(decode(Vec::new()), "");
-        assert_eq!(decode(b"\xff\xfea".to_vec()), "", "half a unit is dropped");
+    }
+
+    #[test]
+    fn properties_may_have_latin_1_only_in_comments() {
+        let parse = |bytes: &[u8]| crate::properties::parse("f", &decode(bytes)).map_err(|it| it.to_string());
+        assert_eq!(parse(b"# Gr\xf6\xdfe\r\na=\\u00f6\r\n"), Ok([("a".to_owned(), "ö".to_owned())].into()));
+        for (bytes, line) in
+            [(&b"a=1\nb=\xf6"[..], 2), (b"\xf6=1", 1), (b"a\0=\x001\0", 1), (b"#\0\n\0a\0", 2)]
+        {
+            assert_eq!(parse(bytes), Err(format!("f:{line}: {UNREADABLE}")), "{bytes:?}");
+        }
     }
 
     #[test]
@@ -90,7 +104,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_bytes_are_a_text(bytes: Vec<u8>) {
-            let text = decode(bytes);
+            let text = decode(&bytes);
             let _ = lines(&text).count();
         }
     }

@@ -232,7 +232,7 @@ fn read(
     file: &str,
     listener: &str,
 ) -> Result<Vec<JaasModule>, Box<dyn std::error::Error + Send + Sync>> {
-    let content = JaasFile::parse(&text::decode(std::fs::read(file)?))?;
+    let content = JaasFile::parse(&text::decode(&std::fs::read(file)?))?;
     let modules = content.for_listener(listener).ok_or("there is no section KafkaServer { ... };")?;
     let expand = |value: &str| config.java_properties().expand(value);
     Ok(modules.iter().map(|module| module.expanded(expand)).collect::<Result<Vec<_>, _>>()?)

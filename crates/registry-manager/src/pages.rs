@@ -61,7 +61,9 @@ impl RegistryPages {
         }
         let method = if head.method == Method::HEAD { Method::GET } else { head.method }.to_string();
         let target = head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
-        let request = RegistryRequest { method, target, body: milena_config::text::decode(body) };
+        let body = String::from_utf8(body)
+            .map_err(|why| Code::BadRequest.because(format!("the body is not UTF-8: {why}")))?;
+        let request = RegistryRequest { method, target, body };
         Ok(Arc::clone(&self.0).answer(Some(client), request).await)
     }
 }

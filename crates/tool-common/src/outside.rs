@@ -1,31 +1,36 @@
-//! The inputs of the process: text files and the environment, in any encoding.
+//! The inputs of the process: text files and the environment.
 
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use milena_config::{JavaProperties, providers, text};
 use milena_http_client::Proxies;
 
-/// The text of a file that people wrote, see [`text::decode`].
+/// The text of a file that people wrote, see [`text::decode_exactly`].
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    std::fs::read(path).map(text::decode)
+    text::decode_exactly(&std::fs::read(path)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// The process's variables. Those that are not UTF-8 are read as Latin-1.
+/// The text of a properties or JAAS file, whose parser refuses what is unreadable outside of comments.
+pub fn read_settings(path: impl AsRef<Path>) -> io::Result<String> {
+    Ok(text::decode(&std::fs::read(path)?))
+}
+
+/// The process's variables. Bytes that are not UTF-8 become U+FFFD, which is refused in a setting.
 pub fn variables() -> impl Iterator<Item = (String, String)> {
-    let decode = |bytes: OsString| text::decode(bytes.into_vec());
-    std::env::vars_os().map(move |(name, value)| (decode(name), decode(value)))
+    std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value)))
 }
 
-/// The same of another process, as they were at its start.
+/// The [`variables`] of another process, as they were at its start.
 pub fn variables_of(pid: u32) -> io::Result<Vec<(String, String)>> {
-    let variable = |pair: &[u8]| {
-        let at = pair.iter().position(|byte| *byte == b'=')?;
-        Some((text::decode(pair[..at].to_vec()), text::decode(pair[at + 1..].to_vec())))
-    };
-    Ok(crate::platform::environment(pid)?.split(|byte| *byte == 0).filter_map(variable).collect())
+    let all = crate::platform::environment(pid)?;
+    let variable = |pair: &str| pair.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    Ok(String::from_utf8_lossy(&all).split('\0').filter_map(variable).collect())
+}
+
+fn lossy(text: OsString) -> String {
+    text.to_string_lossy().into_owned()
 }
 
 /// Lets requests for keys, tokens and schemas use the proxies that the environment names.
@@ -42,7 +47,7 @@ pub struct Outside;
 
 impl providers::Outside for Outside {
     fn variable(&self, name: &str) -> Option<String> {
-        std::env::var_os(name).map(|value| text::decode(value.into_vec()))
+        std::env::var_os(name).map(lossy)
     }
 
     fn read(&self, file: &Path) -> Result<Vec<u8>, String> {
@@ -54,7 +59,7 @@ impl providers::Outside for Outside {
     }
 }
 
-/// The same with given variables, of which later ones win.
+/// As [`Outside`], with given variables, of which later ones win.
 #[derive(Debug)]
 pub struct WithVariables(pub Vec<(String, String)>);
 

@@ -11,7 +11,7 @@ use milena_security::Mechanism;
 use milena_security::jaas::{JaasFile, JaasModule};
 
 use crate::output::complain;
-use crate::outside::{Outside, read_text, variables};
+use crate::outside::{Outside, read_settings, read_text, variables};
 
 /// The file that [`addresses_in`] has read. It may be a pipe, which cannot be read again for the login.
 static LOADED: OnceLock<(PathBuf, BTreeMap<String, String>)> = OnceLock::new();
@@ -112,7 +112,7 @@ fn login_module(
     java: &JavaProperties,
     mechanism: Mechanism,
 ) -> Result<Option<JaasModule>, Box<dyn std::error::Error>> {
-    let content = JaasFile::parse(&read_text(file)?)?;
+    let content = JaasFile::parse(&read_settings(file)?)?;
     let Some(module) = content.for_client(mechanism) else { return Ok(None) };
     Ok(Some(module.expanded(|value| java.expand(value))?))
 }
@@ -123,7 +123,7 @@ pub fn load(path: &Path) -> Outcome<BTreeMap<String, String>> {
         return Ok(found.clone());
     }
     let name = path.display().to_string();
-    let text = read_text(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
+    let text = read_settings(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
     let mut found = properties::parse(&name, &text).map_err(|error| Failure::new(error.to_string()))?;
     for warning in properties::comments_in_values(&found) {
         complain!("warning: {name}: {warning}");

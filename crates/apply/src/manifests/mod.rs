@@ -98,7 +98,7 @@ impl Manifests {
         let documents = match templates::ytt_line(text) {
             Some(line) => Err(Place { file: file.into(), line }
                 .remark("this is a template of ytt; render it first: ytt -f FOLDER | milena apply -")),
-            None => yaml::parse(file, text),
+            None => yaml::check_encoding(file, text).and_then(|()| yaml::parse(file, text)),
         };
         match documents {
             Ok(documents) => {

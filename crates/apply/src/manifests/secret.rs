@@ -41,10 +41,14 @@ impl SecretRef {
 
     /// The password in the bytes of a key. A line end is dropped, as in all files with passwords.
     pub fn password(&self, bytes: Vec<u8>) -> Result<Secret, Remark> {
-        let fault = match milena_config::text::secret(&milena_config::text::decode(bytes)) {
-            "" => "is empty",
-            text if text.starts_with("${") && text.ends_with('}') => "is a placeholder; fill it in first",
-            text => return Ok(text.into()),
+        let fault = match milena_config::text::decode_exactly(&bytes)
+            .as_deref()
+            .map(milena_config::text::secret)
+        {
+            Err(_) => "is not UTF-8",
+            Ok("") => "is empty",
+            Ok(text) if text.starts_with("${") && text.ends_with('}') => "is a placeholder; fill it in first",
+            Ok(text) => return Ok(text.into()),
         };
         Err(self.place.remark(format!("key {} of Secret {} {fault}", self.key, self.name)))
     }

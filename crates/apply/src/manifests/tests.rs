@@ -32,6 +32,21 @@ fn values_of_settings_are_those_that_strimzi_gets() {
 }
 
 #[test]
+fn only_comments_may_have_bytes_that_cannot_be_decoded() {
+    for (tail, line) in [
+        (&b"  partitions: 1 # Gr\xf6\xdfe\n# \xf6\n"[..], None),
+        (b"  # \xf6\n  config: {a: \xf6}\n", Some(6)),
+        (b"  config:\n    a: |\n      b\n      \xf6\n", Some(8)),
+        (b"  partitions: 1\n\0  replicas: 3\n", Some(6)),
+    ] {
+        let text = milena_config::text::decode(&[TOPIC.as_bytes(), tail].concat());
+        let want = line
+            .map(|line| Place { file: "f".into(), line }.remark(milena_config::text::UNREADABLE).to_string());
+        assert_eq!(read(&text).1, Vec::from_iter(want), "{text:?}");
+    }
+}
+
+#[test]
 fn escapes_of_json_are_read() {
     let documents = yaml::parse("f", r#"{"a": "\ud83d\ude00 \\ud83d\\ude00 \u00e9\n"}"#).unwrap();
     assert_eq!(documents[0].get("a").unwrap().text(), Ok("\u{1f600} \\ud83d\\ude00 é\n"));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use granit_parser::{ErrorKind, Event, Parser, ScanError};
+use milena_config::text::{UNREADABLE, is_unreadable, lines};
 
 use super::templates::has_placeholder;
 use crate::findings::{Place, Remark};
@@ -100,6 +101,29 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Node>, Remark> {
         open.last_mut().map_or(&mut documents, |it| &mut it.children).push(node);
     }
     Ok(documents)
+}
+
+/// Refuses a key or value whose bytes could not be decoded. A comment may have any.
+pub fn check_encoding(file: &str, text: &str) -> Result<(), Remark> {
+    if !is_unreadable(text) {
+        return Ok(());
+    }
+    let in_scalar = || {
+        let mut events = Parser::new_from_str(text).map_while(Result::ok);
+        events.find_map(|(event, span)| {
+            let Event::Scalar { value, .. } = event else { return None };
+            value.contains(char::REPLACEMENT_CHARACTER).then_some(())?;
+            let mut own_lines = (1..=span.end.line()).zip(lines(text));
+            own_lines
+                .find(|(number, line)| *number >= span.start.line() && is_unreadable(line))
+                .map(|it| it.0)
+        })
+    };
+    // A zero ends the text for the parser.
+    let with_zero = lines(text).position(|line| line.contains('\0')).map(|at| at + 1);
+    with_zero
+        .or_else(in_scalar)
+        .map_or(Ok(()), |line| Err(Place { file: file.into(), line }.remark(UNREADABLE)))
 }
 
 fn syntax(error: &ScanError) -> String {

@@ -4,9 +4,11 @@ use std::io::Read;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
+use milena_config::text::{self, Unreadable};
 use milena_registry_client::{Entry, Reference, RegistryClient, subject_path};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Format, printable, say};
+use regex::{Captures, Regex};
 use serde_json::Value;
 
 /// Arguments of the commands that take the file of a schema.
@@ -71,7 +73,8 @@ impl FileArgs {
             path => std::fs::File::open(path).and_then(|mut it| it.read_to_end(&mut bytes)),
         };
         read.map_err(|it| Failure::new(format!("cannot read {}: {it}", self.file)))?;
-        let schema = milena_config::text::decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
+        let schema = decode(&bytes).map_err(|it| Failure::new(format!("cannot read {}: {it}", self.file)))?;
+        let schema = schema.replace("\r\n", "\n").replace('\r', "\n");
         let entry = Entry {
             schema_type: Some(self.kind(&schema).to_uppercase()),
             schema,
@@ -96,6 +99,21 @@ impl FileArgs {
     }
 }
 
+/// The text of a schema. Only its comments may have bytes that cannot be decoded.
+fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
+    text::decode_exactly(bytes).or_else(|_| {
+        // Strings match too, because `//` within one begins no comment.
+        let pattern = r#""(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|(//[^\r\n]*|/\*(?s:.*?)\*/)"#;
+        let pattern = Regex::new(pattern).expect("the pattern is valid");
+        let schema = text::decode(bytes);
+        text::check(&pattern.replace_all(&schema, |found: &Captures<'_>| match found.get(1) {
+            Some(comment) => comment.as_str().replace(char::REPLACEMENT_CHARACTER, "?"),
+            None => found[0].to_owned(),
+        }))?;
+        Ok(schema)
+    })
+}
+
 fn reference(text: &str) -> Result<Reference, String> {
     let (name, rest) = text.split_once('=').ok_or("write NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
     let (subject, version) = rest
@@ -103,4 +121,20 @@ fn reference(text: &str) -> Result<Reference, String> {
         .and_then(|(subject, it)| Some((subject, it.parse().ok()?)))
         .unwrap_or((rest, -1));
     Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version: Some(version) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_comments_may_be_in_latin_1() {
+        for (bytes, line) in [
+            (&b"// it's \xf6\nmessage A {} /* \xf6\n\xf6 */"[..], None),
+            (b"/* \xf6\n */ {\"doc\": \"http://\xf6\"}", Some(2)),
+            (b"{\0}\0", Some(1)),
+        ] {
+            assert_eq!(decode(bytes).err(), line.map(|line| Unreadable { line }), "{bytes:?}");
+        }
+    }
 }

@@ -4,7 +4,6 @@ use std::io::{self, BufRead, Read};
 use std::time::Duration;
 
 use milena_admin::failure::{Failure, Outcome};
-use milena_config::text;
 use milena_tool_common::output::printable;
 use milena_tool_common::platform;
 use tokio::sync::mpsc;
@@ -110,7 +109,7 @@ fn next_line(input: &mut impl BufRead) -> Option<String> {
         input.skip_until(b'\n').ok()?;
         return Some(format!("(a line of more than {LINE_BYTES} bytes)"));
     }
-    Some(text::decode(line))
+    Some(String::from_utf8_lossy(&line).into_owned())
 }
 
 #[cfg(test)]

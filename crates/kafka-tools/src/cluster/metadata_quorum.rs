@@ -293,7 +293,7 @@ fn directory_id(properties: &BTreeMap<String, String>) -> Result<Uuid, Refusal> 
     let dir =
         dir.ok_or_else(|| terse(format!("Neither metadata.log.dir nor log.dirs were found. {NOT_A_NODE}")))?;
     let unreadable = |_| terse(format!("Unable to read meta.properties from {dir}"));
-    let text = outside::read_text(format!("{dir}/meta.properties")).map_err(unreadable)?;
+    let text = outside::read_settings(format!("{dir}/meta.properties")).map_err(unreadable)?;
     let id = text.lines().find_map(|line| line.strip_prefix("directory.id="));
     id.and_then(|id| id.trim().parse().ok()).ok_or_else(|| terse(format!("No directory id found in {dir}")))
 }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use jiff::SignedDuration;
 use milena_config::{properties, providers};
-use milena_tool_common::outside::{Outside, read_text};
+use milena_tool_common::outside::{Outside, read_settings};
 use regex::Regex;
 
 use super::exception::Exception;
@@ -28,9 +28,9 @@ pub fn width<'a>(least: usize, cells: impl IntoIterator<Item = &'a str>) -> usiz
     cells.into_iter().map(|cell| cell.chars().count()).fold(least, usize::max)
 }
 
-/// The text of a file.
+/// The text of a properties file.
 pub fn read_file(path: &str) -> Result<String, Exception> {
-    read_text(path).map_err(|error| match error.kind() {
+    read_settings(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Exception::new("java.nio.file.NoSuchFileException", path),
         _ => Exception::new("java.io.IOException", format!("{path}: {error}")),
     })

@@ -260,8 +260,11 @@ impl Arguments {
         let payloads: Vec<Vec<u8>> = match (&self.payload_file, self.record_size) {
             _ if self.payload_monotonic => return Ok(Payloads::Number),
             (Some(path), _) => {
-                let text = read_text(path).map_err(|_| {
-                    Exception::illegal_argument(format!("File does not exist or empty file provided: {path}"))
+                let text = read_text(path).map_err(|error| {
+                    Exception::illegal_argument(match error.kind() {
+                        std::io::ErrorKind::InvalidData => format!("{path}: {error}"),
+                        _ => format!("File does not exist or empty file provided: {path}"),
+                    })
                 })?;
                 let delimiter = self.payload_delimiter.replace("\\n", "\n").replace("\\t", "\t");
                 let payloads: Vec<&str> = match delimiter.as_str() {

@@ -54,8 +54,14 @@ fn check(options: &Options) -> Result<(), Refusal> {
 
 async fn work(options: Options) -> Result<(), Refusal> {
     let path = options.value("offset-json-file")?.unwrap_or_default();
-    let text = read_text(path)
-        .map_err(|_| Exception::new("java.io.IOException", format!("Unable to read file {path}")))?;
+    let text = read_text(path).map_err(|error| {
+        let why = if error.kind() == std::io::ErrorKind::InvalidData {
+            format!(": {error}")
+        } else {
+            String::new()
+        };
+        Exception::new("java.io.IOException", format!("Unable to read file {path}{why}"))
+    })?;
     let wanted = parse(&text)?;
     let client = tool::connect(&options, "adminclient-1", "deleteRecords").await?;
     let mut out = output::stdout();

@@ -108,7 +108,9 @@ impl Place {
             Self::File(path) => {
                 let bytes = std::fs::read(path)
                     .map_err(|it| Failure::new(format!("cannot read {}: {it}", path.display())))?;
-                let page = serde_json::from_str::<Page>(&milena_config::text::decode(bytes));
+                let text = milena_config::text::decode_exactly(&bytes)
+                    .map_err(|it| Failure::new(format!("cannot read {}: {it}", path.display())))?;
+                let page = serde_json::from_str::<Page>(&text);
                 Ok(page
                     .map_err(|it| {
                         Failure::new(format!("{} is no file of `milena schema export`: {it}", path.display()))

@@ -34,7 +34,6 @@ pub struct JaasError {
 
 /// What is wrong with a JAAS text.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum JaasFault {
     #[error("no login module is named")]
     Empty,
@@ -56,6 +55,8 @@ pub enum JaasFault {
     Quote,
     #[error("a comment is not closed")]
     Comment,
+    #[error("the text is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8")]
+    Encoding,
 }
 
 /// A login module: a Java class that is never loaded, and its options.

@@ -215,3 +215,16 @@ proptest! {
         prop_assert_eq!(module.options["user_a"].expose(), password.as_bytes());
     }
 }
+
+#[test]
+fn only_comments_may_have_bytes_that_could_not_be_decoded() {
+    for (text, line) in [
+        ("// \u{fffd}\nA { /* \u{fffd} */ m required a=\"b\"; };", None),
+        ("A {\nm required a=\"\u{fffd}\"; };", Some(2)),
+        ("A {\nm required\na=\u{fffd}; };", Some(3)),
+        ("A\0 \0{\0", Some(1)),
+    ] {
+        let refusal = JaasFile::parse(text).err().map(|it| (it.line, it.fault));
+        assert_eq!(refusal, line.map(|it| (it, JaasFault::Encoding)), "{text:?}");
+    }
+}

@@ -66,6 +66,16 @@ impl<'a> Text<'a> {
     /// The next word, which ends at a blank or at one of these characters, or the content of quotation marks.
     pub fn word(&mut self, ends: &str) -> Result<String, JaasError> {
         self.skip_blanks()?;
+        let start = self.clone();
+        let word = self.bare_or_quoted(ends)?;
+        // Invalid bytes of a file arrive as U+FFFD, and UTF-16 without its mark has zeros.
+        if start.rest[..start.rest.len() - self.rest.len()].contains([char::REPLACEMENT_CHARACTER, '\0']) {
+            return Err(start.error(JaasFault::Encoding));
+        }
+        Ok(word)
+    }
+
+    fn bare_or_quoted(&mut self, ends: &str) -> Result<String, JaasError> {
         if let Some(quote) = self.rest.chars().next().filter(|sign| ['"', '\''].contains(sign)) {
             return self.quoted(quote);
         }

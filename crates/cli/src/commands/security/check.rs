@@ -5,12 +5,12 @@ use std::time::SystemTime;
 
 use clap::Args;
 use milena_admin::failure::{Failure, Outcome};
+use milena_commands::security::init::random_text;
 use milena_config::BrokerConfig;
 use milena_config::load::Loaded;
 use milena_tls::Settings;
 use milena_tool_common::output::{self, Align, Format, Table, complain};
 use milena_tool_common::outside;
-use milena_commands::security::init::random_text;
 use serde::Serialize;
 
 use crate::broker_settings::{self, SettingsArgs};
@@ -82,7 +82,7 @@ impl Report {
         let refused = |error: &dyn std::error::Error| Failure::new(error.to_string());
         let node_port = milena_broker::check_security(config).map_err(|error| refused(&error))?;
         let node_port = node_port.map(|expected| in_force(config, expected));
-        let jaas_file = config.jaas_file().map(|file| match outside::read_text(file) {
+        let jaas_file = config.jaas_file().map(|file| match outside::read_settings(file) {
             Ok(text) => Ok((file, text)),
             Err(error) => Err(Failure::new(format!("cannot read {file}: {error}"))),
         });
