@@ -1,6 +1,6 @@
 //! Regular expressions of bounded size, which also look behind JSON's escapes and at binary data as hex.
 
-use milena_schema_formats::{hex, json};
+use milena_schema_formats::json;
 use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
 
@@ -57,7 +57,7 @@ impl Pattern {
             || self
                 .in_hex
                 .as_ref()
-                .is_some_and(|it| as_text(bytes).is_none() && it.is_match(hex(bytes).as_bytes()))
+                .is_some_and(|it| as_text(bytes).is_none() && it.is_match(hex::encode(bytes).as_bytes()))
     }
 
     fn is_behind_escapes(&self, bytes: &[u8], levels: usize) -> bool {

@@ -7,7 +7,6 @@ use std::cmp::Ordering::{self, Equal};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use milena_schema_formats::hex;
 use serde_json::Value;
 
 use crate::json;
@@ -151,7 +150,7 @@ fn order_of_bytes(bytes: &[u8], other: &Scalar<'_>) -> Option<Ordering> {
         (_, Scalar::Bytes(other)) => Some(bytes.cmp(other)),
         (_, Scalar::Text(text)) if text.as_bytes() == bytes => Some(Equal),
         (None, Scalar::Text(text)) => {
-            (text.len() >= 2 * bytes.len() && hex_digits(text)? == hex(bytes)).then_some(Equal)
+            (text.len() >= 2 * bytes.len() && hex_digits(text)? == hex::encode(bytes)).then_some(Equal)
         }
         (None, _) => as_integer(),
         (Some(text), Scalar::Bool(_)) => Scalar::of_json(text).order(other),

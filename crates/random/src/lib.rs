@@ -27,7 +27,7 @@ pub fn uuid() -> Uuid {
 
 /// A random uuid in the usual text form, for member ids.
 pub fn uuid_text() -> String {
-    let hex: String = version_4(bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(version_4(bytes()));
     format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
 }
 

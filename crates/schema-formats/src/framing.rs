@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::input::Payload;
-use crate::{Format, Invalid, hex};
+use crate::{Format, Invalid};
 
 /// The name of a schema in a registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,9 +29,8 @@ impl fmt::Display for SchemaId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(id) => write!(formatter, "{id}"),
-            Self::Guid(guid) => {
-                formatter.write_str(&[0..4, 4..6, 6..8, 8..10, 10..16].map(|it| hex(&guid[it])).join("-"))
-            }
+            Self::Guid(guid) => formatter
+                .write_str(&[0..4, 4..6, 6..8, 8..10, 10..16].map(|it| hex::encode(&guid[it])).join("-")),
         }
     }
 }

@@ -34,15 +34,6 @@ pub struct Undecodable(pub &'static str);
 
 type Result<T = ()> = std::result::Result<T, Undecodable>;
 
-/// Two hexadecimal digits for each byte.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|it| char::from_digit(it.into(), 16))
-        .collect()
-}
-
 fn check_limits(depth: usize, json: &str) -> Result {
     match () {
         () if depth > MAX_DEPTH => Err(Undecodable("it is nested too deeply")),

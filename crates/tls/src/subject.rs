@@ -1,7 +1,5 @@
 //! The subject of a certificate as Kafka prints it: in the form of RFC 2253, like Java.
 
-use std::fmt::Write;
-
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -22,11 +20,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
         (keyword, _) => {
             let der = value.to_der_vec().unwrap_or_default();
-            let start = format!("{}=#", keyword.unwrap_or(&oid));
-            der.iter().fold(start, |mut text, byte| {
-                let _ = write!(text, "{byte:02x}");
-                text
-            })
+            format!("{}=#{}", keyword.unwrap_or(&oid), hex::encode(der))
         }
     }
 }

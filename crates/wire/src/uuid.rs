@@ -2,6 +2,11 @@
 
 use std::{fmt, str::FromStr};
 
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
 /// 16 bytes, printed as Kafka prints them: 22 characters of URL-safe base64 without padding.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
@@ -16,17 +21,12 @@ impl Uuid {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// Java ignores the four spare bits of the last character, and cluster ids that people made up have them set.
+static BASE64: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits leave two in the last of 22 characters; the shift pads them with zeros.
-        let bits = u128::from_be_bytes(self.0);
-        for place in 0..22 {
-            let index = if place < 21 { (bits >> (122 - 6 * place)) & 63 } else { (bits & 3) << 4 };
-            write!(f, "{}", ALPHABET[index as usize] as char)?;
-        }
-        Ok(())
+        write!(f, "{}", Base64Display::new(&self.0, &BASE64))
     }
 }
 
@@ -45,16 +45,7 @@ impl FromStr for Uuid {
     type Err = ParseUuidError;
 
     fn from_str(text: &str) -> Result<Self, ParseUuidError> {
-        let text = text.as_bytes();
-        if text.len() != 22 {
-            return Err(ParseUuidError);
-        }
-        let mut bits = 0u128;
-        for (place, c) in text.iter().enumerate() {
-            let value = ALPHABET.iter().position(|a| a == c).ok_or(ParseUuidError)? as u128;
-            bits = if place < 21 { bits << 6 | value } else { bits << 2 | value >> 4 };
-        }
-        Ok(Uuid(bits.to_be_bytes()))
+        BASE64.decode(text).ok().and_then(|it| it.try_into().ok()).map(Uuid).ok_or(ParseUuidError)
     }
 }
 
@@ -73,7 +64,10 @@ mod tests {
             assert_eq!(Uuid(bytes).to_string(), text);
             assert_eq!(text.parse(), Ok(Uuid(bytes)));
         }
-        for bad in ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAAAA"] {
+        assert_eq!("______________________".parse(), Ok(Uuid([0xff; 16])), "spare bits are ignored");
+        for bad in
+            ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAAA==", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAAAA"]
+        {
             assert_eq!(bad.parse::<Uuid>(), Err(ParseUuidError), "{bad}");
         }
     }

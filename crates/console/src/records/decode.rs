@@ -5,9 +5,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use milena_filter::{Shown, as_text, header_number};
-use milena_schema_formats::{RecordPart, SchemaId, hex, json};
 use milena_records::{Record, RecordHeader};
 use milena_registry_client::number_keys;
+use milena_schema_formats::{RecordPart, SchemaId, json};
 
 use crate::http::PageResult;
 use crate::schemas::{Purpose, Registered, Schemas};
@@ -53,11 +53,11 @@ impl<'a> Decoded<'a> {
     }
 
     fn hex(bytes: &'a [u8]) -> Self {
-        Self { binary: Some(bytes), ..Self::new("hex", hex(&bytes[..bytes.len().min(HEX_BYTES)])) }
+        Self { binary: Some(bytes), ..Self::new("hex", hex::encode(&bytes[..bytes.len().min(HEX_BYTES)])) }
     }
 
     pub fn whole(self) -> Cow<'a, str> {
-        self.binary.map_or(self.text, |it| hex(it).into())
+        self.binary.map_or(self.text, |it| hex::encode(it).into())
     }
 
     fn string(&self) -> Option<Cow<'_, str>> {

@@ -3,12 +3,8 @@
 use milena_filter::{as_text, hex_digits};
 
 pub(crate) fn from_hex(text: &str) -> Result<Vec<u8>, String> {
-    let digits: Option<Vec<_>> =
-        text.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
-    match digits.as_deref().map(<[u32]>::as_chunks::<2>) {
-        Some((pairs, [])) => Ok(pairs.iter().map(|[high, low]| (high * 16 + low) as u8).collect()),
-        _ => Err("hex needs two of 0-9 and a-f for each byte".to_owned()),
-    }
+    hex::decode(text.replace(char::is_whitespace, ""))
+        .map_err(|_| "hex needs two of 0-9 and a-f for each byte".to_owned())
 }
 
 pub(crate) fn from_quoted(text: &str) -> Result<Vec<u8>, String> {

@@ -32,10 +32,6 @@ fn simple_commit(group: &str, partition: i32, offset: i64) -> CommitOffsets {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|it| format!("{it:02x}")).collect()
-}
-
 #[test]
 fn commands_and_pairs_keep_their_bytes() {
     let form = Command(Kind::FormGeneration(stored::FormGeneration {
@@ -58,7 +54,7 @@ fn commands_and_pairs_keep_their_bytes() {
         }],
     }));
     assert_eq!(
-        hex(&form.encode()),
+        hex::encode(form.encode()),
         "0a3f0a01671003180420052a08636f6e73756d6572320572616e67653a016d\
          42200a016d1201691a016322022f68280630073a0a0a0572616e6765120108420109"
     );
@@ -67,10 +63,10 @@ fn commands_and_pairs_keep_their_bytes() {
     lab.step(Event::CommitOffsets(RequestId(0), simple_commit("a/b", 258, 300)));
     let (topic, (_, batch)) = ("07".repeat(16), &lab.log[0]);
     assert_eq!(
-        hex(batch),
+        hex::encode(batch),
         format!("322f08c0843d12290a03612f62200132200a10{topic}12017418820220ac02280132016d")
     );
-    let pairs: Vec<_> = lab.pairs.iter().map(|(key, value)| (hex(key), hex(value))).collect();
+    let pairs: Vec<_> = lab.pairs.iter().map(|(key, value)| (hex::encode(key), hex::encode(value))).collect();
     assert_eq!(
         pairs,
         [

@@ -337,22 +337,15 @@ pub fn print(plans: &BTreeMap<String, Plan>) -> Result<(), Refusal> {
 /// Prints the new offsets as CSV; a `single` group is not named.
 pub fn export(plans: &BTreeMap<String, Plan>, single: bool) -> Result<(), Refusal> {
     let mut out = output::stdout();
+    let mut rows = csv::Writer::from_writer(&mut out);
     for (group, plan) in plans {
         for (TopicPartition { topic, partition }, offset) in plan {
-            if !single {
-                write!(out, "{},", csv(group))?;
-            }
-            writeln!(out, "{},{partition},{offset}", csv(topic))?;
+            let cells = [group.clone(), topic.to_string(), partition.to_string(), offset.to_string()];
+            rows.write_record(&cells[usize::from(single)..]).map_err(std::io::Error::from)?;
         }
     }
+    rows.flush()?;
+    drop(rows);
     writeln!(out)?;
     Ok(out.flush()?)
-}
-
-/// A cell; quoted only if it has to be.
-fn csv(cell: &str) -> String {
-    match cell.contains([',', '"', '\n']) {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")),
-        false => cell.to_owned(),
-    }
 }

@@ -5,7 +5,7 @@ use super::model::{Kind, Model, Type, TypeId};
 use crate::decimal::decimal;
 use crate::input::Payload;
 use crate::tree::number::non_finite_name;
-use crate::{Result, Unions, check_limits, hex, json};
+use crate::{Result, Unions, check_limits, json};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
@@ -114,7 +114,7 @@ impl Style {
     fn bytes(self, bytes: &[u8], of: &Type) -> String {
         let scale = of.scale().filter(|_| self != Self::Exchange(Unions::Wrapped));
         scale.and_then(|scale| decimal(bytes, scale.into())).unwrap_or_else(|| match self {
-            Self::Display { .. } => json::string(&hex(bytes)),
+            Self::Display { .. } => json::string(&hex::encode(bytes)),
             Self::Exchange(_) => json::string(&bytes.iter().copied().map(char::from).collect::<String>()),
         })
     }

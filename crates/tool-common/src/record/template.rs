@@ -118,7 +118,7 @@ impl Coding {
     fn write(self, out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
         match self {
             Coding::Raw => out.write_all(bytes),
-            Coding::Hex => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
+            Coding::Hex => out.write_all(hex::encode(bytes).as_bytes()),
             Coding::Base64 => out.write_all(BASE64_STANDARD.encode(bytes).as_bytes()),
         }
     }

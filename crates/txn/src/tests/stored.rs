@@ -11,10 +11,6 @@ use crate::{Command, DecodeError, EndTransaction, Idle, MarkersWritten, RestoreE
 
 type IsExpected = fn(&RestoreError) -> bool;
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|it| format!("{it:02x}")).collect()
-}
-
 #[test]
 fn commands_and_pairs_keep_their_bytes() {
     let topic = format!("74{}", "00".repeat(15));
@@ -26,7 +22,7 @@ fn commands_and_pairs_keep_their_bytes() {
         bumps: true,
         fresh_producer_id: Some(7),
     });
-    assert_eq!(hex(&end.encode()), "2a120a016110ac021a0408051006200128013007");
+    assert_eq!(hex::encode(end.encode()), "2a120a016110ac021a0408051006200128013007");
     let written = Command::MarkersWritten(MarkersWritten {
         transactional_id: "a".to_owned(),
         now_ms: 1,
@@ -35,13 +31,14 @@ fn commands_and_pairs_keep_their_bytes() {
         partitions: partitions(&["t-0", "t-3"]),
     });
     let encoded = format!("3a280a016110011a040805100620092a190a10{topic}1201741a020003");
-    assert_eq!(hex(&written.encode()), encoded);
+    assert_eq!(hex::encode(written.encode()), encoded);
     let expire = Command::Expire(vec![Idle { transactional_id: "a".to_owned(), update_time_ms: 2 }]);
-    assert_eq!(hex(&expire.encode()), "4a070a050a01611002");
+    assert_eq!(hex::encode(expire.encode()), "4a070a050a01611002");
 
     let mut script = Script::default();
     script.run("init a/b => 1000/0 \n add a/b 1000/0 t-3 => ok \n group a/b 1000/0 g => ok");
-    let pairs: Vec<_> = script.pairs.iter().map(|(key, value)| (hex(key), hex(value))).collect();
+    let pairs: Vec<_> =
+        script.pairs.iter().map(|(key, value)| (hex::encode(key), hex::encode(value))).collect();
     let value = format!("0a0308e80728e807300142180a10{topic}1201741a01034a016750006002");
     assert_eq!(pairs, [("782f612f62".to_owned(), value)]);
 }

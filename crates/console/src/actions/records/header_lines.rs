@@ -1,7 +1,6 @@
 //! Headers as lines that a browser's text area does not change: `name=text`, or `name:KIND=...` for all others.
 
 use milena_filter::as_text;
-use milena_schema_formats::hex;
 use serde_json::Value;
 
 use crate::records::stored::Header;
@@ -22,7 +21,7 @@ pub(super) fn print(headers: &[Header]) -> String {
             }
             None => format!("{name}:null=\n"),
             Some(bytes) => match as_text(bytes) {
-                None => format!("{name}:hex={}\n", hex(bytes)),
+                None => format!("{name}:hex={}\n", hex::encode(bytes)),
                 Some(text) if text.contains(['\r', '\n']) => format!("{name}:json={}\n", Value::from(text)),
                 Some(text) => format!("{name}={text}\n"),
             },

@@ -1,8 +1,8 @@
 //! A key or value as text to edit, and that text as bytes again.
 
-use milena_schema_formats::json::{self, JsonPiece};
-use milena_schema_formats::{Format, Framed, RecordPart, Schema, SchemaSource, Unions, hex};
 use milena_records::Record;
+use milena_schema_formats::json::{self, JsonPiece};
+use milena_schema_formats::{Format, Framed, RecordPart, Schema, SchemaSource, Unions};
 use serde_json::Value;
 
 use crate::records::decode::{Decoded, RecordDecoder};
@@ -61,7 +61,7 @@ impl Editable {
             None => shown.failure,
         };
         let label = why.map_or_else(|| "hex".to_owned(), |why| format!("hex; {why}"));
-        Self { text: hex(bytes), label, notation: Notation::Hex, schema: None }
+        Self { text: hex::encode(bytes), label, notation: Notation::Hex, schema: None }
     }
 
     pub fn bytes_of(&self, text: &str) -> Result<Vec<u8>, String> {

@@ -1,8 +1,8 @@
 //! Values: encoded, checked, and as JSON again.
 
 use super::schema;
+use crate::Unions;
 use crate::testing::{quoted, rows};
-use crate::{Unions, hex};
 
 #[test]
 fn plain_and_wrapped_json_stand_for_the_same_bytes() {
@@ -25,7 +25,7 @@ fn plain_and_wrapped_json_stand_for_the_same_bytes() {
         for (unions, json) in [(Unions::Plain, quoted(&plain)), (Unions::Wrapped, quoted(&wrapped))] {
             let payload = schema(&text).encode(&[], &json).unwrap();
             assert_eq!(
-                (hex(&payload), schema(&text).to_json(&[], &payload, unions)),
+                (hex::encode(&payload), schema(&text).to_json(&[], &payload, unions)),
                 (want.clone(), Ok(json))
             );
         }
@@ -50,7 +50,7 @@ fn encoder_fills_defaults_and_names_the_path_of_a_fault() {
         {'type':'bytes','logicalType':'decimal'} | 1e999999999
             | $: expected a decimal of at most 1000 digits, 0 of them after the point";
     for [text, json, want] in rows(table) {
-        assert_eq!(schema(&text).encode(&[], &quoted(&json)).map_or_else(|it| it.0, |it| hex(&it)), want);
+        assert_eq!(schema(&text).encode(&[], &quoted(&json)).map_or_else(|it| it.0, hex::encode), want);
     }
 }
 
@@ -58,7 +58,7 @@ fn encoder_fills_defaults_and_names_the_path_of_a_fault() {
 fn string_for_a_decimal_has_digits_or_bytes_by_the_style() {
     let schema = schema("{'type':'bytes','logicalType':'decimal','precision':9,'scale':2}");
     let found =
-        [Unions::Plain, Unions::Wrapped].map(|it| hex(&schema.encode_as(&[], r#""10""#, it).unwrap()));
+        [Unions::Plain, Unions::Wrapped].map(|it| hex::encode(schema.encode_as(&[], r#""10""#, it).unwrap()));
     assert_eq!(found, ["03e8", "3130"]);
 }
 

@@ -10,7 +10,7 @@ use crate::input::Payload;
 use crate::protobuf::tree::Scalar;
 use crate::protobuf::types::{Kind, Type, Types};
 use crate::protobuf::{link, read_file, text};
-use crate::{Result, Undecodable, check_limits, hex, json};
+use crate::{Result, Undecodable, check_limits, json};
 
 /// Shown as a number.
 const DECIMAL: &str = "confluent.type.Decimal";
@@ -180,7 +180,7 @@ impl ProtobufSchema {
             (_, Some(Kind::Scalar(kind))) => scalar(Some(*kind), (wire, bytes))?,
             (VARINT, Some(Kind::Unknown(_))) => scalar(Some(Scalar::Int32), (wire, bytes))?,
             (DELIMITED, Some(Kind::Unknown(name))) => {
-                format!(r#"{{"unknown type":{},"hex":"{}"}}"#, json::string(name), hex(bytes))
+                format!(r#"{{"unknown type":{},"hex":"{}"}}"#, json::string(name), hex::encode(bytes))
             }
             _ => scalar(None, (wire, bytes))?,
         };
@@ -219,7 +219,7 @@ fn scalar(kind: Option<Scalar>, (wire, bytes): WireValue<'_>) -> Result<String> 
         (_, Some(Scalar::Sfixed32)) => i32::from_le_bytes(input.fixed()?).to_string(),
         (FIXED32, _) => u32::from_le_bytes(input.fixed()?).to_string(),
         (_, Some(Scalar::String)) => json::string(&String::from_utf8_lossy(bytes)),
-        _ => json::string(&hex(bytes)),
+        _ => json::string(&hex::encode(bytes)),
     })
 }
 
