@@ -274,44 +274,20 @@ bugs! {
     ReuseSchemaIds;
     /// A node says that a schema does not exist without asking the leader.
     MissSchemasLocally;
-}
-
-/// A mistake that a release of Milena has made. [`Bug`] is exhaustive and released, so it gets no more variants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Regression {
     /// Elections, sessions and leases have the same time limits at any distance.
-    FixedTimeLimits,
+    FixedTimeLimits;
     /// A Raft leader stays while its heartbeats pass, although its entries do not.
-    LeadWithoutCommits,
+    LeadWithoutCommits;
     /// Nodes of two foundings work together.
-    IgnoreFounding,
+    IgnoreFounding;
     /// A log keeps its entries in the journal when it is truncated, compacted or deleted.
-    KeepJournalOfChangedLog,
+    KeepJournalOfChangedLog;
     /// Entries of the journal become void before their logs are synced.
-    TrimJournalBeforeSync,
-}
-
-impl Regression {
-    /// Whether this mistake shall be made, on this thread.
-    #[inline]
-    pub fn is_on(self) -> bool {
-        cfg!(any(debug_assertions, feature = "on")) && REGRESSION.get() == Some(self)
-    }
-
-    /// Makes this mistake for as long as `act` runs, on this thread.
-    pub fn during<T>(self, act: impl FnOnce() -> T) -> T {
-        let before = REGRESSION.replace(Some(self));
-        assert!(self.is_on(), "this build has no switches: add `--features milena-bug-switches/on`");
-        let outcome = act();
-        REGRESSION.set(before);
-        outcome
-    }
+    TrimJournalBeforeSync;
 }
 
 thread_local! {
     static ON: Cell<Option<Bug>> = const { Cell::new(None) };
-    static REGRESSION: Cell<Option<Regression>> = const { Cell::new(None) };
 }
 
 /// Whether this mistake shall be made, on this thread.

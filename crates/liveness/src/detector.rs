@@ -13,7 +13,7 @@ use crate::gaps::Gaps;
 use crate::pace::{Pace, Paces};
 use crate::punctuality::Punctuality;
 use crate::round_trip::RoundTrip;
-use milena_bug_switches::{Bug, Regression, is_on};
+use milena_bug_switches::{Bug, is_on};
 use milena_state_machine::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -36,7 +36,7 @@ pub struct Incarnation(pub [u8; 16]);
 
 impl fmt::Debug for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -331,7 +331,7 @@ impl Detector {
 
     /// Records the round trip of one heartbeat.
     pub(crate) fn measured(&mut self, node: NodeId, round_trip: Duration, now: Duration) {
-        let round_trip = if Regression::FixedTimeLimits.is_on() { Duration::ZERO } else { round_trip };
+        let round_trip = if is_on(Bug::FixedTimeLimits) { Duration::ZERO } else { round_trip };
         self.peers.entry(node).and_modify(|peer| peer.round_trip.add(round_trip, now));
     }
 
@@ -511,24 +511,5 @@ impl Peer {
             Some(1) if !has_others && self.sign.is_some() => Some(Cause::Closed),
             _ => None,
         }
-    }
-}
-
-/// Names of release 0.5.0.
-#[doc(hidden)]
-impl Detector {
-    pub fn told(
-        &mut self,
-        witness: NodeId,
-        node: NodeId,
-        incarnation: Option<Incarnation>,
-        at: Duration,
-        now: Duration,
-    ) {
-        self.reported(witness, node, incarnation, at, now);
-    }
-
-    pub fn signs(&self) -> impl Iterator<Item = (NodeId, Option<Incarnation>, Evidence, Duration)> {
-        self.evidence()
     }
 }

@@ -11,7 +11,7 @@ use crate::runtime::Runtime;
 use crate::types::{LogId, Raft, Vote};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use milena_bug_switches::Regression;
+use milena_bug_switches::{Bug, is_on};
 use milena_state_machine::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, TokioInstant as Instant};
@@ -68,7 +68,7 @@ impl Timing {
     }
 
     pub(crate) fn measured(&self, node: NodeId, round_trip: Duration) {
-        let round_trip = if Regression::FixedTimeLimits.is_on() { Duration::ZERO } else { round_trip };
+        let round_trip = if is_on(Bug::FixedTimeLimits) { Duration::ZERO } else { round_trip };
         let (mut known, latest) = (self.round_trips.lock().unwrap(), round_trip.min(LONGEST_ROUND_TRIP));
         let before = known.get(&node).map_or(latest, |([_, it], _)| *it);
         known.insert(node, ([before, latest], Instant::now()));
@@ -80,7 +80,7 @@ impl Timing {
     }
 
     pub(crate) fn entries_failed(&self, node: NodeId) {
-        if !Regression::LeadWithoutCommits.is_on() {
+        if !is_on(Bug::LeadWithoutCommits) {
             self.failures.lock().unwrap().insert(node, Instant::now());
         }
     }

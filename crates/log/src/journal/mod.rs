@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use milena_bug_switches::Regression;
+use milena_bug_switches::{Bug, is_on};
 use tracing::warn;
 
 use crate::error::Error;
@@ -102,7 +102,6 @@ impl JournalFlush {
 
 /// What one sync of a journal has made durable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JournalSync {
     /// Logs with new batches.
     pub entries: u64,
@@ -230,7 +229,7 @@ impl Storage {
     /// Syncs the batches that the journal has of the log in the folder `log`, and makes its entries void. This precedes
     /// each truncation, each replacement of a segment, and each change of the folder's name.
     pub fn leave_journal(&self, log: &Path) -> Result<(), Error> {
-        if !self.has_journal() || Regression::KeepJournalOfChangedLog.is_on() {
+        if !self.has_journal() || is_on(Bug::KeepJournalOfChangedLog) {
             return Ok(());
         }
         let name = name_hash(log);

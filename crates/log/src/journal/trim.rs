@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
-use milena_bug_switches::Regression;
+use milena_bug_switches::{Bug, is_on};
 
 use super::Journalled;
 use super::files::{self, Files};
@@ -36,7 +36,7 @@ impl Trim {
     /// Syncs one log, which moves its recovery point. Returns false if none was left.
     pub fn sync_next(&mut self, storage: &Storage) -> Result<bool, Error> {
         let Some(log) = self.unsynced.last() else { return Ok(false) };
-        if !Regression::TrimJournalBeforeSync.is_on() {
+        if !is_on(Bug::TrimJournalBeforeSync) {
             log.sync(&*storage.fs)?;
         }
         Ok(self.unsynced.pop().is_some())

@@ -3,7 +3,7 @@
 //! Each history has its own oracle, and node 0 must keep all that it has acknowledged. The identities are drawn, stored
 //! and compared by the product. The simulation stands in for crate `peer`, which refuses the calls.
 
-use milena_bug_switches::Regression;
+use milena_bug_switches::{Bug, is_on};
 use milena_levels::Level;
 use milena_metadata::decide::{features, founding};
 use milena_metadata::records::ProducerIdsAllocated;
@@ -33,7 +33,7 @@ pub fn run(seed: u64, trace: bool) -> Outline {
     cluster.refuses = Box::new(move |from, to| {
         let [ours, theirs] = [to, from].map(|node| view(&known, node).founding());
         let is_same = ours.zip(theirs).and_then(|(ours, theirs)| ours.is_same_as(theirs));
-        is_same == Some(false) && !Regression::IgnoreFounding.is_on()
+        is_same == Some(false) && !is_on(Bug::IgnoreFounding)
     });
     Outline::of(&mut World { cluster, random, views }, |it| &mut it.cluster, trace, |it| it.live(founders))
 }
@@ -100,7 +100,7 @@ impl World {
     fn write(&mut self, nodes: &[usize], level: Level) -> Result<(), String> {
         if let Some(&leader) = nodes.iter().find(|it| self.cluster.leader(**it).is_self) {
             let image = view(&self.views, leader);
-            let mut records = features::format(&image, "cluster", Some(level)).records;
+            let mut records = features::format(&image, "cluster", level).records;
             records.extend(founding::draw(&image, &records, || self.random.bits().into()));
             records.push(ProducerIdsAllocated { next: image.next_producer_id() + BLOCK }.into());
             self.cluster.propose(leader, 0, Command { decided_at: image.index(), records }.encode());

@@ -1,7 +1,7 @@
 //! Checks that injected bugs are detected. `cargo test --profile sim -p milena-sim --features bugs`; the table is in
 //! `crates/sim/README.md`.
 
-use milena_bug_switches::{Bug, Regression, with};
+use milena_bug_switches::{Bug, with};
 use milena_metadata::election::PartitionChange;
 use milena_metadata::{BrokerId, Partition};
 use milena_partition::{
@@ -50,11 +50,12 @@ fn the_simulator_notices_mistakes_that_lost_data_elsewhere() {
 #[test]
 fn the_simulator_notices_mistakes_of_a_journal() {
     let options = Options { mode: Mode::Model, trace: false };
-    for mistake in [Regression::KeepJournalOfChangedLog, Regression::TrimJournalBeforeSync] {
+    for mistake in [Bug::KeepJournalOfChangedLog, Bug::TrimJournalBeforeSync] {
         let mut plans =
             (1..=10 * LIMIT).map(|seed| Plan::of(seed, 100_000)).filter(|it| it.flushes_each_batch);
-        let noticed = mistake
-            .during(|| plans.find_map(|plan| run(&plan, &options).violation.map(|it| (plan.seed, it.what))));
+        let noticed = with(Some(mistake), || {
+            plans.find_map(|plan| run(&plan, &options).violation.map(|it| (plan.seed, it.what)))
+        });
         println!("{mistake:?}: {noticed:?}");
         assert!(noticed.is_some(), "{mistake:?}");
     }

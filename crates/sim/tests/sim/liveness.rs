@@ -1,6 +1,6 @@
 //! Seeds of the simulation of failure detection.
 
-use milena_bug_switches::Regression;
+use milena_bug_switches::{Bug, with};
 use milena_sim::liveness::{
     Heartbeats, cut_one_way, replace_controller_during_a_long_lease, run, run_at_a_distance, shift_clocks,
 };
@@ -20,7 +20,7 @@ fn distant_nodes_keep_their_leases_and_their_failures_are_noticed() {
 
 #[test]
 fn fixed_sessions_are_noticed() {
-    let found = Regression::FixedTimeLimits.during(|| (1..=5).find_map(|seed| run_at_a_distance(seed).err()));
+    let found = with(Some(Bug::FixedTimeLimits), || (1..=5).find_map(|seed| run_at_a_distance(seed).err()));
     assert!(found.as_ref().is_some_and(|it| it.contains("healthy nodes have no lease")), "{found:?}");
 }
 

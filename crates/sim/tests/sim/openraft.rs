@@ -76,16 +76,16 @@ fn empty_nodes_that_start_first_leave_a_history_alone() {
 
 #[test]
 fn mistakes_of_release_0_11_on_real_networks_are_noticed() {
-    use milena_bug_switches::Regression;
+    use milena_bug_switches::{Bug, with};
 
     let no_commit = "although a majority can exchange long messages";
     for (mistake, run, how) in [
-        (Regression::FixedTimeLimits, networks::run as fn(u64, bool) -> Outline, no_commit),
-        (Regression::LeadWithoutCommits, networks::run, no_commit),
-        (Regression::IgnoreFounding, foundings::run, "node 0 has stopped: it rolls back"),
+        (Bug::FixedTimeLimits, networks::run as fn(u64, bool) -> Outline, no_commit),
+        (Bug::LeadWithoutCommits, networks::run, no_commit),
+        (Bug::IgnoreFounding, foundings::run, "node 0 has stopped: it rolls back"),
     ] {
         let notices = |seed| run(seed, false).violation.is_some_and(|it| it.contains(how));
-        assert!(mistake.during(|| (1..=8).any(notices)), "{mistake:?} is not noticed");
+        assert!(with(Some(mistake), || (1..=8).any(notices)), "{mistake:?} is not noticed");
     }
 }
 
@@ -143,7 +143,8 @@ fn a_read_without_a_quorum_is_noticed() {
     // A deposed leader then also takes itself for confirmed and orders a rollback, which ends most seeds earlier.
     let run = |seed| groups::run(seed, groups::STEPS, Mode::Openraft, Incidents::default()).violation;
     let notices = |seed| run(seed).is_some_and(|it| it.contains("a read at"));
-    assert!(milena_bug_switches::with(Some(milena_bug_switches::Bug::ReadWithoutQuorum), || (1..=80).any(notices)));
+    assert!(milena_bug_switches::with(Some(milena_bug_switches::Bug::ReadWithoutQuorum), || (1..=80)
+        .any(notices)));
 }
 
 #[test]
@@ -164,7 +165,8 @@ fn each_rule_of_the_registry_that_is_taken_back_is_noticed() {
         (Bug::MissSchemasLocally, "denies"),
     ] {
         let notices = |seed| {
-            milena_bug_switches::with(Some(bug), || milena_sim::schemas::run(seed)).is_err_and(|it| it.contains(how))
+            milena_bug_switches::with(Some(bug), || milena_sim::schemas::run(seed))
+                .is_err_and(|it| it.contains(how))
         };
         assert!((1..20).any(notices), "{bug:?}");
     }
