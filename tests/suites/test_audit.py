@@ -47,6 +47,7 @@ UNAUDITED = """
     Report.Lag Report.Events Report.Host Report.Metrics Report.TopicLags Report.Traffic Report.ConfiguredTopics
     Report.Brokers Mirror.Check Mirror.Status Tier.Status Undo.Topics Undo.Offsets Verify.Start Verify.Progress
     TierLoss.TierCopies TierLoss.TakeOverEffects Usage.Usage Usage.TopicUsers
+    Report.Zones Report.Probes
     Verify.Quorum Merge.Leaders Merge.Bounds Merge.Read Merge.Append Merge.Clients Merge.Align Merge.Hold
 
     topic/produce topic/repeat topic/edit topic/return

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_client::Client;
-use milena_reports::{
-    BrokerCondition, BrokerReport, HostAnswer, HostReport, ReportQuery, StorageReport, TokenReport,
-};
+use milena_reports::{BrokerCondition, BrokerReport, HostReport, ReportQuery, StorageReport, TokenReport};
 
 use crate::cluster::Members;
 use crate::reports;
@@ -58,15 +56,9 @@ impl Fenced {
         let starting = self.0.values().filter(|it| it.condition == BrokerCondition::Starting);
         let mut found = BTreeMap::new();
         for id in starting.map(|it| it.id) {
-            let ids = [id];
-            let asking = reports::ask::<HostAnswer>(client, &ids, &ReportQuery::Host);
-            let answer = tokio::time::timeout(STARTING_TIMEOUT, asking).await.unwrap_or_default().remove(&id);
-            found.extend(
-                answer
-                    .and_then(Result::ok)
-                    .filter(|it| !it.tokens.key_faults.is_empty())
-                    .map(|it| (id, it.tokens)),
-            );
+            let asking = reports::ask_one::<HostReport>(client, id, &ReportQuery::Host);
+            let answer = tokio::time::timeout(STARTING_TIMEOUT, asking).await.ok().and_then(Result::ok);
+            found.extend(answer.filter(|it| !it.tokens.key_faults.is_empty()).map(|it| (id, it.tokens)));
         }
         found
     }

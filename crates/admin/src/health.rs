@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_client::Client;
 use milena_reports::verification::STATES_DIFFER;
-use milena_reports::{BrokerCondition, HostAnswer, HostReport, ReportQuery, StorageReport, TokenReport};
+use milena_reports::{BrokerCondition, HostReport, ReportQuery, StorageReport, TokenReport};
 use serde::Serialize;
 
 use crate::cluster::{self, Members, Quorum, UnhealthyPartitions};
@@ -69,13 +69,12 @@ impl Health {
         let settings = missing_nodes::settings(client, quorum.as_ref(), &reached).await;
         let judged = judged.with_missing_nodes(&members, quorum.as_ref(), &settings);
         // Other brokers than Milena's, and clients without Describe on the cluster, get no report.
-        let answers = reports::ask::<HostAnswer>(client, &reached, &ReportQuery::Host).await;
+        let hosts = reports::ask::<HostReport>(client, &reached, &ReportQuery::Host).await;
         let judged = judged
-            .with_write_faults(answers.iter().filter_map(|(id, it)| Some((*id, &it.as_ref().ok()?.storage))));
+            .with_write_faults(hosts.iter().filter_map(|(id, it)| Some((*id, &it.as_ref().ok()?.storage))));
         let without_keys = fenced.without_keys(client).await;
-        let tokens = answers.iter().filter_map(|(id, it)| Some((id, &it.as_ref().ok()?.tokens)));
+        let tokens = hosts.iter().filter_map(|(id, it)| Some((id, &it.as_ref().ok()?.tokens)));
         let judged = judged.with_key_faults(tokens.chain(&without_keys));
-        let hosts = BTreeMap::from_iter(answers.into_iter().map(|(id, it)| (id, it.map(|it| it.host))));
         let mut judged = judged
             .with_failed_directories(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
             .with_scrubs(hosts.iter().filter_map(|(id, it)| Some((*id, it.as_ref().ok()?))))
@@ -115,8 +114,8 @@ impl Health {
         let settings = found.broker_settings.values().next().map(Vec::as_slice).unwrap_or_default();
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)
             .with_missing_nodes(&found.members, found.quorum.as_ref(), settings)
-            .with_write_faults(found.hosts.iter().map(|(id, it)| (*id, &it.storage)))
-            .with_key_faults(found.hosts.iter().map(|(id, it)| (id, &it.tokens)))
+            .with_write_faults(found.hosts.iter().map(|(id, it)| (*id, &it.report.storage)))
+            .with_key_faults(found.hosts.iter().map(|(id, it)| (id, &it.report.tokens)))
             .with_failed_directories(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_scrubs(found.hosts.iter().map(|(id, it)| (*id, &it.report)))
             .with_open_node_ports(found.hosts.values().map(|it| &it.report))

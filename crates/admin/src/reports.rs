@@ -28,17 +28,28 @@ pub async fn ask<T: DeserializeOwned>(
     ask_by(client, brokers, query, TIMEOUT).await
 }
 
-/// The same for any kind of query, within `timeout`.
+/// As [`ask`], for any kind of query, within `timeout`.
 pub(crate) async fn ask_by<T: DeserializeOwned>(
     client: &Client,
     brokers: &[i32],
     query: &impl Serialize,
     timeout: Duration,
 ) -> BTreeMap<i32, Result<T, String>> {
-    let query = Bytes::from(serde_json::to_vec(query).expect("a query has no maps"));
-    let parse = |report: Bytes| serde_json::from_slice(&report).map_err(|error| error.to_string());
-    let reports = ask_all(client, brokers, query, timeout).await;
-    reports.into_iter().map(|(id, report)| (id, report.and_then(parse))).collect()
+    let mut asked = JoinSet::new();
+    for &id in brokers {
+        let (client, query) = (client.clone(), encode(query));
+        asked.spawn(async move { (id, send(&client, id, query, timeout).await) });
+    }
+    asked.join_all().await.into_iter().map(|(id, report)| (id, report.and_then(decode))).collect()
+}
+
+/// The report of one broker, or why there is none.
+pub(crate) async fn ask_one<T: DeserializeOwned>(
+    client: &Client,
+    broker: i32,
+    query: &ReportQuery,
+) -> Result<T, String> {
+    send(client, broker, encode(query), TIMEOUT).await.and_then(decode)
 }
 
 /// The lag of all groups, or of one with its partitions. `None` unless every live broker reports its part.
@@ -98,26 +109,15 @@ fn without_repetitions(mut events: Vec<TimelineEvent>) -> Vec<TimelineEvent> {
     kept
 }
 
-pub(crate) async fn ask_all(
-    client: &Client,
-    brokers: &[i32],
-    query: Bytes,
-    timeout: Duration,
-) -> Vec<(i32, Result<Bytes, String>)> {
-    let mut asked = JoinSet::new();
-    for &id in brokers {
-        let (client, query) = (client.clone(), query.clone());
-        asked.spawn(async move { (id, ask_one(&client, id, query, timeout).await) });
-    }
-    asked.join_all().await
+fn encode(query: &impl Serialize) -> Bytes {
+    serde_json::to_vec(query).expect("a query has no maps").into()
 }
 
-pub(crate) async fn ask_one(
-    client: &Client,
-    broker: i32,
-    report_query: Bytes,
-    timeout: Duration,
-) -> Result<Bytes, String> {
+fn decode<T: DeserializeOwned>(report: Bytes) -> Result<T, String> {
+    serde_json::from_slice(&report).map_err(|error| error.to_string())
+}
+
+async fn send(client: &Client, broker: i32, report_query: Bytes, timeout: Duration) -> Result<Bytes, String> {
     let request = DescribeClusterRequest { report_query, ..Default::default() };
     let answer =
         tokio::time::timeout(timeout, client.send_once(Target::Broker(broker), request, i16::MAX)).await;
@@ -130,7 +130,3 @@ pub(crate) async fn ask_one(
         false => Ok(answer.report),
     }
 }
-
-/// The name of [`TIMEOUT`] in release 0.5.0.
-#[doc(hidden)]
-pub use self::TIMEOUT as PATIENCE;

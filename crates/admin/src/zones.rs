@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use milena_client::Client;
 use milena_metadata::decide::coordination::MIN_RACKS;
-use milena_reports::zones::{QUERY, RaftGroup, ZoneReport};
+use milena_reports::ReportQuery;
+use milena_reports::zones::{RaftGroup, ZoneReport};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -27,12 +27,12 @@ pub async fn ask(client: &Client, brokers: &[i32]) -> Answer {
         for &id in some {
             let client = client.clone();
             asked.spawn(async move {
-                reports::ask_one(&client, id, Bytes::from_static(QUERY), reports::TIMEOUT).await
+                reports::ask_one::<Option<ZoneReport>>(&client, id, &ReportQuery::Zones).await
             });
         }
         while let Some(answer) = asked.join_next().await {
             match answer.map_err(|error| error.to_string())? {
-                Ok(report) => return serde_json::from_slice(&report).map_err(|error| error.to_string()),
+                Ok(report) => return Ok(report),
                 Err(why) if why == reports::UNKNOWN_QUERY => {}
                 Err(why) => result = Err(why),
             }
@@ -57,7 +57,6 @@ fn groups(answer: &Answer) -> impl Iterator<Item = &RaftGroup> {
 
 /// What would not work without some nodes. It includes what does not work now.
 #[derive(Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Loss {
     /// The Raft groups that would have no leader.
     pub raft_groups: Vec<String>,
@@ -71,7 +70,6 @@ pub struct Loss {
 
 /// One effect of a loss.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Stop {
     /// What stops, and why.
     pub problem: String,

@@ -11,7 +11,7 @@ use milena_admin::failure::{Failure, Outcome};
 use milena_admin::topics::{self, PartitionDescription};
 use milena_admin::{TopicPartition, cluster, conditions, offsets, reports};
 use milena_client::Client;
-use milena_reports::{HostAnswer, ReportQuery};
+use milena_reports::{HostReport, ReportQuery};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::{self, Format};
 use serde::Serialize;
@@ -23,10 +23,8 @@ const PAGE: i32 = 2000;
 
 /// Why something is as it is: partition, zone.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub enum ExplainSubject {
     #[command(flatten)]
-    #[allow(missing_docs, reason = "clap allows no text here")]
     Partition(ExplainCommand),
     /// Say what the loss of a zone would stop: Raft groups, partitions, writes with acks=all.
     Zone(zone::ZoneArgs),
@@ -112,7 +110,7 @@ impl PartitionArgs {
         // A user without permission to describe the quorum still gets the rest of the explanation.
         let quorum = cluster::quorum(&client).await.ok().flatten();
         let facts = Facts::new(&partition, &members, quorum, needed, moving);
-        let hosts = reports::ask::<HostAnswer>(
+        let hosts = reports::ask::<HostReport>(
             &client,
             &Vec::from_iter(facts.live.iter().copied()),
             &ReportQuery::Host,

@@ -10,7 +10,7 @@ use milena_listeners::peer::node_port::listeners_ask_for_protection;
 use milena_peer::security::Mode;
 use milena_replica_manager::spare_space::SpareSpace;
 use milena_reports::verification::{STATES_DIFFER, ScrubReport};
-use milena_reports::{DirReport, HostAnswer, HostReport, StorageReport};
+use milena_reports::{DirReport, HostReport, StorageReport};
 use milena_requests::api::services::Services;
 use milena_server_common::events::log_lines;
 use milena_server_common::{clock, platform};
@@ -18,10 +18,8 @@ use rustix::process::{Resource, getrlimit};
 
 use super::http::readiness::Readiness;
 
-pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String)>) -> HostAnswer {
-    let (mut answer, clock) = (HostAnswer::default(), clock::for_ages());
-    answer.host = host(services);
-    answer.ineffective_settings = ineffective_settings(services);
+pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String)>) -> HostReport {
+    let (mut answer, clock) = (host(services), clock::for_ages());
     answer.storage.write_faults = services.data_dirs.write_faults(&services.partitions);
     answer.storage.clock_delay_ms = (clock.behind_ms > 0).then_some((clock.behind_ms, clock.left_ms));
     for dir in services.data_dirs.all() {
@@ -46,7 +44,7 @@ pub(crate) fn report(services: &Services, offsets_after_end: Vec<(String, String
         let closed = assigned.filter(|(index, _)| services.partitions.get(topic.id, *index).is_none());
         answer.storage.closed_logs.extend(closed.map(|(index, _)| (topic.name.to_string(), index)));
     }
-    answer.host.scrub.get_or_insert_default().damage.extend(closed_leaders(services, &answer.storage));
+    answer.scrub.get_or_insert_default().damage.extend(closed_leaders(services, &answer.storage));
     answer.tokens.key_faults = services.tokens.iter().filter_map(|it| it.key_fault()).collect();
     answer.tokens.ignores_groups = services.access.ignores_groups();
     let image = Arc::clone(&services.cluster.view.image());
@@ -118,6 +116,8 @@ fn host(services: &Services) -> HostReport {
         dead_letter_failures: services.shares.dead_letter_failures(),
         stuck_keys: services.shares.stuck_keys(),
         kept_logs: services.shares.kept_logs(),
+        ineffective_settings: ineffective_settings(services),
+        ..HostReport::default()
     }
 }
 

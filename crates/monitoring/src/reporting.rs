@@ -45,10 +45,6 @@ enum Query {
     Upgrade,
     /// The tagged field `report_query`.
     Report(ReportQuery),
-    /// That field with [`milena_reports::zones::QUERY`].
-    Zones,
-    /// That field with [`milena_reports::probes::QUERY`].
-    Probes,
     /// That field with [`merge::PREFIX`], and the batch of the query.
     Merge(MergeQuery, Bytes),
     /// That field with one of these.
@@ -77,8 +73,6 @@ impl Query {
         match &request.report_query {
             _ if request.include_balance => Some(Self::Balance),
             query if query.is_empty() => Some(Self::Upgrade),
-            query if query[..] == *milena_reports::zones::QUERY => Some(Self::Zones),
-            query if query[..] == *milena_reports::probes::QUERY => Some(Self::Probes),
             query if query.starts_with(merge::PREFIX) => {
                 merging::parse(query).map(|(it, batch)| Self::Merge(it, batch))
             }
@@ -102,12 +96,12 @@ impl Query {
 
     fn permission(&self) -> Permission {
         use ReportQuery::{
-            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Registry, Tier, TopicLags,
-            Traffic, Undo, Verify,
+            Brokers, ConfiguredTopics, Events, Host, Lag, Metrics, Mirror, Probes, Registry, Tier, TopicLags,
+            Traffic, Undo, Verify, Zones,
         };
         match self {
             // Like ListPartitionReassignments and DescribeQuorum, which name the same partitions and nodes.
-            Self::Balance | Self::Zones | Self::Probes => {
+            Self::Balance | Self::Report(Zones | Probes) => {
                 Permission::Cluster("this needs DESCRIBE on the cluster")
             }
             Self::Upgrade => Permission::ClusterOrIgnored,
@@ -176,17 +170,6 @@ async fn answer(
     match query {
         Query::Balance => balance(monitor, context, request).await,
         Query::Upgrade => describe_cluster::with_upgrade(context.with(services), request).await,
-        Query::Zones => {
-            let report = serde_json::to_vec(&zones::report(&services.cluster.members).await);
-            DescribeClusterResponse {
-                report: report.expect("numbers can be keys").into(),
-                ..Default::default()
-            }
-        }
-        Query::Probes => {
-            let report = serde_json::to_vec(&probes::report(services).await);
-            DescribeClusterResponse { report: report.expect("it has no maps").into(), ..Default::default() }
-        }
         Query::Usage(query) => {
             let (access, client) = (&context.session.access, &context.session.client);
             let shows = |topic: &str| access.shows(client, Operation::Describe, ResourceType::Topic, topic);
@@ -296,7 +279,9 @@ async fn report(
             };
             serde_json::to_vec(&host::report(services, after_end.ok_or_else(stopping)?))
         }
+        ReportQuery::Zones => serde_json::to_vec(&zones::report(&services.cluster.members).await),
+        ReportQuery::Probes => serde_json::to_vec(&probes::report(services).await),
         ReportQuery::Metrics => serde_json::to_vec(&metrics::render(monitor, Scrape::default())),
     };
-    Ok(report.expect("reports have only text as keys"))
+    Ok(report.expect("reports have only text and numbers as keys"))
 }

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 
 pub use queues::{KeptLog, StuckKey};
 use serde::{Deserialize, Serialize};
-pub use storage::{HostAnswer, StorageReport, WriteFault};
+pub use storage::{StorageReport, WriteFault};
 pub use tokens::TokenReport;
 
 pub use brokers::{BrokerCondition, BrokerReport, StopReport};
@@ -63,6 +63,10 @@ pub enum ReportQuery {
     Verify(verification::VerifyRequest),
     /// A question about what can be undone, a restore or a purge.
     Undo(undo::UndoRequest),
+    /// A [`zones::ZoneReport`].
+    Zones,
+    /// A [`probes::ProbeReport`].
+    Probes,
 }
 
 /// The lag of a group in the partitions of one topic that a broker leads.
@@ -325,6 +329,10 @@ pub struct HostReport {
     pub scrub: Option<verification::ScrubReport>,
     /// Pairs of running nodes of which the first does not reach the second.
     pub broken_links: Vec<[i32; 2]>,
+    pub storage: StorageReport,
+    pub tokens: TokenReport,
+    /// The settings below `milena.` that are not in force, each as the problem and its fix.
+    pub ineffective_settings: Vec<(String, String)>,
 }
 
 /// A partition in which a share group keeps records because its dead letter queue does not take them.

@@ -2,16 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The query for a [`ProbeReport`], in place of a [`crate::ReportQuery`]. Releases up to 0.11.0 do not know it.
-pub const QUERY: &[u8] = br#""probes""#;
-
 /// The bytes that are sent in each direction to measure a link.
 pub const BULK_BYTES: usize = 128 << 10;
 
 /// The measurements of one broker.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ProbeReport {
     /// The links to some other nodes.
     pub links: Vec<Link>,
@@ -22,7 +18,6 @@ pub struct ProbeReport {
 /// The link to one node. A step that has not ended counts with the time for which the broker has waited.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Link {
     /// The node.
     pub to: i32,

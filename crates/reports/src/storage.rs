@@ -2,28 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::HostReport;
-
-/// The whole answer to [`crate::ReportQuery::Host`]. It can also be read as a [`HostReport`].
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct HostAnswer {
-    /// The process and its machine.
-    #[serde(flatten)]
-    pub host: HostReport,
-    /// Releases up to 0.10.0 do not tell.
-    pub storage: StorageReport,
-    /// Nor this.
-    pub tokens: crate::TokenReport,
-    /// The settings below `milena.` that are not in force, each as the problem and its fix.
-    pub ineffective_settings: Vec<(String, String)>,
-}
-
 /// What keeps a broker from writing or deleting records.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StorageReport {
     /// What cannot be written.
     pub write_faults: Vec<WriteFault>,
@@ -48,7 +29,6 @@ pub struct StorageReport {
 /// A log or a data directory that cannot be written.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct WriteFault {
     /// As `topic-index`; `None` for a data directory.
     pub partition: Option<String>,

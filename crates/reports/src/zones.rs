@@ -4,13 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The query for a [`ZoneReport`], in place of a [`crate::ReportQuery`]. Releases up to 0.10.0 do not know it.
-pub const QUERY: &[u8] = br#""zones""#;
-
 /// What a broker has learned from the leaders of the Raft groups, and from the controllers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ZoneReport {
     /// The groups that are formed.
     pub groups: Vec<RaftGroup>,
@@ -23,7 +19,6 @@ pub struct ZoneReport {
 /// One Raft group.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RaftGroup {
     /// `cluster`, `coordination`, `share` or `schemas`.
     pub name: String,

@@ -76,7 +76,8 @@ fn members(found: &Examination, out: &mut Diagnosis) {
         let problem = "no majority of voters follows a controller; nothing is acknowledged".to_owned();
         out.add(Cluster, "no-controller", problem, "start the voters that milena cluster describe lists");
     }
-    let is_other = |id: &i32| found.hosts.values().any(|it| it.storage.progress.other_histories.contains(id));
+    let is_other =
+        |id: &i32| found.hosts.values().any(|it| it.report.storage.progress.other_histories.contains(id));
     for id in quorum.silent_voters().iter().filter(|id| !fenced.contains(id) && !is_other(id)) {
         let fix = "start it, or open its port in controller.quorum.voters to the other nodes";
         out.add(Network, "silent-voter", format!("voter {id} does not answer the controller"), fix);
@@ -132,7 +133,7 @@ fn dead_letters(found: &Examination, out: &mut Diagnosis) {
 /// A client has set such offsets, or a log has lost its end below the level that lowers them.
 fn offsets(found: &Examination, out: &mut Diagnosis) {
     for (group, topic) in
-        BTreeSet::from_iter(found.hosts.values().flat_map(|it| &it.storage.offsets_after_end))
+        BTreeSet::from_iter(found.hosts.values().flat_map(|it| &it.report.storage.offsets_after_end))
     {
         let problem = format!(
             "group {group} has committed offsets after the end of {topic}, and would skip its next records"
@@ -278,7 +279,7 @@ fn differences(found: &Examination, out: &mut Diagnosis) {
 fn ineffective_settings(found: &Examination, out: &mut Diagnosis) {
     let mut brokers = BTreeMap::<_, BTreeSet<String>>::new();
     for (id, host) in &found.hosts {
-        for setting in &host.ineffective_settings {
+        for setting in &host.report.ineffective_settings {
             brokers.entry(setting).or_default().insert(id.to_string());
         }
     }
@@ -288,7 +289,9 @@ fn ineffective_settings(found: &Examination, out: &mut Diagnosis) {
 }
 
 fn histories(found: &Examination, out: &mut Diagnosis) {
-    if let Some((problem, fix)) = conditions::other_histories(found.hosts.values().map(|it| &it.storage)) {
+    if let Some((problem, fix)) =
+        conditions::other_histories(found.hosts.values().map(|it| &it.report.storage))
+    {
         out.add(Cluster, "other-history", problem, fix);
     }
     let damage = found.hosts.values().flat_map(|it| &it.report.scrub).flat_map(|it| &it.damage);

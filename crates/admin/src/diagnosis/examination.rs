@@ -5,9 +5,7 @@ use std::ops::Range;
 
 use milena_client::{Client, Error};
 use milena_reports::mirrors::MirrorStatus;
-use milena_reports::{
-    EventFilter, HostAnswer, HostReport, ReportQuery, StorageReport, TimelineEvent, TokenReport,
-};
+use milena_reports::{EventFilter, HostReport, ReportQuery, TimelineEvent};
 
 use super::set_aside;
 use crate::cluster::{self, MIN_ISR, Members, Quorum, UnhealthyPartitions};
@@ -55,9 +53,6 @@ pub struct Examination {
 #[derive(Debug, Default)]
 pub struct ExaminedHost {
     pub report: HostReport,
-    pub storage: StorageReport,
-    pub tokens: TokenReport,
-    pub(super) ineffective_settings: Vec<(String, String)>,
     pub asked_ms: i64,
     pub answered_ms: i64,
 }
@@ -189,23 +184,9 @@ impl Examination {
 
     async fn examine_broker(&mut self, client: &Client, id: i32) {
         let asked_ms = time::now_ms();
-        let report = reports::ask(client, &[id], &ReportQuery::Host).await.remove(&id);
-        let Some(HostAnswer { host: report, storage, tokens, ineffective_settings, .. }) =
-            report.and_then(|report| self.known(&format!("broker {id}"), report))
-        else {
-            return;
-        };
-        self.hosts.insert(
-            id,
-            ExaminedHost {
-                report,
-                storage,
-                tokens,
-                ineffective_settings,
-                asked_ms,
-                answered_ms: time::now_ms(),
-            },
-        );
+        let report = reports::ask_one(client, id, &ReportQuery::Host).await;
+        let Some(report) = self.known(&format!("broker {id}"), report) else { return };
+        self.hosts.insert(id, ExaminedHost { report, asked_ms, answered_ms: time::now_ms() });
         let what = format!("settings of broker {id}");
         let settings = self.settings(client, &what, Kind::Broker, vec![id.to_string()], None).await;
         self.broker_settings.extend(settings.into_values().map(|entries| (id, entries)));

@@ -29,8 +29,8 @@ const MORE_SPACE: &str = "a larger volume, or milena config alter topic TOPIC --
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
         process(*id, &host.report, out);
-        host.report.dirs.iter().for_each(|dir| disk(*id, dir, &host.storage, out));
-        storage(*id, &host.storage, out);
+        host.report.dirs.iter().for_each(|dir| disk(*id, dir, &host.report.storage, out));
+        storage(*id, &host.report.storage, out);
         was_full(found, *id, &host.report, out);
         unconfirmed_gaps(found, *id, out);
         scrub(*id, &host.report, out);
@@ -259,13 +259,13 @@ fn unconfirmed_gaps(found: &Examination, id: i32, out: &mut Diagnosis) {
 
 fn tokens(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
-        for fault in &host.tokens.key_faults {
+        for fault in &host.report.tokens.key_faults {
             let fix = "let the broker reach the identity provider; it tries again by itself";
             out.add(Network, "token-keys", format!("on broker {id}, {fault}"), fix);
         }
     }
     let void = found.hosts.iter().find_map(|(id, it)| {
-        Some((id, it.tokens.denied_group.as_ref()?, it.tokens.ignores_groups.as_ref()?))
+        Some((id, it.report.tokens.denied_group.as_ref()?, it.report.tokens.ignores_groups.as_ref()?))
     });
     if let Some((id, group, why)) = void {
         let (why, fix) = why.split_once("; ").unwrap_or((why, ""));

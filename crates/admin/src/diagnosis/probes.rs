@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use milena_client::Client;
-use milena_reports::probes::{BULK_BYTES, Link, ProbeReport, QUERY};
+use milena_reports::ReportQuery;
+use milena_reports::probes::{BULK_BYTES, Link, ProbeReport};
 
 use super::examination::Examination;
 use super::findings::Area::{Disk, Network};
@@ -28,8 +28,8 @@ impl Diagnosis {
     pub async fn probe(&mut self, client: &Client, found: &Examination) {
         let brokers = Vec::from_iter(found.hosts.keys().copied());
         let mut reports = BTreeMap::new();
-        for (id, answer) in reports::ask_all(client, &brokers, Bytes::from_static(QUERY), TIMEOUT).await {
-            match answer.and_then(|it| serde_json::from_slice(&it).map_err(|error| error.to_string())) {
+        for (id, answer) in reports::ask_by(client, &brokers, &ReportQuery::Probes, TIMEOUT).await {
+            match answer {
                 Ok(report) => _ = reports.insert(id, report),
                 // A broker of an earlier release is a finding of its own.
                 Err(why) if why == reports::UNKNOWN_QUERY => {}

@@ -11,7 +11,7 @@ const LONGEST_ABSENCE_MS: i64 = 7 * 86_400_000;
 
 pub(super) fn check(found: &Examination, out: &mut Diagnosis) {
     for (id, host) in &found.hosts {
-        let all = host.storage.files_aside.iter();
+        let all = host.report.storage.files_aside.iter();
         let files = Vec::from_iter(
             all.filter(|(topic, index, file)| file.ends_with(".lost") || may_lose(found, topic, *index)),
         );
@@ -39,7 +39,7 @@ pub(super) fn is_unclean_election(event: &TimelineEvent) -> bool {
 
 /// From when on an election may explain a `.diverged` file; `None` if there is no such file.
 pub(super) fn elections_since_ms(found: &Examination) -> Option<i64> {
-    let files = found.hosts.values().flat_map(|it| &it.storage.files_aside);
+    let files = found.hosts.values().flat_map(|it| &it.report.storage.files_aside);
     let made_ms = |file: &str| file.strip_suffix(".diverged")?.rsplit('.').next()?.parse::<i64>().ok();
     files.filter_map(|(.., file)| made_ms(file)).min().map(|it| it.saturating_sub(LONGEST_ABSENCE_MS))
 }

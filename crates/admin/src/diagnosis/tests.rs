@@ -61,7 +61,7 @@ fn racks(found: &mut Examination, racks: &str) {
 }
 
 fn set_aside(found: &mut Examination, file: &str) {
-    found.hosts.get_mut(&2).unwrap().storage.files_aside.push(("t".into(), 0, file.into()));
+    found.hosts.get_mut(&2).unwrap().report.storage.files_aside.push(("t".into(), 0, file.into()));
 }
 
 fn events(kind: &str, count: usize) -> Vec<TimelineEvent> {
@@ -86,12 +86,14 @@ fn each_fault_has_its_finding_and_no_other() {
         ("disk-space", |it| host(it).dirs[0].free_bytes = Some(9)),
         ("disk-space", |it| host(it).dirs[0].level = 1),
         ("stray-logs", |it| host(it).dirs[0].stray_bytes = vec![5]),
-        ("unwritable", |it| it.hosts.get_mut(&2).unwrap().storage.write_faults.push(Default::default())),
+        ("unwritable", |it| {
+            it.hosts.get_mut(&2).unwrap().report.storage.write_faults.push(Default::default())
+        }),
         ("disk-stood-still", |it| {
-            it.hosts.get_mut(&2).unwrap().storage.standstills_ms.push(("/d".into(), vec![14_000; 2]))
+            it.hosts.get_mut(&2).unwrap().report.storage.standstills_ms.push(("/d".into(), vec![14_000; 2]))
         }),
         ("retention-delayed", |it| {
-            it.hosts.get_mut(&2).unwrap().storage.clock_delay_ms = Some((90_000, 60_000))
+            it.hosts.get_mut(&2).unwrap().report.storage.clock_delay_ms = Some((90_000, 60_000))
         }),
         ("records-set-aside", |it| set_aside(it, "0.1.lost")),
         ("", |it| set_aside(it, "0.1.diverged")),

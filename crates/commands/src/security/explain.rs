@@ -8,7 +8,7 @@ use milena_admin::{acls, configs, live_brokers, reports, upgrade};
 use milena_client::{Client, Target};
 use milena_levels::Level;
 use milena_metadata::records::{METADATA_4_4, METADATA_VERSION};
-use milena_reports::{HostAnswer, ReportQuery};
+use milena_reports::{HostReport, ReportQuery};
 use milena_security::{
     Acls, Authorizer, CLUSTER_NAME, Client as LoggedIn, FilterFields, Operation, Principal, ResourceType,
     Rule, super_users,
@@ -72,10 +72,6 @@ impl ExplainArgs {
         entries.match_ranges(
             client.versions(Target::Any).await?.finalized(METADATA_VERSION) >= Some(METADATA_4_4),
         );
-        if !self.groups.is_empty() {
-            let level = upgrade::status(client).await?.map_or(0, |it| it.1.level);
-            entries.deny_subgroups(Level::of_feature(level) >= Level::RESTORES);
-        }
         for entry in acls::find(client, FilterFields::ALL).await? {
             entries.insert(entry);
         }
@@ -83,7 +79,7 @@ impl ExplainArgs {
         let rule = authorizer.decide(&entries, &LoggedIn { principal, host }, operation, kind, name);
         let mut reason = reason(rule);
         if matches!(rule, Rule::MatchingAcl(acl) if acl.principal.is_group()) {
-            let answers = reports::ask::<HostAnswer>(client, &live_brokers(client), &ReportQuery::Host).await;
+            let answers = reports::ask::<HostReport>(client, &live_brokers(client), &ReportQuery::Host).await;
             if let Some(why) = answers.into_values().flatten().find_map(|it| it.tokens.ignores_groups) {
                 reason = format!("{reason}, but {why}");
             }
