@@ -3,6 +3,7 @@
 pub mod applier;
 mod applier_queue;
 pub mod cleaner;
+pub mod client_link;
 mod cold_readers;
 pub mod copies;
 pub mod data_dir;

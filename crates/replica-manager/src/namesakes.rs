@@ -2,10 +2,7 @@
 //! their clients to the deleted topic.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
-use std::task::{Poll, Waker};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 pub use milena_reports::merge::{CLIENT_ID, ClientRole};
@@ -13,40 +10,6 @@ use milena_wire::Uuid;
 
 /// For how long an interrupted restore still hides partitions.
 const ALIGNED_FOR: Duration = Duration::from_secs(600);
-
-/// A client's connection, as the replicas see it.
-#[derive(Debug, Default)]
-pub struct ClientLink {
-    /// The client id of its first request.
-    pub id: OnceLock<String>,
-    /// The name of the client's library.
-    pub software: OnceLock<String>,
-    must_end: AtomicBool,
-    task: OnceLock<Waker>,
-}
-
-impl ClientLink {
-    /// Whether the connection must end once its requests are answered.
-    pub fn must_end(&self) -> bool {
-        self.must_end.load(Ordering::SeqCst)
-    }
-
-    /// Waits for that. Only the task of the connection may call this.
-    pub async fn ending(&self) {
-        poll_fn(|context| {
-            self.task.get_or_init(|| context.waker().clone());
-            if self.must_end() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await
-    }
-
-    pub(crate) fn end(&self) {
-        self.must_end.store(true, Ordering::SeqCst);
-        if let Some(task) = self.task.get() {
-            task.wake_by_ref();
-        }
-    }
-}
 
 /// The number of partitions that clients see of each namesake during a restore, by its public id.
 #[derive(Debug, Default)]

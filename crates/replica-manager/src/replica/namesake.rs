@@ -11,7 +11,7 @@ use milena_reports::merge::{ClientRole, HeldPartition, NamesakeClient};
 use milena_server_common::view::View;
 
 use super::{OpenReplica, Replica, now};
-use crate::namesakes::ClientLink;
+use crate::client_link::ClientLink;
 
 /// Each new entry removes those of closed connections, so the limit of connections bounds it.
 pub(super) type Clients = Mutex<BTreeMap<(SocketAddr, ClientRole), Weak<ClientLink>>>;

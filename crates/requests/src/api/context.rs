@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use milena_cluster::Cluster;
 use milena_quotas::QuotaKind;
-use milena_replica_manager::namesakes::ClientLink;
+use milena_replica_manager::client_link::ClientLink;
 use milena_security::{Client, Operation, Principal, ResourceType};
 use milena_server_common::access::Access;
 use milena_server_common::audit::{AccessRequest, Actor};

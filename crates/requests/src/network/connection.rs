@@ -12,7 +12,7 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_replica_manager::namesakes::ClientLink;
+use milena_replica_manager::client_link::ClientLink;
 use milena_server_common::memory_budget::{Charge, MemoryBudget};
 use milena_transport::Stream;
 use milena_wire::ApiKey;

@@ -16,7 +16,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use milena_listeners::handshake::LOOKS_LIKE_TLS;
 use milena_quotas::QuotaKind;
-use milena_replica_manager::namesakes::ClientLink;
+use milena_replica_manager::client_link::ClientLink;
 use milena_wire::{AnyRequest, ApiKey, Reader, RequestHeader};
 use tracing::{debug, warn};
 
