@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use milena_config::BrokerConfig;
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image};
-use milena_peer::liveness::{Health, HeartbeatBody, Incarnation, Lease, PeerHealth, Verdict, Wants};
+use milena_peer::liveness::{Health, HeartbeatBody, Incarnation, Lease, PeerHealth, PeerState, Wants};
 use milena_quorum::{GroupHandle, GroupId, NodeId};
 use milena_wire::Uuid;
 use tokio::sync::watch;
@@ -67,7 +67,7 @@ impl Liveness {
         let me = PeerHealth {
             incarnation: Some(self.incarnation),
             saying: self.peers.heartbeat_body(),
-            verdict: Verdict::Alive,
+            state: PeerState::Alive,
             sightings: self.peers.unfetched(),
             ..PeerHealth::default()
         };
@@ -82,7 +82,7 @@ impl Liveness {
         let health = health.borrow();
         let is_dying = |(id, peer): &(&NodeId, &PeerHealth)| {
             let (silence, session) = self.peers.silence(**id);
-            let is_suspect = peer.verdict.is_dead() || peer.doubted || silence > session / 2;
+            let is_suspect = peer.state.is_dead() || peer.doubted || silence > session / 2;
             is_suspect && silence < session + FENCING_DELAY
         };
         health.iter().filter(is_dying).map(|(id, _)| broker(*id)).collect()
@@ -92,15 +92,14 @@ impl Liveness {
     /// state of all is known, at most for `max_wait`; brokers that are unknown by then count as gone.
     pub async fn gone(&self, image: &Image, max_wait: Duration) -> Vec<(BrokerId, Uuid)> {
         let others: Vec<_> = image.live_brokers().filter(|broker| broker.id != self.me).collect();
-        let verdict =
-            |health: &Health, id| health.get(&node(id)).map_or(Verdict::Unknown, |peer| peer.verdict);
+        let state = |health: &Health, id| health.get(&node(id)).map_or(PeerState::Unknown, |peer| peer.state);
         let mut peers = self.peers.health();
         let all_known = peers
-            .wait_for(|health| others.iter().all(|broker| verdict(health, broker.id) != Verdict::Unknown));
+            .wait_for(|health| others.iter().all(|broker| state(health, broker.id) != PeerState::Unknown));
         let _ = timeout(max_wait, all_known).await.map(drop);
         let health = self.peers.health().borrow().clone();
         let lives = |broker: &Broker| {
-            verdict(&health, broker.id) == Verdict::Alive
+            state(&health, broker.id) == PeerState::Alive
                 && health[&node(broker.id)].incarnation == Some(Incarnation(broker.incarnation.0))
         };
         others.iter().filter(|broker| !lives(broker)).map(|broker| (broker.id, broker.incarnation)).collect()
@@ -117,12 +116,12 @@ impl Liveness {
     /// Whether another node is alive.
     pub fn lives(&self, id: BrokerId) -> bool {
         let health = self.peers.health();
-        health.borrow().get(&node(id)).is_some_and(|peer| peer.verdict == Verdict::Alive)
+        health.borrow().get(&node(id)).is_some_and(|peer| peer.state == PeerState::Alive)
     }
 
     /// For how long a node that counts as dead has been silent.
     pub fn dead_for(&self, id: NodeId) -> Option<Duration> {
-        let is_dead = self.peers.health().borrow().get(&id).is_some_and(|peer| peer.verdict.is_dead());
+        let is_dead = self.peers.health().borrow().get(&id).is_some_and(|peer| peer.state.is_dead());
         is_dead.then(|| self.peers.silence(id).0)
     }
 
@@ -165,7 +164,7 @@ impl Liveness {
         let health = self.peers.health();
         let health = health.borrow();
         let peer = health.get(&node(id));
-        peer.is_some_and(|peer| peer.verdict == Verdict::Alive && peer.saying.wants == Wants::Unfenced)
+        peer.is_some_and(|peer| peer.state == PeerState::Alive && peer.saying.wants == Wants::Unfenced)
     }
 
     /// The leader lease of this broker: check it before every append and every acknowledgement.

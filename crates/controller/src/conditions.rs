@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use milena_metadata::decide::broker_lists::BrokerList;
 use milena_metadata::{Broker, BrokerId, Image};
-use milena_peer::liveness::{PeerHealth, Verdict, Wants};
+use milena_peer::liveness::{PeerHealth, PeerState, Wants};
 use milena_reports::{BrokerCondition, BrokerReport};
 
 /// All registered brokers. `health` is empty on a single node.
@@ -37,20 +37,20 @@ fn condition(
     peer: Option<&PeerHealth>,
     epoch: i64,
 ) -> BrokerCondition {
-    let (verdict, saying) = peer.map(|it| (it.verdict, it.saying)).unwrap_or_default();
+    let (state, saying) = peer.map(|it| (it.state, it.saying)).unwrap_or_default();
     // The last heartbeat that this node has heard may be of the process before.
     let is_leaving = saying.wants == Wants::Shutdown && saying.broker_epoch >= epoch;
-    match verdict {
-        Verdict::Dead(_) if is_leaving || in_controlled_shutdown => BrokerCondition::Stopped,
-        Verdict::Dead(_) => BrokerCondition::Down,
+    match state {
+        PeerState::Dead(_) if is_leaving || in_controlled_shutdown => BrokerCondition::Stopped,
+        PeerState::Dead(_) => BrokerCondition::Down,
         _ if is_leaving || (in_controlled_shutdown && !is_fenced) => BrokerCondition::ShuttingDown,
         // A single node has no heartbeats.
-        Verdict::Unknown if is_fenced || peer.is_some() => BrokerCondition::Unknown,
-        Verdict::Unknown => BrokerCondition::Up,
-        Verdict::Alive if !is_fenced => BrokerCondition::Up,
-        Verdict::Alive if saying.disk_full => BrokerCondition::DiskFull,
-        Verdict::Alive if saying.disk_still_ms > 0 => BrokerCondition::DiskStandsStill,
-        Verdict::Alive => BrokerCondition::Starting,
+        PeerState::Unknown if is_fenced || peer.is_some() => BrokerCondition::Unknown,
+        PeerState::Unknown => BrokerCondition::Up,
+        PeerState::Alive if !is_fenced => BrokerCondition::Up,
+        PeerState::Alive if saying.disk_full => BrokerCondition::DiskFull,
+        PeerState::Alive if saying.disk_still_ms > 0 => BrokerCondition::DiskStandsStill,
+        PeerState::Alive => BrokerCondition::Starting,
     }
 }
 
@@ -68,8 +68,8 @@ mod tests {
         let usual = HeartbeatBody { wants: Wants::Unfenced, ..HeartbeatBody::default() };
         let (full, leaving) =
             (HeartbeatBody { disk_full: true, ..usual }, HeartbeatBody { wants: Wants::Shutdown, ..usual });
-        let (alive, dead) = (Verdict::Alive, Verdict::Dead(Cause::Refused));
-        for (is_fenced, verdict, saying, want) in [
+        let (alive, dead) = (PeerState::Alive, PeerState::Dead(Cause::Refused));
+        for (is_fenced, state, saying, want) in [
             (false, alive, usual, Up),
             (true, alive, full, DiskFull),
             (true, dead, full, Down),
@@ -79,14 +79,14 @@ mod tests {
             (true, dead, leaving, Stopped),
             // Without a majority of voters no broker is fenced.
             (false, dead, usual, Down),
-            (false, Verdict::Unknown, usual, Unknown),
-            (true, Verdict::Unknown, HeartbeatBody::default(), Unknown),
+            (false, PeerState::Unknown, usual, Unknown),
+            (true, PeerState::Unknown, HeartbeatBody::default(), Unknown),
         ] {
-            let peer = PeerHealth { verdict, saying, ..PeerHealth::default() };
+            let peer = PeerHealth { state, saying, ..PeerHealth::default() };
             assert_eq!(condition(is_fenced, false, Some(&peer), 0), want, "{peer:?}");
         }
         assert_eq!(condition(false, false, None, 0), Up);
-        let earlier = PeerHealth { verdict: dead, saying: leaving, ..PeerHealth::default() };
+        let earlier = PeerHealth { state: dead, saying: leaving, ..PeerHealth::default() };
         assert_eq!(condition(true, false, Some(&earlier), 1), Down);
     }
 }

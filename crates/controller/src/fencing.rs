@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_config::BrokerConfig;
 use milena_metadata::{Broker, BrokerEpoch, BrokerId, Image};
-use milena_peer::liveness::{Cause, Incarnation, PeerHealth, Verdict, Wants};
+use milena_peer::liveness::{Cause, Incarnation, PeerHealth, PeerState, Wants};
 
 /// How long a disk may finish no write before its broker is fenced (`milena.disk.stall.timeout.ms`).
 pub fn disk_stall_limit(config: &BrokerConfig) -> Duration {
@@ -57,8 +57,7 @@ impl std::fmt::Display for FenceReason {
 /// State of a controller's term.
 #[derive(Debug)]
 pub(crate) struct Fencing {
-    /// Longest time for which a broker's disk may finish no write. Brokers of the first release also report much
-    /// shorter times.
+    /// Longest time for which a broker's disk may finish no write.
     disk_stall_limit: Duration,
     /// When the current registration of each broker was first seen.
     registered: BTreeMap<BrokerId, (BrokerEpoch, Duration)>,
@@ -137,7 +136,7 @@ impl Fencing {
         let counted = image.live_brokers().filter(|broker| !self.needed.contains(&broker.id));
         let (faulty, sound): (Vec<_>, Vec<_>) = counted
             .filter_map(|broker| health.get_key_value(&broker.id))
-            .filter(|(_, peer)| peer.verdict == Verdict::Alive)
+            .filter(|(_, peer)| peer.state == PeerState::Alive)
             .partition(|(id, peer)| self.disk_fault(**id, peer).is_some());
         sound.len() >= faulty.len()
     }
@@ -157,18 +156,18 @@ fn is_registered(broker: &Broker, peer: &PeerHealth) -> bool {
 }
 
 fn fence_reason(broker: &Broker, peer: &PeerHealth, age: Duration) -> Option<FenceReason> {
-    match peer.verdict {
+    match peer.state {
         // A process that was never reached is unidentified, but no other process runs at its address either.
-        Verdict::Dead(cause) if is_registered(broker, peer) => Some(FenceReason::Dead(cause)),
-        Verdict::Dead(cause) if age > CONTACT_TIME => Some(FenceReason::Dead(cause)),
-        Verdict::Alive if !is_registered(broker, peer) && age > CONTACT_TIME => Some(FenceReason::Replaced),
-        Verdict::Dead(_) | Verdict::Alive | Verdict::Unknown => None,
+        PeerState::Dead(cause) if is_registered(broker, peer) => Some(FenceReason::Dead(cause)),
+        PeerState::Dead(cause) if age > CONTACT_TIME => Some(FenceReason::Dead(cause)),
+        PeerState::Alive if !is_registered(broker, peer) && age > CONTACT_TIME => Some(FenceReason::Replaced),
+        PeerState::Dead(_) | PeerState::Alive | PeerState::Unknown => None,
     }
 }
 
 /// Whether the registered process is alive.
 fn lives(broker: &Broker, peer: &PeerHealth) -> bool {
-    peer.verdict == Verdict::Alive && is_registered(broker, peer)
+    peer.state == PeerState::Alive && is_registered(broker, peer)
 }
 
 #[cfg(test)]
@@ -200,29 +199,29 @@ mod tests {
         Image::default().with(7, &[Record::BrokerRegistered(broker)])
     }
 
-    fn peer(incarnation: u8, verdict: Verdict, wants: Wants, applied: u64) -> BTreeMap<BrokerId, PeerHealth> {
+    fn peer(incarnation: u8, state: PeerState, wants: Wants, applied: u64) -> BTreeMap<BrokerId, PeerHealth> {
         let saying = HeartbeatBody { broker_epoch: EPOCH.0, applied, wants, ..HeartbeatBody::default() };
         let incarnation = (incarnation > 0).then_some(Incarnation([incarnation; 16]));
-        BTreeMap::from([(OTHER, PeerHealth { incarnation, saying, verdict, ..PeerHealth::default() })])
+        BTreeMap::from([(OTHER, PeerHealth { incarnation, saying, state, ..PeerHealth::default() })])
     }
 
-    const REFUSED: Verdict = Verdict::Dead(Cause::Refused);
+    const REFUSED: PeerState = PeerState::Dead(Cause::Refused);
     const FENCE: Action = Action::Fence(OTHER, FenceReason::Dead(Cause::Refused));
 
     #[test]
     fn dead_process_is_fenced_at_once_and_another_one_after_a_second() {
         let second = Duration::from_millis(1001);
-        for (incarnation, verdict, at_once, later) in [
+        for (incarnation, state, at_once, later) in [
             (2, REFUSED, vec![FENCE], vec![FENCE]),
             // An earlier process was dead: the registered one may not have been contacted yet.
             (1, REFUSED, vec![], vec![FENCE]),
             (0, REFUSED, vec![], vec![FENCE]),
-            (2, Verdict::Alive, vec![], vec![]),
-            (1, Verdict::Alive, vec![], vec![Action::Fence(OTHER, FenceReason::Replaced)]),
-            (0, Verdict::Unknown, vec![], vec![]),
+            (2, PeerState::Alive, vec![], vec![]),
+            (1, PeerState::Alive, vec![], vec![Action::Fence(OTHER, FenceReason::Replaced)]),
+            (0, PeerState::Unknown, vec![], vec![]),
         ] {
             let mut fencing = Fencing::new(LIMIT);
-            let health = peer(incarnation, verdict, Wants::Unfenced, 0);
+            let health = peer(incarnation, state, Wants::Unfenced, 0);
             let image = image(false, false);
             assert_eq!(fencing.actions(&image, &health, Duration::ZERO), at_once, "{health:?}");
             assert_eq!(fencing.actions(&image, &health, second), later, "{health:?}");
@@ -235,13 +234,13 @@ mod tests {
     fn fenced_broker_is_unfenced_once_it_knows_that_it_was_fenced() {
         let back = vec![Action::Unfence(OTHER, EPOCH)];
         for (health, leaving, want) in [
-            (peer(2, Verdict::Alive, Wants::Unfenced, 7), false, back.clone()),
+            (peer(2, PeerState::Alive, Wants::Unfenced, 7), false, back.clone()),
             // It has not applied the metadata in which it is fenced.
-            (peer(2, Verdict::Alive, Wants::Unfenced, 6), false, vec![]),
-            (peer(2, Verdict::Alive, Wants::Fenced, 7), false, vec![]),
-            (peer(2, Verdict::Alive, Wants::Shutdown, 7), false, vec![]),
-            (peer(2, Verdict::Alive, Wants::Unfenced, 7), true, vec![]),
-            (peer(1, Verdict::Alive, Wants::Unfenced, 7), false, vec![]),
+            (peer(2, PeerState::Alive, Wants::Unfenced, 6), false, vec![]),
+            (peer(2, PeerState::Alive, Wants::Fenced, 7), false, vec![]),
+            (peer(2, PeerState::Alive, Wants::Shutdown, 7), false, vec![]),
+            (peer(2, PeerState::Alive, Wants::Unfenced, 7), true, vec![]),
+            (peer(1, PeerState::Alive, Wants::Unfenced, 7), false, vec![]),
             (peer(2, REFUSED, Wants::Unfenced, 7), false, vec![]),
         ] {
             // The index of an image is that of the last command that changed it.
@@ -261,7 +260,7 @@ mod tests {
             let mut one = image(false, false).broker(OTHER).map(|one| Broker::clone(one)).unwrap();
             (one.id, one.epoch) = (id, BrokerEpoch(7 + at as i64));
             all = all.with(7 + at as u64, &[Record::BrokerRegistered(one)]);
-            let mut peer = peer(2, Verdict::Alive, Wants::Unfenced, 7).remove(&OTHER).unwrap();
+            let mut peer = peer(2, PeerState::Alive, Wants::Unfenced, 7).remove(&OTHER).unwrap();
             peer.saying.disk_still_ms = *disk_still_ms;
             health.insert(id, peer);
         }
@@ -273,7 +272,6 @@ mod tests {
         let fence = |id, ms| Action::Fence(BrokerId(id), FenceReason::Stalled(ms));
         for (still, want) in [
             (vec![0, 20_000, 0], vec![fence(2, 20_000)]),
-            // Brokers of the first release also report pauses that are normal for healthy disks.
             (vec![0, 19_000, 0], vec![]),
             (vec![300, 20_000, 0], vec![fence(2, 20_000)]),
             (vec![0, 30_000], vec![fence(2, 30_000)]),
@@ -289,7 +287,7 @@ mod tests {
 
     #[test]
     fn broker_whose_disk_is_full_is_fenced_until_it_has_space() {
-        let mut health = peer(2, Verdict::Alive, Wants::Unfenced, 7);
+        let mut health = peer(2, PeerState::Alive, Wants::Unfenced, 7);
         health.insert(ME, health[&OTHER].clone());
         health.get_mut(&OTHER).unwrap().saying.disk_full = true;
         let mut both = image(false, false);
@@ -308,7 +306,7 @@ mod tests {
 
     #[test]
     fn broker_stays_fenced_until_its_disk_works_again() {
-        let mut health = peer(2, Verdict::Alive, Wants::Unfenced, 7);
+        let mut health = peer(2, PeerState::Alive, Wants::Unfenced, 7);
         for (disk_still_ms, want) in [(20_000, vec![]), (0, vec![Action::Unfence(OTHER, EPOCH)])] {
             health.get_mut(&OTHER).unwrap().saying.disk_still_ms = disk_still_ms;
             let mut fencing = Fencing::new(LIMIT);
@@ -323,7 +321,7 @@ mod tests {
         let mut fencing = Fencing::new(LIMIT);
         fencing.fenced_at.insert(OTHER, 1_000);
         fencing.registered.insert(OTHER, (BrokerEpoch(3), Duration::ZERO));
-        let health = peer(2, Verdict::Alive, Wants::Unfenced, 7);
+        let health = peer(2, PeerState::Alive, Wants::Unfenced, 7);
         assert_eq!(
             fencing.actions(&image(true, false), &health, Duration::ZERO),
             vec![Action::Unfence(OTHER, EPOCH)]

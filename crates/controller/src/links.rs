@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_cluster::liveness::node;
 use milena_metadata::{BrokerId, Image};
-use milena_peer::liveness::{PeerHealth, Verdict};
+use milena_peer::liveness::{PeerHealth, PeerState};
 
 use crate::fencing::{Action, FenceReason};
 
@@ -93,12 +93,12 @@ impl Links {
         health: &Health,
         now: Duration,
     ) -> Vec<BrokerId> {
-        let missed = health.values().filter(|it| it.verdict.is_dead()).count();
+        let missed = health.values().filter(|it| it.state.is_dead()).count();
         // A heartbeat has room for 64 reports.
         let is_better = |id: &BrokerId| {
             health
                 .get(id)
-                .is_some_and(|it| it.verdict == Verdict::Alive && it.sightings.len() + MANY <= missed.min(64))
+                .is_some_and(|it| it.state == PeerState::Alive && it.sightings.len() + MANY <= missed.min(64))
         };
         self.better_voters.of(others.filter(is_better), DEAF, now)
     }
@@ -106,7 +106,7 @@ impl Links {
 
 /// The running brokers that a majority of the replicas of one of their partitions cannot reach.
 fn unreached(image: &Image, health: &Health) -> BTreeSet<BrokerId> {
-    let alive = || health.iter().filter(|(_, it)| it.verdict == Verdict::Alive);
+    let alive = || health.iter().filter(|(_, it)| it.state == PeerState::Alive);
     let reporters: Vec<_> =
         alive().filter(|(id, it)| !it.sightings.is_empty() && image.is_active(**id)).collect();
     let is_unreached = |id: &BrokerId| {
@@ -137,11 +137,11 @@ mod tests {
             [(2, 0, 6, true), (2, 0, 5, false), (1, 0, 60, false), (3, 3, 60, false)]
         {
             let (voter, others) = (BrokerId(2), |count| (4..).map(BrokerId).take(count));
-            let dead = PeerHealth { verdict: Verdict::Dead(Cause::Refused), ..PeerHealth::default() };
+            let dead = PeerHealth { state: PeerState::Dead(Cause::Refused), ..PeerHealth::default() };
             let mut health: Health = others(missed).map(|id| (id, dead.clone())).collect();
             let report = |id| (node(id), DeathReport { incarnation: None, sign: None, ends: Vec::new() });
             let sightings = others(missed_by_voter).map(report).collect();
-            health.insert(voter, PeerHealth { verdict: Verdict::Alive, sightings, ..PeerHealth::default() });
+            health.insert(voter, PeerHealth { state: PeerState::Alive, sightings, ..PeerHealth::default() });
             let mut links = Links::new(Duration::ZERO);
             let [_, better] = [0, seconds]
                 .map(|at| links.better_voters([voter].into_iter(), &health, Duration::from_secs(at)));

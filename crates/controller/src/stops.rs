@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_metadata::{BrokerId, Image, Partition};
-use milena_peer::liveness::{PeerHealth, Verdict, Wants};
+use milena_peer::liveness::{PeerHealth, PeerState, Wants};
 use milena_peer::message::StopResponse;
 use milena_quorum::GroupId;
 use milena_reports::words::some_of;
@@ -53,7 +53,7 @@ impl Stops {
     ) -> StopResponse {
         self.stages.retain(|_, (_, expiry)| *expiry > now);
         let stage = |other| self.stages.get(&other).map(|(stage, _)| *stage);
-        let lives = |other| health.get(&other).is_some_and(|it| it.verdict == Verdict::Alive);
+        let lives = |other| health.get(&other).is_some_and(|it| it.state == PeerState::Alive);
         let runs = |other| lives(other) && health[&other].saying.wants != Wants::Shutdown;
         let stays = |other| {
             let serves = image.is_active(other) || image.controller(other).is_some();
@@ -127,7 +127,7 @@ mod tests {
                 .collect();
             records.push(Record::TopicCreated(TopicCreated { id: topic, name: "t".to_owned() }));
             records.push(Record::PartitionSet(PartitionSet { topic, index: 0, partition }));
-            let alive = PeerHealth { verdict: Verdict::Alive, ..PeerHealth::default() };
+            let alive = PeerHealth { state: PeerState::Alive, ..PeerHealth::default() };
             let health = (1..=6).map(|id| (BrokerId(id), alive.clone())).collect();
             Self {
                 stops: Stops::default(),
@@ -186,25 +186,25 @@ mod tests {
         let mut cluster = Cluster::new();
         assert!(cluster.request(3).needed_by.is_empty());
         cluster.peer(3).saying.wants = Wants::Shutdown;
-        cluster.peer(6).verdict = Verdict::Dead(Cause::Refused);
+        cluster.peer(6).state = PeerState::Dead(Cause::Refused);
         for now in [Duration::ZERO, 2 * REQUEST_TIME] {
             cluster.now = now;
             assert_eq!([1, 2, 4, 5].map(|id| cluster.request(id).all_wait), [false; 4]);
         }
-        cluster.peer(3).verdict = Verdict::Dead(Cause::Refused);
+        cluster.peer(3).state = PeerState::Dead(Cause::Refused);
         assert!(cluster.request(1).all_wait);
     }
 
     #[test]
     fn all_wait_until_a_node_returns() {
         let mut cluster = Cluster::new();
-        cluster.peer(3).verdict = Verdict::Dead(Cause::Refused);
+        cluster.peer(3).state = PeerState::Dead(Cause::Refused);
         assert_eq!(
             [1, 2, 4, 5, 6].map(|id| cluster.request(id).all_wait),
             [false, false, false, false, true]
         );
         assert!(!cluster.request(1).all_wait, "node 6 has a grant");
-        cluster.peer(6).verdict = Verdict::Dead(Cause::Refused);
+        cluster.peer(6).state = PeerState::Dead(Cause::Refused);
         assert!(cluster.request(1).all_wait);
         cluster.stops.starting(BrokerId(3), cluster.now);
         assert!(!cluster.request(1).all_wait);

@@ -119,7 +119,7 @@ impl fmt::Display for Cause {
 
 /// The verdict on a peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PeerState {
     /// No heartbeat has been received yet.
     #[default]
     Unknown,
@@ -129,15 +129,15 @@ pub enum Verdict {
     Dead(Cause),
 }
 
-impl Verdict {
+impl PeerState {
     /// Whether it is dead by evidence, not only by silence.
     pub fn is_evident(self) -> bool {
-        matches!(self, Verdict::Dead(cause) if cause != Cause::Silence)
+        matches!(self, PeerState::Dead(cause) if cause != Cause::Silence)
     }
 
     /// Whether it counts as dead.
     pub fn is_dead(self) -> bool {
-        matches!(self, Verdict::Dead(_))
+        matches!(self, PeerState::Dead(_))
     }
 }
 
@@ -145,7 +145,7 @@ impl Verdict {
 struct Peer {
     pace: Pace,
     incarnation: Option<Incarnation>,
-    verdict: Verdict,
+    state: PeerState,
     /// Running time at which the peer last received our heartbeats, as far as known.
     fresh: Duration,
     /// Running time at which this became known.
@@ -206,7 +206,7 @@ impl Detector {
         let usual = measured.max_by_key(|gaps| gaps.p999()).cloned().unwrap_or_else(Gaps::new);
         for (node, pace) in paces {
             let peer = self.peers.entry(*node).or_insert_with(|| Peer::new(*pace, usual.clone(), self.awake));
-            if pace.interval(&self.expect) < peer.pace.interval(&self.expect) && !peer.verdict.is_dead() {
+            if pace.interval(&self.expect) < peer.pace.interval(&self.expect) && !peer.state.is_dead() {
                 peer.fresh = self.awake;
             }
             if pace.is_urgent() && !peer.pace.is_urgent() {
@@ -243,7 +243,7 @@ impl Detector {
         let may_skip = |it: &&mut Peer| it.pace == Pace::Close && shortest_session >= beat * 8;
         self.advance(now);
         let Some(peer) = self.peers.get_mut(&node).filter(may_skip) else { return false };
-        let skips = peer.punctuality.skips(now) && peer.verdict == Verdict::Alive;
+        let skips = peer.punctuality.skips(now) && peer.state == PeerState::Alive;
         if skips {
             // With this a silence is noticed as early as with all heartbeats, on average.
             peer.fresh = self.awake.min(peer.fresh + beat / 2);
@@ -261,8 +261,8 @@ impl Detector {
         self.advance(now);
         for peer in self.peers.values_mut() {
             let silence = self.awake.saturating_sub(peer.fresh);
-            if !peer.verdict.is_dead() && silence > peer.session(&self.expect) && self.awake > peer.promised {
-                peer.verdict = Verdict::Dead(Cause::Silence);
+            if !peer.state.is_dead() && silence > peer.session(&self.expect) && self.awake > peer.promised {
+                peer.state = PeerState::Dead(Cause::Silence);
             }
             peer.inherited.take_if(|(_, until)| *until < self.awake);
             // Old reports of other brokers no longer count.
@@ -298,7 +298,7 @@ impl Detector {
         peer.heard_at = Some(now);
         peer.sign = None;
         peer.witnesses.clear();
-        if is_same && peer.verdict.is_evident() {
+        if is_same && peer.state.is_evident() {
             peer.wrongs.push(now);
         }
         if path == Path::Dialled {
@@ -316,7 +316,7 @@ impl Detector {
             // do not count either. On a machine that is only slow there are enough shorter silences.
             let is_queued = awake.saturating_sub(peer.refreshed) < self.expect.beat / 4;
             let session = peer.session(&self.expect);
-            if peer.pace.is_urgent() && peer.verdict == Verdict::Alive && !is_queued && silence <= session {
+            if peer.pace.is_urgent() && peer.state == PeerState::Alive && !is_queued && silence <= session {
                 peer.gaps.add(silence);
             }
             (peer.fresh, peer.refreshed) = (fresh, awake);
@@ -324,7 +324,7 @@ impl Detector {
         // After silence or evidence, the response must show that the peer receives our heartbeats again. One that is
         // nearly a session old would last only until the next tick.
         if awake.saturating_sub(peer.fresh) <= peer.session(&self.expect) * 2 / 3 {
-            peer.verdict = Verdict::Alive;
+            peer.state = PeerState::Alive;
         }
         true
     }
@@ -379,8 +379,8 @@ impl Detector {
     }
 
     /// The verdict on a peer.
-    pub fn verdict(&self, node: NodeId) -> Verdict {
-        self.peers.get(&node).map_or(Verdict::Unknown, |peer| peer.verdict)
+    pub fn state(&self, node: NodeId) -> PeerState {
+        self.peers.get(&node).map_or(PeerState::Unknown, |peer| peer.state)
     }
 
     /// Whether this node saw a sign of a peer's death and has not heard from it since.
@@ -393,7 +393,7 @@ impl Detector {
         let is_heard =
             |peer: &Peer| peer.heard_at.is_some_and(|at| self.now.saturating_sub(at) < ONE_WAY / 2);
         self.peers.get(&node).is_some_and(|it| {
-            it.verdict.is_dead() && is_heard(it) && self.awake.saturating_sub(it.reached) > ONE_WAY
+            it.state.is_dead() && is_heard(it) && self.awake.saturating_sub(it.reached) > ONE_WAY
         })
     }
 
@@ -433,7 +433,7 @@ impl Detector {
         let peer = self
             .peers
             .get_mut(&node)
-            .filter(|peer| peer.verdict == Verdict::Alive && peer.pace.is_urgent())?;
+            .filter(|peer| peer.state == PeerState::Alive && peer.pace.is_urgent())?;
         let used = awake.saturating_sub(peer.fresh).max(used);
         let left = peer.session(&self.expect).checked_sub(used).filter(|left| !left.is_zero())?;
         peer.promised = peer.promised.max(awake + left);
@@ -448,16 +448,16 @@ impl Detector {
     }
 
     fn conclude(&mut self, node: NodeId, now: Duration) {
-        let has_others = self.peers.iter().any(|(other, peer)| *other != node && !peer.verdict.is_dead());
+        let has_others = self.peers.iter().any(|(other, peer)| *other != node && !peer.state.is_dead());
         let expect = self.expect;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.wrongs.retain(|at| now.saturating_sub(*at) < expect.probation);
         let on_probation = peer.wrongs.len() >= expect.wrongs;
         if !on_probation
-            && !peer.verdict.is_evident()
+            && !peer.state.is_evident()
             && let Some(cause) = peer.evidence(has_others, &expect)
         {
-            peer.verdict = Verdict::Dead(cause);
+            peer.state = PeerState::Dead(cause);
         }
     }
 }
@@ -467,7 +467,7 @@ impl Peer {
         Peer {
             pace,
             incarnation: None,
-            verdict: Verdict::Unknown,
+            state: PeerState::Unknown,
             fresh: awake,
             refreshed: awake,
             heard_at: None,

@@ -1,6 +1,6 @@
 //! Tests of the failure detector with given events and times.
 
-use crate::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
+use crate::detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, PeerState};
 use milena_state_machine::NodeId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl Run {
         let mut run = Run { detector: Detector::new(Expectations::default(), ms(1000)), now: ms(1000) };
         run.detector.watch(&BTreeSet::from([A, B]), run.now);
         run.all_well(ms(100));
-        assert_eq!((run.verdict(A), run.verdict(B)), (Verdict::Alive, Verdict::Alive));
+        assert_eq!((run.state(A), run.state(B)), (PeerState::Alive, PeerState::Alive));
         run
     }
 
@@ -67,8 +67,8 @@ impl Run {
         self.detector.reported(witness, node, Some(LIFE), self.now - ago, self.now);
     }
 
-    fn verdict(&self, node: NodeId) -> Verdict {
-        self.detector.verdict(node)
+    fn state(&self, node: NodeId) -> PeerState {
+        self.detector.state(node)
     }
 }
 
@@ -76,26 +76,26 @@ impl Run {
 fn refused_connection_is_death_at_once() {
     let mut run = Run::new();
     run.see(A, Evidence::Closed);
-    assert_eq!(run.verdict(A), Verdict::Alive, "one end of a connection may be a glitch");
+    assert_eq!(run.state(A), PeerState::Alive, "one end of a connection may be a glitch");
     run.see(A, Evidence::Refused);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Refused));
-    assert_eq!(run.verdict(B), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Refused));
+    assert_eq!(run.state(B), PeerState::Alive);
 }
 
 #[test]
 fn two_witnesses_within_fifty_milliseconds_are_death() {
     for (own, others, want) in [
         // This node sees a sign now, and another one saw one earlier.
-        (true, vec![(B, 0)], Verdict::Dead(Cause::Witnesses(2))),
-        (true, vec![(B, 50)], Verdict::Dead(Cause::Witnesses(2))),
-        (true, vec![(B, 51)], Verdict::Alive),
-        (true, vec![], Verdict::Alive),
+        (true, vec![(B, 0)], PeerState::Dead(Cause::Witnesses(2))),
+        (true, vec![(B, 50)], PeerState::Dead(Cause::Witnesses(2))),
+        (true, vec![(B, 51)], PeerState::Alive),
+        (true, vec![], PeerState::Alive),
         // This node has seen no sign yet.
-        (false, vec![(B, 10)], Verdict::Alive),
-        (false, vec![(B, 10), (NodeId(9), 20)], Verdict::Dead(Cause::Witnesses(2))),
+        (false, vec![(B, 10)], PeerState::Alive),
+        (false, vec![(B, 10), (NodeId(9), 20)], PeerState::Dead(Cause::Witnesses(2))),
         // Two reports of one witness count once, and those of the peer itself do not count.
-        (false, vec![(B, 10), (B, 20)], Verdict::Alive),
-        (true, vec![(A, 10)], Verdict::Alive),
+        (false, vec![(B, 10), (B, 20)], PeerState::Alive),
+        (true, vec![(A, 10)], PeerState::Alive),
     ] {
         let mut run = Run::new();
         // No heartbeat for a while; otherwise the older reports would not count.
@@ -106,7 +106,7 @@ fn two_witnesses_within_fifty_milliseconds_are_death() {
         for (witness, ago) in &others {
             run.tell(*witness, A, ms(*ago));
         }
-        assert_eq!(run.verdict(A), want, "own={own} others={others:?}");
+        assert_eq!(run.state(A), want, "own={own} others={others:?}");
     }
 }
 
@@ -115,11 +115,11 @@ fn reports_about_another_process_or_from_before_it_was_heard_count_for_nothing()
     let mut run = Run::new();
     run.see(A, Evidence::Closed);
     run.detector.reported(B, A, Some(NEXT_LIFE), run.now, run.now);
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
     let mut run = Run::new();
     run.tell(NodeId(8), A, ms(40));
     run.tell(NodeId(9), A, ms(40));
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn one_witness_is_enough_where_there_are_only_two() {
     let mut run = Run::new();
     run.see(B, Evidence::Refused);
     run.see(A, Evidence::Closed);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Closed));
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Closed));
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn glitch_is_forgotten_when_the_process_answers_again() {
     run.hear(A);
     run.tell(B, A, ms(0));
     assert!(!run.detector.is_doubted(A));
-    assert_eq!(run.verdict(A), Verdict::Alive, "one witness, as our own sign is void");
+    assert_eq!(run.state(A), PeerState::Alive, "one witness, as our own sign is void");
     assert_eq!(run.detector.evidence().count(), 0);
 }
 
@@ -146,12 +146,12 @@ fn glitch_is_forgotten_when_the_process_answers_again() {
 fn silence_is_death_after_a_session_and_not_before() {
     let mut run = Run::new();
     run.pass_hearing(ms(300), &[B]);
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
     run.pass_hearing(ms(25), &[B]);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence));
-    assert_eq!(run.verdict(B), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Silence));
+    assert_eq!(run.state(B), PeerState::Alive);
     run.hear(A);
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
 }
 
 #[test]
@@ -162,10 +162,10 @@ fn peer_that_does_not_hear_us_is_as_good_as_silent() {
         run.pass(ms(25));
         run.hear_of(A, LIFE, Path::Dialled, last_heard_by_it);
     }
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence));
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Silence));
     // It does not count as alive again before it receives our heartbeats.
     run.hear_of(A, LIFE, Path::Dialled, last_heard_by_it);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence));
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Silence));
 }
 
 #[test]
@@ -173,10 +173,10 @@ fn paused_process_does_not_blame_its_peers() {
     let mut run = Run::new();
     run.now += ms(60_000);
     run.detector.tick(run.now);
-    assert_eq!((run.verdict(A), run.verdict(B)), (Verdict::Alive, Verdict::Alive));
+    assert_eq!((run.state(A), run.state(B)), (PeerState::Alive, PeerState::Alive));
     // A peer that is silent from then on is dead after a session.
     run.pass(ms(260));
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence));
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Silence));
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn long_stop_teaches_nothing() {
     run.all_well(ms(30_000));
     for round in 0..100 {
         run.pass_hearing(ms(if round % 2 == 0 { 5_000 } else { 350 }), &[B]);
-        assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence));
+        assert_eq!(run.state(A), PeerState::Dead(Cause::Silence));
         run.all_well(ms(1_000));
     }
     assert_eq!(run.detector.session(A), ms(200));
@@ -220,7 +220,7 @@ fn what_was_held_up_by_a_partition_teaches_nothing() {
             run.hear_of(A, LIFE, Path::Dialled, cut + ms(25) * beat);
         }
         run.all_well(ms(1_000));
-        assert_eq!(run.verdict(A), Verdict::Alive);
+        assert_eq!(run.state(A), PeerState::Alive);
     }
     assert!(run.detector.session(A) < ms(250), "{:?}", run.detector.session(A));
 }
@@ -230,17 +230,17 @@ fn evidence_that_keeps_being_wrong_is_not_trusted_for_a_minute() {
     let mut run = Run::new();
     for _ in 0..3 {
         run.see(A, Evidence::Refused);
-        assert!(run.verdict(A).is_evident());
+        assert!(run.state(A).is_evident());
         run.all_well(ms(1_000));
-        assert_eq!(run.verdict(A), Verdict::Alive);
+        assert_eq!(run.state(A), PeerState::Alive);
     }
     run.see(A, Evidence::Refused);
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
     run.pass_hearing(ms(350), &[B]);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Silence), "silence still counts");
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Silence), "silence still counts");
     run.all_well(ms(61_000));
     run.see(A, Evidence::Refused);
-    assert_eq!(run.verdict(A), Verdict::Dead(Cause::Refused));
+    assert_eq!(run.state(A), PeerState::Dead(Cause::Refused));
 }
 
 #[test]
@@ -250,11 +250,11 @@ fn next_process_replaces_the_last_and_leaves_nothing_of_its_record() {
     run.pass_hearing(ms(2_000), &[B]);
     // Data that the old process sent on its own connection is read late.
     assert!(!run.hear_of(A, LIFE, Path::Accepted, run.now));
-    assert!(run.verdict(A).is_dead());
+    assert!(run.state(A).is_dead());
     // The new process connects first; it counts when it answers.
     assert!(!run.hear_of(A, NEXT_LIFE, Path::Accepted, run.now));
     assert!(run.hear_of(A, NEXT_LIFE, Path::Dialled, run.now));
-    assert_eq!((run.verdict(A), run.detector.incarnation(A)), (Verdict::Alive, Some(NEXT_LIFE)));
+    assert_eq!((run.state(A), run.detector.incarnation(A)), (PeerState::Alive, Some(NEXT_LIFE)));
     assert!(!run.hear_of(A, LIFE, Path::Accepted, run.now));
     assert_eq!(run.detector.incarnation(A), Some(NEXT_LIFE));
 }
@@ -265,11 +265,11 @@ fn nobody_is_judged_before_it_had_time_to_be_heard() {
     let late = NodeId(4);
     run.detector.watch(&BTreeSet::from([A, B, late]), run.now);
     run.all_well(ms(290));
-    assert_eq!(run.verdict(late), Verdict::Unknown);
+    assert_eq!(run.state(late), PeerState::Unknown);
     run.all_well(ms(50));
-    assert_eq!(run.verdict(late), Verdict::Dead(Cause::Silence));
+    assert_eq!(run.state(late), PeerState::Dead(Cause::Silence));
     run.detector.watch(&BTreeSet::from([A]), run.now);
-    assert_eq!(run.verdict(B), Verdict::Unknown);
+    assert_eq!(run.state(B), PeerState::Unknown);
     assert!(!run.hear_of(B, LIFE, Path::Dialled, run.now));
 }
 
@@ -284,9 +284,9 @@ fn silence_within_a_promise_is_not_held_against_a_peer() {
     assert_eq!(run.detector.promise(A, ms(120), now), Some(ms(80)));
     assert_eq!(run.detector.promise(A, ms(200), now), None, "no quorum for as long as a session");
     run.pass_hearing(ms(150), &[B]);
-    assert_eq!(run.verdict(A), Verdict::Alive);
+    assert_eq!(run.state(A), PeerState::Alive);
     run.pass_hearing(ms(25), &[B]);
-    assert!(run.verdict(A).is_dead());
+    assert!(run.state(A).is_dead());
     assert_eq!(run.detector.promise(A, ms(0), run.now), None);
 }
 
@@ -319,9 +319,9 @@ fn random_histories_keep_the_promises() {
                 }
                 _ => {}
             }
-            let silent = run.verdict(A) == Verdict::Dead(Cause::Silence);
+            let silent = run.state(A) == PeerState::Dead(Cause::Silence);
             assert!(!silent || run.now >= promised_until, "seed={seed} step={step}");
-            assert_eq!(run.verdict(B), Verdict::Alive, "seed={seed} step={step}");
+            assert_eq!(run.state(B), PeerState::Alive, "seed={seed} step={step}");
         }
     }
 }
@@ -337,7 +337,7 @@ fn every_second_heartbeat_is_left_out_until_an_answer_is_late() {
                 run.hear(A);
             }
             run.pass(ms(25 - delay_ms));
-            assert_eq!(run.verdict(A), Verdict::Alive);
+            assert_eq!(run.state(A), PeerState::Alive);
             skips
         });
         skips.count()

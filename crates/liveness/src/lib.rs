@@ -19,8 +19,8 @@ mod relay;
 mod round_trip;
 
 pub use clocks::{AgreedClock, CLOCK_TOLERANCE_MS, Clocks};
-pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, Verdict};
+pub use detector::{Cause, Detector, Evidence, Expectations, Incarnation, Path, PeerState};
 pub use heartbeat::{DeathReport, Echo, Grant, Heartbeat, HeartbeatBody, LogEnd, Wants};
-pub use monitor::{Changes, Health, Leading, Monitor, PeerHealth, VerdictChange};
+pub use monitor::{Changes, Health, Leading, Monitor, PeerHealth, PeerStateChange};
 pub use pace::{Members, Pace, Paces};
 pub use relay::{Observed, Relay, RelayPosition};

@@ -14,7 +14,7 @@ use crate::pace::{Contact, WITNESSES};
 use crate::relay::{Relayed, Table};
 use crate::{
     DeathReport, Detector, Echo, Evidence, Expectations, Grant, Heartbeat, HeartbeatBody, Incarnation,
-    LogEnd, Members, Observed, Pace, Paces, Path, RelayPosition, Verdict,
+    LogEnd, Members, Observed, Pace, Paces, Path, PeerState, RelayPosition,
 };
 
 /// A lease ends this much earlier than the controller's promise, because a decision takes effect a moment later.
@@ -32,7 +32,7 @@ pub struct PeerHealth {
     /// The body of its latest heartbeat.
     pub saying: HeartbeatBody,
     /// Whether it is alive.
-    pub verdict: Verdict,
+    pub state: PeerState,
     /// Whether there was a sign of its death and no heartbeat since; that may not be enough for a verdict.
     pub doubted: bool,
     /// The deaths that it has reported to this node.
@@ -55,16 +55,16 @@ pub struct Changes {
     /// Whether every stream should send a heartbeat at once.
     pub hurry: bool,
     /// This node's own verdicts that have changed.
-    pub verdicts: Vec<VerdictChange>,
+    pub states: Vec<PeerStateChange>,
 }
 
 /// A new verdict on a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VerdictChange {
+pub struct PeerStateChange {
     /// The peer.
     pub node: NodeId,
     /// The verdict before.
-    pub was: Verdict,
+    pub was: PeerState,
     /// The peer's state now.
     pub now: Observed,
 }
@@ -319,7 +319,7 @@ impl Monitor {
 
     /// The pairs of running nodes of which the first does not reach the second, as far as this node knows.
     pub fn broken_links(&self) -> BTreeSet<(NodeId, NodeId)> {
-        let lives = |node: &NodeId| self.health.get(node).is_some_and(|it| it.verdict == Verdict::Alive);
+        let lives = |node: &NodeId| self.health.get(node).is_some_and(|it| it.state == PeerState::Alive);
         let one_way = self.paces.keys().copied().filter(|node| self.detector.is_one_way(*node));
         let mut links: BTreeSet<_> = one_way.map(|to| (self.me, to)).collect();
         for (from, peer) in self.health.iter().filter(|(node, _)| lives(node)) {
@@ -348,7 +348,7 @@ impl Monitor {
         };
         self.touched.extend(self.unfetched.extract_if(.., is_over).map(|(node, _)| node));
         let is_outdated =
-            |node: &NodeId| self.table.get(*node).map(|it| it.verdict) != Some(self.detector.verdict(*node));
+            |node: &NodeId| self.table.get(*node).map(|it| it.state) != Some(self.detector.state(*node));
         self.touched.extend(self.paces.keys().copied().filter(is_outdated));
         self.touched.extend(self.relayed.expire(now, self.expect.longest_session));
         // By now the controller has said whether the process has ended.
@@ -434,18 +434,15 @@ impl Monitor {
     }
 
     /// This node's own verdicts, on the peers to which it sends frequent heartbeats: the others may be seconds old.
-    pub fn own_verdicts(&self) -> impl Iterator<Item = Verdict> {
-        self.paces
-            .iter()
-            .filter(|(_, pace)| **pace != Pace::Slow)
-            .map(|(node, _)| self.detector.verdict(*node))
+    pub fn own_states(&self) -> impl Iterator<Item = PeerState> {
+        self.paces.iter().filter(|(_, pace)| **pace != Pace::Slow).map(|(node, _)| self.detector.state(*node))
     }
 
     /// The round trip within which a majority of the voters answers this controller.
     fn quorum_round_trip(&self) -> Duration {
         let voters = &self.members.voters;
         let counts = |it: &&NodeId| {
-            self.members.controller == Some(self.me) && self.detector.verdict(**it) == Verdict::Alive
+            self.members.controller == Some(self.me) && self.detector.state(**it) == PeerState::Alive
         };
         let mut others = Vec::from_iter(voters.iter().filter(counts).map(|it| self.detector.round_trip(*it)));
         others.sort();
@@ -488,9 +485,7 @@ impl Monitor {
     fn remember_death(&mut self, node: NodeId, now: Duration, ends: impl Fn() -> Vec<LogEnd>) {
         let (sign, at) = match self.detector.sign(node) {
             Some((sign, at)) => (Some(sign), at),
-            None if self.detector.verdict(node).is_dead() || self.unfetched.contains_key(&node) => {
-                (None, now)
-            }
+            None if self.detector.state(node).is_dead() || self.unfetched.contains_key(&node) => (None, now),
             None => return drop(self.deaths.remove(&node)),
         };
         let incarnation = self.detector.incarnation(node);
@@ -511,15 +506,15 @@ impl Monitor {
         let observed = self.paces.get(&node).map(|pace| Observed {
             incarnation: self.detector.incarnation(node),
             body: self.heard.get(&node).map(|heard| heard.body).unwrap_or_default(),
-            verdict: self.detector.verdict(node),
+            state: self.detector.state(node),
             doubted: self.detector.is_doubted(node),
             session: pace.is_urgent().then(|| self.detector.session(node)),
         });
-        let Observed { verdict: was, session, .. } = self.table.get(node).unwrap_or_default();
+        let Observed { state: was, session, .. } = self.table.get(node).unwrap_or_default();
         // The next controller must know of a longer lease as soon as its holder does.
         self.changes.hurry |= observed.is_some_and(|now| now.session > session) && self.relays();
-        if let Some(now) = observed.filter(|now| now.verdict != was) {
-            self.changes.verdicts.push(VerdictChange { node, was, now });
+        if let Some(now) = observed.filter(|now| now.state != was) {
+            self.changes.states.push(PeerStateChange { node, was, now });
             self.changes.hurry |= self.relays();
         }
         self.table.put(node, observed);
@@ -532,22 +527,22 @@ impl Monitor {
                 && Arc::make_mut(&mut self.health).remove(&node).is_some();
         }
         let (own, relayed) = (self.table.get(node), self.relayed.get(node));
-        let Observed { incarnation, body, verdict, doubted, .. } = match own {
+        let Observed { incarnation, body, state, doubted, .. } = match own {
             None => Observed { doubted: relayed.doubted || self.refused.contains_key(&node), ..relayed },
             // The controller notices silence seconds earlier.
             Some(own)
                 if self.paces[&node] == Pace::Slow
-                    && own.verdict == Verdict::Alive
-                    && relayed.verdict.is_dead()
+                    && own.state == PeerState::Alive
+                    && relayed.state.is_dead()
                     && relayed.incarnation == own.incarnation
                     && self.members.controller != Some(node) =>
             {
-                Observed { verdict: relayed.verdict, ..own }
+                Observed { state: relayed.state, ..own }
             }
             Some(own) => own,
         };
         let sightings = own.and(self.heard.get(&node)).map(|heard| heard.deaths.clone()).unwrap_or_default();
-        let peer = PeerHealth { incarnation, saying: body, verdict, doubted, sightings };
+        let peer = PeerHealth { incarnation, saying: body, state, doubted, sightings };
         let is_changed = self.health.get(&node) != Some(&peer);
         if is_changed {
             Arc::make_mut(&mut self.health).insert(node, peer);

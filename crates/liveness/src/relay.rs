@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_state_machine::NodeId;
 
-use crate::{HeartbeatBody, Incarnation, Verdict};
+use crate::{HeartbeatBody, Incarnation, PeerState};
 
 /// What the controller knows about a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Observed {
     /// The body of that heartbeat.
     pub body: HeartbeatBody,
     /// Whether it is alive.
-    pub verdict: Verdict,
+    pub state: PeerState,
     /// Whether the controller saw a sign of its death and has not heard from it since.
     pub doubted: bool,
     /// Its session time-out, which is the longest lease that it gets; `None` if it gets none.
@@ -101,7 +101,7 @@ impl Relayed {
         let observed = self.entries.get(&node).map(|(_, observed)| *observed).unwrap_or_default();
         match self.confirmed {
             Some(_) => observed,
-            None => Observed { verdict: Verdict::Unknown, doubted: false, ..observed },
+            None => Observed { state: PeerState::Unknown, doubted: false, ..observed },
         }
     }
 
@@ -113,7 +113,7 @@ impl Relayed {
     /// Since when the controller reports a node as dead or doubted.
     pub(crate) fn suspected_since(&self, node: NodeId) -> Option<Duration> {
         let (since, observed) = self.entries.get(&node)?;
-        (observed.verdict.is_dead() || observed.doubted).then_some(*since)
+        (observed.state.is_dead() || observed.doubted).then_some(*since)
     }
 
     /// Applies a message, unless it is outdated or follows one that was lost. Returns the nodes whose entries may have changed.
@@ -129,7 +129,7 @@ impl Relayed {
         self.position = relay.position;
         for (node, observed) in relay.nodes {
             let is_alike =
-                |known: &Observed| (known.verdict, known.doubted) == (observed.verdict, observed.doubted);
+                |known: &Observed| (known.state, known.doubted) == (observed.state, observed.doubted);
             let since =
                 self.entries.get(&node).filter(|(_, known)| is_alike(known)).map_or(now, |(since, _)| *since);
             self.entries.insert(node, (since, observed));
@@ -155,7 +155,7 @@ mod tests {
 
     fn alive(applied: u64) -> Observed {
         let body = HeartbeatBody { applied, ..HeartbeatBody::default() };
-        Observed { body, verdict: Verdict::Alive, ..Observed::default() }
+        Observed { body, state: PeerState::Alive, ..Observed::default() }
     }
 
     fn table(applied: &[u64]) -> Table {
@@ -196,7 +196,7 @@ mod tests {
         copy.apply(table.after(1, copy.position()), NOW);
         assert_eq!(copy.expire(NOW * 4, NOW * 3), []);
         assert_eq!(copy.expire(NOW * 5, NOW * 3), [NodeId(1)]);
-        assert_eq!(copy.get(NodeId(1)), Observed { verdict: Verdict::Unknown, ..alive(7) });
+        assert_eq!(copy.get(NodeId(1)), Observed { state: PeerState::Unknown, ..alive(7) });
         assert_eq!(copy.apply(table.after(1, copy.position()), NOW * 6), [NodeId(1)]);
         assert_eq!(copy.get(NodeId(1)), alive(7));
     }

@@ -14,7 +14,7 @@ use milena_cluster::raft_leadership;
 use milena_config::BrokerConfig;
 use milena_controller::fencing::disk_stall_limit;
 use milena_disk::Watch;
-use milena_peer::liveness::Verdict;
+use milena_peer::liveness::PeerState;
 use milena_quorum::{GroupHandle, NodeId};
 use milena_replica_manager::data_dir::DataDir;
 use milena_server_common::task;
@@ -124,7 +124,7 @@ async fn hand_over(group: GroupHandle, liveness: Liveness, mut stalled: watch::R
             let peers = liveness.peers();
             let is_fit = |id: NodeId| {
                 let peers = peers.borrow();
-                peers.get(&id).is_some_and(|it| it.verdict == Verdict::Alive && it.saying.disk_still_ms == 0)
+                peers.get(&id).is_some_and(|it| it.state == PeerState::Alive && it.saying.disk_still_ms == 0)
             };
             raft_leadership::transfer(&group, is_fit).await;
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_peer::liveness::{DeathReport, Health, Liveness, LogEnd, Verdict};
+use milena_peer::liveness::{DeathReport, Health, Liveness, LogEnd, PeerState};
 use milena_quorum::{GroupHandle, NodeId};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -30,8 +30,8 @@ pub(super) async fn replace_dead_leaders(peers: Liveness, group: GroupHandle, sh
     let mut leader = group.leader();
     loop {
         let dead = leader.borrow_and_update().leader.filter(|leader| {
-            let verdict = health.borrow_and_update().get(leader).map(|peer| peer.verdict);
-            verdict.is_some_and(Verdict::is_dead)
+            let state = health.borrow_and_update().get(leader).map(|peer| peer.state);
+            state.is_some_and(PeerState::is_dead)
         });
         if let Some(dead) = dead {
             replace(&peers, &group, dead).await;
@@ -71,8 +71,8 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
     let mut leader = group.leader();
     let deadline = Instant::now() + REPORTS_WAIT;
     loop {
-        let verdict = health.borrow_and_update().get(&dead).map(|peer| peer.verdict).unwrap_or_default();
-        if !verdict.is_dead() || leader.borrow_and_update().leader != Some(dead) {
+        let state = health.borrow_and_update().get(&dead).map(|peer| peer.state).unwrap_or_default();
+        if !state.is_dead() || leader.borrow_and_update().leader != Some(dead) {
             return Vec::new();
         }
         let mut ends: BTreeMap<NodeId, Option<Option<LogEnd>>> = BTreeMap::new();
@@ -83,7 +83,7 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
             let of_it = |report: &&DeathReport| report.incarnation == incarnation;
             for node in voters.iter().filter(|node| **node != dead) {
                 let peer = health.get(node);
-                if *node != me && !peer.is_some_and(|peer| peer.verdict == Verdict::Alive) {
+                if *node != me && !peer.is_some_and(|peer| peer.state == PeerState::Alive) {
                     continue;
                 }
                 let reported = peer
@@ -96,12 +96,12 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
         let majority = voters.len() / 2 + 1;
         let is_early = Instant::now() < deadline;
         // A minority cannot elect a leader; a failed attempt would only disturb a later election.
-        let is_time = match verdict.is_evident() {
+        let is_time = match state.is_evident() {
             true => ends.len() >= majority && (agreed == ends.len() || !is_early),
             false => agreed >= majority,
         };
         if is_time {
-            if !verdict.is_evident() {
+            if !state.is_evident() {
                 ends.retain(|_, reported| reported.is_some());
             }
             let known = |(node, reported): (NodeId, Option<Option<LogEnd>>)| {
@@ -110,7 +110,7 @@ async fn candidates(peers: &Liveness, group: &GroupHandle, dead: NodeId) -> Vec<
             return rank(ends.into_iter().map(known).collect());
         }
         tokio::select! {
-            () = sleep_until(deadline), if verdict.is_evident() && is_early => {}
+            () = sleep_until(deadline), if state.is_evident() && is_early => {}
             changed = health.changed() => if changed.is_err() { return Vec::new() },
             changed = leader.changed() => if changed.is_err() { return Vec::new() },
         }

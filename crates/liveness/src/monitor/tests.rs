@@ -17,8 +17,8 @@ fn process_that_no_peer_reaches_yet_finds_only_the_silent_ones_dead() {
         returned.tick(now);
     }
     assert!(!returned.has_confirmed(survivor));
-    let verdicts = [survivor, absent].map(|it| returned.detector.verdict(it));
-    assert_eq!(verdicts, [Verdict::Alive, Verdict::Dead(crate::Cause::Silence)]);
+    let states = [survivor, absent].map(|it| returned.detector.state(it));
+    assert_eq!(states, [PeerState::Alive, PeerState::Dead(crate::Cause::Silence)]);
 }
 
 #[test]

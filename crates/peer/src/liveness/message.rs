@@ -3,7 +3,7 @@
 use crate::generated::liveness::{self as proto, observed};
 use milena_liveness::{
     Cause, DeathReport, Echo, Evidence, Grant, Heartbeat, HeartbeatBody, Incarnation, LogEnd, Observed,
-    Relay, RelayPosition, Verdict, Wants,
+    PeerState, Relay, RelayPosition, Wants,
 };
 use milena_quorum::{GroupId, NodeId};
 use std::time::Duration;
@@ -69,31 +69,31 @@ pub(super) fn encode(beat: &Heartbeat) -> proto::Beat {
 }
 
 fn observed_from(it: &proto::Observed) -> (NodeId, Observed) {
-    let verdict = match it.verdict() {
-        observed::Verdict::Unknown => Verdict::Unknown,
-        observed::Verdict::Alive => Verdict::Alive,
-        observed::Verdict::Refused => Verdict::Dead(Cause::Refused),
-        observed::Verdict::Witnesses => Verdict::Dead(Cause::Witnesses(it.witnesses as usize)),
-        observed::Verdict::Closed => Verdict::Dead(Cause::Closed),
-        observed::Verdict::Silence => Verdict::Dead(Cause::Silence),
+    let state = match it.verdict() {
+        observed::Verdict::Unknown => PeerState::Unknown,
+        observed::Verdict::Alive => PeerState::Alive,
+        observed::Verdict::Refused => PeerState::Dead(Cause::Refused),
+        observed::Verdict::Witnesses => PeerState::Dead(Cause::Witnesses(it.witnesses as usize)),
+        observed::Verdict::Closed => PeerState::Dead(Cause::Closed),
+        observed::Verdict::Silence => PeerState::Dead(Cause::Silence),
     };
     let proto::Observed { broker_epoch, applied, wants, disk_still_ms, disk_full, doubted, .. } = *it;
     let body = HeartbeatBody { broker_epoch, applied, wants: wants_from(wants), disk_still_ms, disk_full };
     let session = (it.session_us > 0).then(|| duration(it.session_us));
     (
         NodeId(it.node),
-        Observed { incarnation: incarnation_from(&it.incarnation), body, verdict, doubted, session },
+        Observed { incarnation: incarnation_from(&it.incarnation), body, state, doubted, session },
     )
 }
 
 fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
-    let (verdict, witnesses) = match it.verdict {
-        Verdict::Unknown => (observed::Verdict::Unknown, 0),
-        Verdict::Alive => (observed::Verdict::Alive, 0),
-        Verdict::Dead(Cause::Refused) => (observed::Verdict::Refused, 0),
-        Verdict::Dead(Cause::Witnesses(count)) => (observed::Verdict::Witnesses, count as u32),
-        Verdict::Dead(Cause::Closed) => (observed::Verdict::Closed, 0),
-        Verdict::Dead(Cause::Silence) => (observed::Verdict::Silence, 0),
+    let (state, witnesses) = match it.state {
+        PeerState::Unknown => (observed::Verdict::Unknown, 0),
+        PeerState::Alive => (observed::Verdict::Alive, 0),
+        PeerState::Dead(Cause::Refused) => (observed::Verdict::Refused, 0),
+        PeerState::Dead(Cause::Witnesses(count)) => (observed::Verdict::Witnesses, count as u32),
+        PeerState::Dead(Cause::Closed) => (observed::Verdict::Closed, 0),
+        PeerState::Dead(Cause::Silence) => (observed::Verdict::Silence, 0),
     };
     let HeartbeatBody { broker_epoch, applied, wants, disk_still_ms, disk_full } = it.body;
     proto::Observed {
@@ -104,7 +104,7 @@ fn observed_to((node, it): &(NodeId, Observed)) -> proto::Observed {
         wants: wants_to(wants),
         disk_still_ms,
         disk_full,
-        verdict: verdict.into(),
+        verdict: state.into(),
         witnesses,
         doubted: it.doubted,
         session_us: it.session.map_or(0, micros),
@@ -202,16 +202,16 @@ mod tests {
             disk_full: true,
         };
         let causes = [Cause::Refused, Cause::Witnesses(2), Cause::Closed, Cause::Silence];
-        let verdicts = causes.map(Verdict::Dead).into_iter().chain([Verdict::Alive, Verdict::Unknown]);
+        let states = causes.map(PeerState::Dead).into_iter().chain([PeerState::Alive, PeerState::Unknown]);
         let (incarnation, ends) =
             (Incarnation([4; 16]), vec![LogEnd { group: GroupId::SHARE, term: 5, index: 6 }]);
-        let observed = |verdict| {
+        let observed = |state| {
             (
                 NodeId(7),
                 Observed {
                     incarnation: Some(incarnation),
                     body,
-                    verdict,
+                    state,
                     doubted: true,
                     session: Some(duration(19)),
                 },
@@ -227,7 +227,7 @@ mod tests {
             grant: Some(Grant { term: 14, remaining: duration(15) }),
             ends,
             deaths: vec![(NodeId(16), duration(17), report)],
-            relay: Some(Relay { since: 18, position, nodes: verdicts.map(observed).collect() }),
+            relay: Some(Relay { since: 18, position, nodes: states.map(observed).collect() }),
             relay_position: Some(RelayPosition::default()),
         };
         let of_earlier_release = Heartbeat { relay: None, relay_position: None, ..whole.clone() };

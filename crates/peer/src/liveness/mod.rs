@@ -15,15 +15,12 @@ mod shared;
 mod socket;
 mod wall_clock;
 
-/// Names of release 0.5.0.
-#[doc(hidden)]
-pub use self::{DeathReport as Sighting, Evidence as Sign, HeartbeatBody as Saying, RaftStatus as Standing};
 pub use crate::generated::liveness::liveness_server::{Liveness as Service, LivenessServer};
 pub use clock::boottime;
 pub use lease::Lease;
 pub use milena_liveness::{
     Cause, DeathReport, Detector, Evidence, Expectations, Health, HeartbeatBody, Incarnation, LogEnd,
-    Members, Path, PeerHealth, Verdict, Wants,
+    Members, Path, PeerHealth, PeerState, Wants,
 };
 pub use raft_status::RaftStatus;
 pub use shared::Ask;
@@ -185,33 +182,13 @@ impl Liveness {
     }
 
     /// This node's own verdicts on the peers to which it sends frequent heartbeats.
-    pub fn own_verdicts(&self) -> Vec<Verdict> {
-        self.shared.monitor().own_verdicts().collect()
+    pub fn own_states(&self) -> Vec<PeerState> {
+        self.shared.monitor().own_states().collect()
     }
 
     /// The leader lease of this broker.
     pub fn lease(&self) -> Arc<Lease> {
         self.shared.lease.clone()
-    }
-}
-
-/// Names of release 0.5.0.
-#[doc(hidden)]
-impl Liveness {
-    pub fn say(&self, change: impl FnOnce(&mut HeartbeatBody)) {
-        self.update_heartbeat(change);
-    }
-
-    pub fn saying(&self) -> HeartbeatBody {
-        self.heartbeat_body()
-    }
-
-    pub async fn look(&self, node: NodeId) {
-        self.probe(node).await;
-    }
-
-    pub fn sighting(&self, node: NodeId) -> Option<DeathReport> {
-        self.death_report(node)
     }
 }
 

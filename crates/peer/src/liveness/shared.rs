@@ -10,7 +10,7 @@ use super::raft_status::RaftStatus;
 use super::wall_clock::{WallClocks, is_confirmed, own_unix_ms};
 use crate::generated::liveness as proto;
 use milena_liveness::{
-    Expectations, Health, Incarnation, Monitor, Paces, Path, Verdict, VerdictChange, Wants,
+    Expectations, Health, Incarnation, Monitor, Paces, Path, PeerState, PeerStateChange, Wants,
 };
 use milena_quorum::NodeId;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -103,7 +103,7 @@ impl SharedState {
         let now = boottime();
         let result = call(&mut monitor, now);
         let changes = monitor.settle(now, || (self.ask)().ends);
-        changes.verdicts.iter().for_each(|change| log(change, &monitor, now));
+        changes.states.iter().for_each(|change| log(change, &monitor, now));
         if let Some(paces) = changes.paces {
             self.paces.send_replace(paces);
         }
@@ -131,23 +131,23 @@ impl SharedState {
     }
 }
 
-fn log(VerdictChange { node, was, now }: &VerdictChange, monitor: &Monitor, time: Duration) {
+fn log(PeerStateChange { node, was, now }: &PeerStateChange, monitor: &Monitor, time: Duration) {
     let (silence, session) = monitor.silence(*node, time);
     let (silent_ms, session_ms) = (silence.as_millis() as u64, session.as_millis() as u64);
     let was_leaving = now.body.wants == Wants::Shutdown;
-    match now.verdict {
-        Verdict::Dead(_) if was_leaving && was.is_dead() => {}
+    match now.state {
+        PeerState::Dead(_) if was_leaving && was.is_dead() => {}
         // Without the field `node`, by which `milena doctor` counts deaths.
-        Verdict::Dead(_) if was_leaving => {
+        PeerState::Dead(_) if was_leaving => {
             tracing::info!(broker = %node, event = "fencing", "broker has stopped as planned");
         }
-        Verdict::Dead(cause) if was.is_dead() || !monitor.has_confirmed(*node) => {
+        PeerState::Dead(cause) if was.is_dead() || !monitor.has_confirmed(*node) => {
             tracing::info!(broker = %node, %cause, event = "fencing", "no contact with a broker");
         }
-        Verdict::Dead(cause) => {
+        PeerState::Dead(cause) => {
             tracing::warn!(%node, %cause, silent_ms, session_ms, event = "fencing", "broker found dead");
         }
-        Verdict::Alive => tracing::info!(%node, session_ms, "broker is alive"),
-        Verdict::Unknown => {}
+        PeerState::Alive => tracing::info!(%node, session_ms, "broker is alive"),
+        PeerState::Unknown => {}
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of heartbeats over loopback: each node has its own runtime, listener and thread, like a separate process.
 
 use milena_peer::liveness::{
-    Cause, Expectations, Incarnation, Lease, Liveness, LogEnd, RaftStatus, Verdict, Wants,
+    Cause, Expectations, Incarnation, Lease, Liveness, LogEnd, PeerState, RaftStatus, Wants,
 };
 use milena_peer::{Addresses, Identity, PeerSecurity, Routes, serve};
 use milena_quorum::{GroupId, NodeId};
@@ -74,7 +74,7 @@ fn three() -> (Addresses, Process, Process, Process) {
     let addresses = Addresses::default();
     let [one, two, three] = [ONE, TWO, THREE].map(|id| Process::start(id, 1, &addresses));
     for (process, others) in [(&one, [TWO, THREE]), (&two, [ONE, THREE]), (&three, [ONE, TWO])] {
-        others.iter().for_each(|of| process.wait(*of, "is heard", |peer| peer.verdict == Verdict::Alive));
+        others.iter().for_each(|of| process.wait(*of, "is heard", |peer| peer.state == PeerState::Alive));
     }
     (addresses, one, two, three)
 }
@@ -86,7 +86,7 @@ fn end_of_a_process_is_noticed_by_all_and_so_is_the_next_one() {
     two.raft_status.lock().unwrap().ends = vec![end];
     three.kill();
     for process in [&one, &two] {
-        process.wait(THREE, "is dead by evidence", |peer| peer.verdict.is_evident());
+        process.wait(THREE, "is dead by evidence", |peer| peer.state.is_evident());
         assert_eq!(process.liveness.death_report(THREE).unwrap().incarnation, Some(incarnation(THREE, 1)));
     }
     // Each learns where the other's log ended.
@@ -97,7 +97,7 @@ fn end_of_a_process_is_noticed_by_all_and_so_is_the_next_one() {
     let three = Process::start(THREE, 2, &addresses);
     for process in [&one, &two] {
         process.wait(THREE, "is back", |peer| {
-            peer.verdict == Verdict::Alive && peer.incarnation == Some(incarnation(THREE, 2))
+            peer.state == PeerState::Alive && peer.incarnation == Some(incarnation(THREE, 2))
         });
         assert_eq!(process.liveness.death_report(THREE), None);
     }
@@ -117,7 +117,7 @@ fn address_that_refuses_whoever_looks_is_evidence() {
     held.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     addresses.set(TWO, held.local_addr().unwrap().to_string());
     one.runtime.block_on(one.liveness.probe(TWO));
-    assert_eq!(one.liveness.health().borrow()[&TWO].verdict, Verdict::Dead(Cause::Refused));
+    assert_eq!(one.liveness.health().borrow()[&TWO].state, PeerState::Dead(Cause::Refused));
     one.kill();
 }
 
@@ -170,7 +170,7 @@ fn lease_lasts_while_a_controller_with_a_quorum_grants_it() {
     assert!(!three.liveness.lease().holds(), "it is fenced");
     // The lease ends at most a session after the controller's death.
     one.kill();
-    two.wait(ONE, "is dead", |peer| peer.verdict.is_dead());
+    two.wait(ONE, "is dead", |peer| peer.state.is_dead());
     let remaining = lease.remaining().unwrap();
     assert!(remaining < Duration::from_secs(2), "{remaining:?}");
     two.runtime.block_on(async { tokio::time::sleep(remaining).await });

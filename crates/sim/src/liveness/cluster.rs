@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use milena_liveness::{
     Clocks, Evidence, Expectations, Health, Heartbeat, Incarnation, Leading, Members, Monitor, Paces, Path,
-    Verdict,
+    PeerState,
 };
 use milena_state_machine::NodeId;
 
@@ -190,17 +190,17 @@ impl Cluster {
                 }
             }
         }
-        for change in &changes.verdicts {
+        for change in &changes.states {
             // A node's own outage explains its verdicts, and some of them come just after its end.
             let is_explained = |node: NodeId| {
                 self.nodes[&node].outage.is_some()
                     || self.fenced.last().is_some_and(|it| it.node == node && self.now - it.at < 6_000 * MS)
             };
-            if change.now.verdict.is_dead() && !is_explained(change.node) && !is_explained(id) {
+            if change.now.state.is_dead() && !is_explained(change.node) && !is_explained(id) {
                 self.false_alarms.push(format!("node {id} at {} us: {change:?}", self.now));
             }
         }
-        if !changes.verdicts.is_empty() {
+        if !changes.states.is_empty() {
             self.control(id);
         }
     }
@@ -291,8 +291,7 @@ impl Cluster {
         if id != controller {
             let finds_it_dead = |voter: &&NodeId| {
                 let node = &self.nodes[*voter];
-                node.outage.is_none()
-                    && node.health.get(&controller).is_some_and(|peer| peer.verdict.is_dead())
+                node.outage.is_none() && node.health.get(&controller).is_some_and(|peer| peer.state.is_dead())
             };
             let agreed: Vec<_> = self.members.voters.iter().filter(finds_it_dead).copied().collect();
             if agreed.len() == 2 && !std::mem::replace(&mut self.is_electing, true) {
@@ -302,9 +301,9 @@ impl Cluster {
         } else if self.nodes[&id].outage.is_none() {
             self.leaseholders.insert(id, self.nodes[&id].incarnation);
             for (other, peer) in self.nodes[&id].health.clone().iter() {
-                if let (Verdict::Alive, Some(incarnation)) = (peer.verdict, peer.incarnation) {
+                if let (PeerState::Alive, Some(incarnation)) = (peer.state, peer.incarnation) {
                     self.leaseholders.insert(*other, incarnation);
-                } else if peer.verdict.is_dead() && self.leaseholders.remove(other).is_some() {
+                } else if peer.state.is_dead() && self.leaseholders.remove(other).is_some() {
                     let node = &self.nodes[other];
                     let had_lease =
                         node.lease_ends > self.now && !matches!(node.outage, Some((Outage::Killed, _)));

@@ -11,7 +11,7 @@ pub use distance::run_at_a_distance;
 
 use std::time::Duration;
 
-use milena_liveness::{HeartbeatBody, PeerHealth, Verdict};
+use milena_liveness::{HeartbeatBody, PeerHealth, PeerState};
 use milena_state_machine::NodeId;
 
 use crate::queue::Time;
@@ -134,7 +134,7 @@ fn fail(cluster: &mut Cluster, victim: NodeId, outage: Outage) -> Result<(), Str
     let longest = if outage == Outage::Killed { KILL_NOTICED } else { SILENCE_NOTICED };
     let is_noticed = |cluster: &Cluster| {
         cluster.fenced.len() > before
-            && all_know(cluster, |node, peer| node != victim || peer.verdict.is_dead())
+            && all_know(cluster, |node, peer| node != victim || peer.state.is_dead())
     };
     cluster.run_until(longest, is_noticed).ok_or("its failure was not known to all in time")?;
     if cluster.fenced[before..].iter().any(|it| it.node != victim || it.had_lease) {
@@ -144,8 +144,8 @@ fn fail(cluster: &mut Cluster, victim: NodeId, outage: Outage) -> Result<(), Str
     let longest = if was_controller { 5 * MS } else { 0 };
     cluster.run_until(longest, have_leases).ok_or("other nodes have no lease")?;
     cluster.run(1_500 * MS);
-    let verdicts: Vec<_> = cluster.nodes[&victim].monitor.own_verdicts().collect();
-    if outage == Outage::CutOff && (verdicts.is_empty() || verdicts.iter().any(|it| !it.is_dead())) {
+    let states: Vec<_> = cluster.nodes[&victim].monitor.own_states().collect();
+    if outage == Outage::CutOff && (states.is_empty() || states.iter().any(|it| !it.is_dead())) {
         return Err("it has not noticed that it is cut off".to_owned());
     }
     cluster.end(victim);
@@ -172,7 +172,7 @@ fn await_all_alive(cluster: &mut Cluster) -> Result<(), String> {
 
 fn are_all_alive(cluster: &Cluster) -> bool {
     let is_alive = |node, peer: &PeerHealth| {
-        peer.verdict == Verdict::Alive && peer.incarnation == Some(cluster.nodes[&node].incarnation)
+        peer.state == PeerState::Alive && peer.incarnation == Some(cluster.nodes[&node].incarnation)
     };
     have_leases(cluster) && all_know(cluster, is_alive)
 }

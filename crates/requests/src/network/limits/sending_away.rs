@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use milena_cluster::availability::{BrokerHealth, ConnectionAvailability};
 use milena_cluster::liveness::Liveness;
-use milena_peer::liveness::{Cause, Verdict};
+use milena_peer::liveness::{Cause, PeerState};
 use milena_quorum::GroupHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ pub async fn send_away(
         let is_unreached =
             liveness.beats().broken_links().iter().filter(|(_, to)| *to == cluster.node_id()).count() > 1;
         unreached_since = unreached_since.or(Some(Instant::now())).filter(|_| is_unreached);
-        let cut_off = (is_cut_off(&liveness.beats().own_verdicts())
+        let cut_off = (is_cut_off(&liveness.beats().own_states())
             || (!liveness.lease().holds() && unreached_since.is_some_and(|it| it.elapsed() > UNREACHED)))
             && cluster.status().voters.iter().ne([&cluster.node_id()]);
         let health = BrokerHealth { has_lease: liveness.lease().holds(), disk_stalled, cut_off };
@@ -71,9 +71,9 @@ pub async fn send_away(
 }
 
 /// Whether some peers are silent and none is alive. Peers that are known to be dead say nothing about the network.
-fn is_cut_off(verdicts: &[Verdict]) -> bool {
-    let is = |verdict| verdicts.contains(&verdict);
-    is(Verdict::Dead(Cause::Silence)) && !is(Verdict::Alive)
+fn is_cut_off(states: &[PeerState]) -> bool {
+    let is = |state| states.contains(&state);
+    is(PeerState::Dead(Cause::Silence)) && !is(PeerState::Alive)
 }
 
 #[cfg(test)]
@@ -82,16 +82,16 @@ mod tests {
 
     #[test]
     fn broker_is_cut_off_when_others_are_silent_and_none_is_heard() {
-        let (silent, gone) = (Verdict::Dead(Cause::Silence), Verdict::Dead(Cause::Refused));
-        for (verdicts, want) in [
+        let (silent, gone) = (PeerState::Dead(Cause::Silence), PeerState::Dead(Cause::Refused));
+        for (states, want) in [
             (&[silent, silent][..], true),
             (&[silent, gone], true),
-            (&[silent, Verdict::Alive], false),
+            (&[silent, PeerState::Alive], false),
             (&[gone, gone], false),
-            (&[Verdict::Unknown, Verdict::Unknown], false),
+            (&[PeerState::Unknown, PeerState::Unknown], false),
             (&[], false),
         ] {
-            assert_eq!(is_cut_off(verdicts), want, "{verdicts:?}");
+            assert_eq!(is_cut_off(states), want, "{states:?}");
         }
     }
 }
