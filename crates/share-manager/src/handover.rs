@@ -57,7 +57,7 @@ impl Shares {
         let range = |it: &Acknowledgement| AcknowledgedRange {
             first_offset: it.offsets.start,
             last_offset: it.offsets.end - 1,
-            acknowledge_type: it.verdict as i32,
+            acknowledge_type: it.ack_type as i32,
         };
         let request = AcknowledgeRequest {
             group: id.group.to_string(),

@@ -1,13 +1,13 @@
 //! Counters of the share groups on one broker.
 
 use milena_server_common::meters::Counter;
-use milena_share::{Acknowledgement, Verdict};
+use milena_share::{AcknowledgeType, Acknowledgement};
 
 /// Counters of acknowledgements and deliveries, for `/metrics`.
 #[derive(Default)]
 pub struct ShareMeters {
-    /// Records by their index in [`Verdict::ALL`].
-    pub acknowledged: [Counter; Verdict::ALL.len()],
+    /// Records by their index in [`AcknowledgeType::ALL`].
+    pub acknowledged: [Counter; AcknowledgeType::ALL.len()],
     /// Records whose lock has expired.
     pub expired: Counter,
     /// Records that a dead letter queue has taken.
@@ -24,7 +24,7 @@ impl ShareMeters {
     /// Counts the records of these acknowledgements.
     pub fn count(&self, acknowledgements: &[Acknowledgement]) {
         for it in acknowledgements {
-            self.acknowledged[it.verdict as usize].add((it.offsets.end - it.offsets.start) as u64);
+            self.acknowledged[it.ack_type as usize].add((it.offsets.end - it.offsets.start) as u64);
         }
     }
 }

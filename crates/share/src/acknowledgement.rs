@@ -6,7 +6,7 @@ use crate::Refusal;
 
 /// The type of an acknowledgement: what a member wants done with records that it holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AcknowledgeType {
     /// There is no record at this offset.
     Gap,
     /// Processed.
@@ -19,7 +19,7 @@ pub enum Verdict {
     Renew,
 }
 
-impl Verdict {
+impl AcknowledgeType {
     /// All of them, each at the index that is its code on the wire.
     pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
 
@@ -41,7 +41,7 @@ pub struct Acknowledgement {
     /// Not empty.
     pub offsets: Range<i64>,
     /// For each of them.
-    pub verdict: Verdict,
+    pub ack_type: AcknowledgeType,
 }
 
 /// The unchecked form on the wire.
@@ -76,10 +76,12 @@ impl Acknowledgement {
                 }
             };
             for (at, code) in (0..).zip(types) {
-                let (start, verdict) = (first + at, verdict(*code, is_renewal)?);
+                let (start, ack_type) = (first + at, ack_type(*code, is_renewal)?);
                 match parsed.last_mut() {
-                    Some(it) if (it.offsets.end, it.verdict) == (start, verdict) => it.offsets.end += length,
-                    _ => parsed.push(Self { offsets: start..start + length, verdict }),
+                    Some(it) if (it.offsets.end, it.ack_type) == (start, ack_type) => {
+                        it.offsets.end += length
+                    }
+                    _ => parsed.push(Self { offsets: start..start + length, ack_type }),
                 }
             }
         }
@@ -87,12 +89,12 @@ impl Acknowledgement {
     }
 }
 
-fn verdict(code: i8, is_renewal: bool) -> Result<Verdict, Refusal> {
-    match usize::try_from(code).ok().and_then(|code| Verdict::ALL.get(code)) {
-        Some(Verdict::Renew) if !is_renewal => {
+fn ack_type(code: i8, is_renewal: bool) -> Result<AcknowledgeType, Refusal> {
+    match usize::try_from(code).ok().and_then(|code| AcknowledgeType::ALL.get(code)) {
+        Some(AcknowledgeType::Renew) if !is_renewal => {
             Err(Refusal::Malformed("a request that renews locks needs version 2 and the flag IsRenewAck"))
         }
-        Some(verdict) => Ok(*verdict),
+        Some(ack_type) => Ok(*ack_type),
         None => Err(Refusal::Malformed("the acknowledge type is unknown")),
     }
 }
@@ -101,17 +103,17 @@ fn verdict(code: i8, is_renewal: bool) -> Result<Verdict, Refusal> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::Verdict::*;
+    use super::AcknowledgeType::*;
     use super::*;
 
-    fn parse(batches: &[(i64, i64, &[i8])], is_renewal: bool) -> Option<Vec<(Range<i64>, Verdict)>> {
+    fn parse(batches: &[(i64, i64, &[i8])], is_renewal: bool) -> Option<Vec<(Range<i64>, AcknowledgeType)>> {
         let batch = |(first, last, types): &(i64, i64, &[i8])| AcknowledgementBatch {
             first: *first,
             last: *last,
             types: types.to_vec(),
         };
         match Acknowledgement::parse(&batches.iter().map(batch).collect::<Vec<_>>(), is_renewal) {
-            Ok(parsed) => Some(parsed.into_iter().map(|it| (it.offsets, it.verdict)).collect()),
+            Ok(parsed) => Some(parsed.into_iter().map(|it| (it.offsets, it.ack_type)).collect()),
             Err(refusal) => {
                 assert!(matches!(refusal, Refusal::Malformed(_)), "{refusal}");
                 None

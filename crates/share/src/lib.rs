@@ -13,7 +13,6 @@
 //! - An acknowledgement is confirmed only after it is stored, and a stored acceptance is never undone, except by an
 //!   operator or by the loss of the record.
 //! - In an ordered group, a record is delivered only when the ends of all earlier ones with its key are stored.
-#![warn(missing_docs)]
 
 mod acknowledgement;
 mod dead_letter;
@@ -26,12 +25,11 @@ mod states;
 mod window;
 
 /// Messages of `proto/share_state.proto`.
-#[allow(missing_docs)]
 pub mod message {
     include!("generated/milena.share_state.v1.rs");
 }
 
-pub use acknowledgement::{Acknowledgement, AcknowledgementBatch, Verdict};
+pub use acknowledgement::{AcknowledgeType, Acknowledgement, AcknowledgementBatch};
 pub use dead_letter::{DeadLetterFormat, DeadLetters, MAX_DECOMPRESSED};
 pub use key::SharePartitionId;
 pub use label::{KeyHash, Label, delivery_time};

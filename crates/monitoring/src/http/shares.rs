@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use milena_share::{InFlight, Verdict};
+use milena_share::{AcknowledgeType, InFlight};
 use milena_share_manager::Shares;
 
 use super::exposition::{Kind, Page};
@@ -29,8 +29,8 @@ pub(super) fn render(page: &mut Page, shares: &Shares) {
     let meters = &shares.meters;
     let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
     let mut family = page.family(name, Kind::Counter, "Records that share consumers have acknowledged.");
-    for (verdict, counter) in Verdict::ALL.iter().zip(&meters.acknowledged) {
-        family.sample(&[("ack_type", &verdict.name())], counter.get());
+    for (ack_type, counter) in AcknowledgeType::ALL.iter().zip(&meters.acknowledged) {
+        family.sample(&[("ack_type", &ack_type.name())], counter.get());
     }
     for (name, help, counter) in [
         ("milena_share_expired_locks_total", "Records whose lock has expired.", &meters.expired),

@@ -20,7 +20,7 @@ pub use acquire::{Acquired, Acquisition, Batch};
 use queue::{Backoff, Queue};
 pub use queue::{BlockingKey, Full, Notices, QueueRules, Waiting};
 
-use crate::{Acknowledgement, Refusal, Verdict};
+use crate::{AcknowledgeType, Acknowledgement, Refusal};
 
 /// The settings of a group that its windows follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,21 +147,21 @@ impl Window {
         now_ms: u64,
     ) -> Result<(), Refusal> {
         for it in acknowledgements {
-            if it.verdict == Verdict::Renew && !limits.may_renew {
+            if it.ack_type == AcknowledgeType::Renew && !limits.may_renew {
                 return Err(Refusal::RenewalDisabled);
             }
             self.check_held(member, &it.offsets)?;
         }
         self.set_lock_time(now_ms);
         let backoff = self.backoff();
-        for Acknowledgement { offsets, verdict } in acknowledgements {
-            self.update(offsets.clone(), |state| match (verdict, &*state) {
-                (Verdict::Gap | Verdict::Accept, _) => *state = State::Finished,
-                (Verdict::Release, _) => state.release(limits, &backoff),
-                (Verdict::Reject, State::Acquired(ended, _)) => {
+        for Acknowledgement { offsets, ack_type } in acknowledgements {
+            self.update(offsets.clone(), |state| match (ack_type, &*state) {
+                (AcknowledgeType::Gap | AcknowledgeType::Accept, _) => *state = State::Finished,
+                (AcknowledgeType::Release, _) => state.release(limits, &backoff),
+                (AcknowledgeType::Reject, State::Acquired(ended, _)) => {
                     *state = State::given_up(ended.saturating_add(1), Cause::Rejected, limits)
                 }
-                (Verdict::Renew, State::Acquired(ended, lock)) => {
+                (AcknowledgeType::Renew, State::Acquired(ended, lock)) => {
                     *state =
                         State::Acquired(*ended, Lock { until_ms: now_ms + limits.lock_ms, ..lock.clone() })
                 }

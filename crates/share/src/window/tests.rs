@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::Verdict::*;
+use crate::AcknowledgeType::*;
 
 const LIMITS: Limits =
     Limits { deliveries: 5, window: 100, lock_ms: 1_000, may_renew: true, has_dead_letter_queue: false };
@@ -34,9 +34,13 @@ impl Lab {
         fetch.acquired().iter().map(|it| (it.offsets.start, it.offsets.end, it.delivery_count)).collect()
     }
 
-    fn acknowledge_one(&mut self, member: &str, verdicts: &[(i64, i64, Verdict)]) -> Result<(), Refusal> {
-        let one = |(first, end, verdict): &_| Acknowledgement { offsets: *first..*end, verdict: *verdict };
-        let acknowledgements: Vec<_> = verdicts.iter().map(one).collect();
+    fn acknowledge_one(
+        &mut self,
+        member: &str,
+        ack_types: &[(i64, i64, AcknowledgeType)],
+    ) -> Result<(), Refusal> {
+        let one = |(first, end, ack_type): &_| Acknowledgement { offsets: *first..*end, ack_type: *ack_type };
+        let acknowledgements: Vec<_> = ack_types.iter().map(one).collect();
         self.window.acknowledge(member, &acknowledgements, &self.limits, self.now_ms)
     }
 
@@ -196,13 +200,13 @@ proptest! {
                         }
                     }
                 }
-                Step::Acknowledge(member, at, length, verdict) => {
-                    let (first, verdict) = (lab.window.start() + at, Verdict::ALL[verdict]);
+                Step::Acknowledge(member, at, length, ack_type) => {
+                    let (first, ack_type) = (lab.window.start() + at, AcknowledgeType::ALL[ack_type]);
                     let offsets = &mut model[first as usize..(first + length) as usize];
                     let holds = offsets.iter().all(|it| it.1.is_some_and(|lock| lock.0 == member));
-                    prop_assert_eq!(lab.acknowledge_one(&member.to_string(), &[(first, first + length, verdict)]).is_ok(), holds);
+                    prop_assert_eq!(lab.acknowledge_one(&member.to_string(), &[(first, first + length, ack_type)]).is_ok(), holds);
                     for it in offsets.iter_mut().filter(|_| holds) {
-                        match verdict {
+                        match ack_type {
                             Release => end_delivery(it),
                             Renew => it.1 = Some((member, lab.now_ms + LIMITS.lock_ms)),
                             Gap | Accept | Reject => *it = (0, None, true),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_group::{Event, JOIN_EPOCH, LEAVE_EPOCH, Refusal, Reply, RequestId, ShareHeartbeat};
-use milena_share::Verdict;
+use milena_share::AcknowledgeType;
 
 use super::leader::Delivery;
 use super::{GROUP, SharesWorld, TOPIC};
@@ -73,14 +73,14 @@ impl SharesWorld {
         let mut acknowledges = false;
         for mut delivery in std::mem::take(&mut self.clients[at].held) {
             let Some(has_record) = self.receive(&mut delivery) else { continue };
-            let verdict = if has_record && delivery.work.done_at_ms <= now { self.verdict() } else { None };
-            acknowledges |= verdict.is_some();
-            if let Some(verdict) = verdict {
+            let ack_type = if has_record && delivery.work.done_at_ms <= now { self.ack_type() } else { None };
+            acknowledges |= ack_type.is_some();
+            if let Some(ack_type) = ack_type {
                 self.check_effect(&delivery);
                 self.forward(&member, &mut delivery);
-                self.acknowledge(&member, &mut delivery, verdict);
+                self.acknowledge(&member, &mut delivery, ack_type);
             }
-            if verdict.is_none_or(|it| it == Verdict::Renew) {
+            if ack_type.is_none_or(|it| it == AcknowledgeType::Renew) {
                 self.clients[at].held.push(delivery);
             }
         }
@@ -93,13 +93,13 @@ impl SharesWorld {
     }
 
     /// `None` while it works on the record.
-    fn verdict(&mut self) -> Option<Verdict> {
+    fn ack_type(&mut self) -> Option<AcknowledgeType> {
         match if self.is_rough { self.random.below(100) } else { 0 } {
-            0..30 => Some(Verdict::Accept),
-            30..50 => Some(Verdict::Release),
-            50..52 => Some(Verdict::Reject),
-            52..56 => Some(Verdict::Renew),
-            56..70 if self.rules.is_ordered => Some(Verdict::Renew),
+            0..30 => Some(AcknowledgeType::Accept),
+            30..50 => Some(AcknowledgeType::Release),
+            50..52 => Some(AcknowledgeType::Reject),
+            52..56 => Some(AcknowledgeType::Renew),
+            56..70 if self.rules.is_ordered => Some(AcknowledgeType::Renew),
             _ => None,
         }
     }

@@ -2,7 +2,7 @@
 
 use milena_group::{ShareStart, StartFrom};
 use milena_share::message::{Answer, Command, TakeOver};
-use milena_share::{Acknowledgement, Acquisition, LeaderState, Refusal, SharePartitionId, Verdict};
+use milena_share::{AcknowledgeType, Acknowledgement, Acquisition, LeaderState, Refusal, SharePartitionId};
 use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
@@ -114,7 +114,7 @@ impl SharesWorld {
     }
 
     /// The member tells the broker from which it has the record, also if that one leads no longer.
-    pub(super) fn acknowledge(&mut self, member: &str, delivery: &mut Delivery, verdict: Verdict) {
+    pub(super) fn acknowledge(&mut self, member: &str, delivery: &mut Delivery, ack_type: AcknowledgeType) {
         let tenure = &self.tenures[delivery.tenure];
         let has_lease = self.logs[tenure.partition].leader_epoch() == tenure.leader_epoch;
         let Tenure {
@@ -128,26 +128,29 @@ impl SharesWorld {
             return;
         };
         let is_ignored = delivery.offset < window.start();
-        let acknowledgement = Acknowledgement { offsets: delivery.offset..delivery.offset + 1, verdict };
+        let acknowledgement = Acknowledgement { offsets: delivery.offset..delivery.offset + 1, ack_type };
         let result = window.acknowledge(member, &[acknowledgement], &self.limits, self.now.monotonic_ms);
         assert!(!matches!(result, Err(Refusal::Malformed(_))), "a member that keeps the rules is refused");
-        if result.is_ok() && verdict == Verdict::Accept {
+        if result.is_ok() && ack_type == AcknowledgeType::Accept {
             unconfirmed.push((window.version(), delivery.record));
         }
-        if result.is_ok() && verdict == Verdict::Release && !is_ignored {
+        if result.is_ok() && ack_type == AcknowledgeType::Release && !is_ignored {
             unconfirmed_pauses.push((
                 window.version(),
                 delivery.record,
                 self.now.unix_ms + self.rules.pause_ms,
             ));
         }
-        if result.is_ok() && verdict == Verdict::Renew && !is_ignored && (has_lease || window.stores_locks())
+        if result.is_ok()
+            && ack_type == AcknowledgeType::Renew
+            && !is_ignored
+            && (has_lease || window.stores_locks())
         {
             let version = if window.stores_locks() { window.version() } else { 0 };
             delivery.work.promised = Some((version, self.now.monotonic_ms + self.limits.lock_ms));
         }
         if !is_ignored {
-            self.check_verdict(member, delivery, verdict, result.is_ok());
+            self.check_acknowledgement(member, delivery, ack_type, result.is_ok());
         }
     }
 

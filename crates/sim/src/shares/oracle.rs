@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_group::{HeartbeatRefused, MemberUpdate, Refusal, ShareStart, StartFrom};
 use milena_share::message::PartitionState;
-use milena_share::{KeyHash, ShareStates, Verdict};
+use milena_share::{AcknowledgeType, KeyHash, ShareStates};
 use milena_state_machine::Replicated;
 
 use super::leader::{Delivery, id};
@@ -76,11 +76,11 @@ impl SharesWorld {
         }
     }
 
-    pub(super) fn check_verdict(
+    pub(super) fn check_acknowledgement(
         &mut self,
         member: &str,
         delivery: &Delivery,
-        verdict: Verdict,
+        ack_type: AcknowledgeType,
         is_taken: bool,
     ) {
         let (place, now, owed) =
@@ -94,11 +94,15 @@ impl SharesWorld {
             );
         }
         assert!(until.is_some(), "a member acknowledges a record that it does not hold: offset {}", place.1);
-        match verdict {
-            Verdict::Renew => self.ledger.locks.insert(place, (member.to_owned(), now + self.limits.lock_ms)),
+        match ack_type {
+            AcknowledgeType::Renew => {
+                self.ledger.locks.insert(place, (member.to_owned(), now + self.limits.lock_ms))
+            }
             _ => self.ledger.locks.remove(&place),
         };
-        if verdict == Verdict::Accept || (verdict == Verdict::Reject && !self.limits.has_dead_letter_queue) {
+        if ack_type == AcknowledgeType::Accept
+            || (ack_type == AcknowledgeType::Reject && !self.limits.has_dead_letter_queue)
+        {
             self.ledger.settled.insert(owed);
         }
     }

@@ -8,7 +8,9 @@ use milena_cluster::Explained;
 use milena_metadata::{BrokerId, Endpoint, PublicTopicId};
 use milena_replica_manager::partitions::TopicRef;
 use milena_security::{Operation, ResourceType};
-use milena_share::{Acknowledgement, AcknowledgementBatch, Member, Refusal, SharePartitionId, Verdict};
+use milena_share::{
+    AcknowledgeType, Acknowledgement, AcknowledgementBatch, Member, Refusal, SharePartitionId,
+};
 use milena_share_manager::{Confirmation, ShareSettings, Shares, now_ms};
 use milena_wire::{ErrorCode, Text, Uuid};
 use tokio::time::Instant;
@@ -154,7 +156,7 @@ impl MemberRequest {
         }
         let version = version.ok_or(not_held)??;
         self.shares().meters.count(acknowledgements);
-        let only_renews = acknowledgements.iter().all(|it| it.verdict == Verdict::Renew);
+        let only_renews = acknowledgements.iter().all(|it| it.ack_type == AcknowledgeType::Renew);
         Ok((!only_renews || self.settings.stores_locks()).then(|| partition.confirmation(version)))
     }
 

@@ -4,7 +4,7 @@ use milena_state_machine::Changes;
 use milena_wire::Uuid;
 
 use super::*;
-use crate::Verdict::{self, *};
+use crate::AcknowledgeType::{self, *};
 use crate::message::{Command, TakeOver};
 use crate::{Acknowledgement, Acquisition, Batch, KeyHash, LeaderState, SharePartitionId, ShareStates};
 
@@ -70,8 +70,8 @@ impl Lab {
         self.fetch_at(self.now_ms)
     }
 
-    fn acknowledge(&mut self, offsets: Range<i64>, verdict: Verdict) {
-        self.leader.window.acknowledge("m", &[Acknowledgement { offsets, verdict }], &LIMITS, 0).unwrap();
+    fn acknowledge(&mut self, offsets: Range<i64>, ack_type: AcknowledgeType) {
+        self.leader.window.acknowledge("m", &[Acknowledgement { offsets, ack_type }], &LIMITS, 0).unwrap();
     }
 
     fn store(&mut self) {
