@@ -6,7 +6,7 @@ use milena_admin::{TopicPartition, counted, live_brokers, offsets, tiers, time, 
 use milena_client::{Client, ClientOptions};
 use milena_reports::merge::CLIENT_ID;
 use milena_reports::tiers::{RestoreOptions, Restored, TierRequest};
-use milena_reports::transfer::Verdict;
+use milena_reports::transfer::TransferOutcome;
 use milena_reports::undo::{KeptTopic, KeptTopics};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::{Left, Right};
@@ -286,7 +286,7 @@ fn tables_with(restored: &Restored, also_missing: Option<&str>) -> Vec<Table> {
     restored
         .plan
         .iter()
-        .filter(|it| it.verdict == Verdict::Copied)
+        .filter(|it| it.verdict == TransferOutcome::Copied)
         .for_each(|it| copied.row([printable(&it.what)]));
     summary
         .into_iter()

@@ -9,7 +9,7 @@ use milena_admin::some_of;
 use milena_kraft::metadata::Metadata;
 use milena_tool_common::output::{printable, say};
 use milena_tool_common::progress::Progress;
-use milena_transfer::{Plan, Verdict};
+use milena_transfer::{Plan, TransferOutcome};
 
 use crate::digest::id_of;
 use crate::internal_topics::{self, InternalTopic};
@@ -84,10 +84,10 @@ impl ExportArgs {
                 "  fingerprint  {fingerprint}: start Apache Kafka only if every node has this one"
             ))?;
         }
-        for what in plan.phrases(Verdict::Copied) {
+        for what in plan.phrases(TransferOutcome::Copied) {
             say(format_args!("  copied       {what}"))?;
         }
-        for what in plan.phrases(Verdict::LeftOut) {
+        for what in plan.phrases(TransferOutcome::LeftOut) {
             say(format_args!("  note         left out: {}", printable(&what)))?;
         }
         if replicas.iter().any(|dir| !dir.are_closed && !dir.all.is_empty()) {

@@ -3,7 +3,7 @@
 use milena_admin::failure::{Failure, Outcome};
 use milena_admin::some_of;
 use milena_group::GroupType;
-use milena_transfer::{Access, ClusterState, Kind, Part, Plan, Target, Transfer, Verdict};
+use milena_transfer::{Access, ClusterState, Kind, Part, Plan, Target, Transfer, TransferOutcome};
 
 use crate::release::Release;
 use crate::state::State;
@@ -80,7 +80,7 @@ pub(crate) fn of(state: &State, release: Release) -> Plan {
 
 /// Fails with all that `plan` refuses.
 pub(crate) fn check(plan: &Plan, release: Release) -> Outcome {
-    let refused = plan.phrases(Verdict::Refused);
+    let refused = plan.phrases(TransferOutcome::Refused);
     if refused.is_empty() {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use milena_kraft::groups::Group;
 use milena_kraft::metadata::Metadata;
 use milena_kraft::transactions::Status;
 use milena_metadata::names;
-use milena_transfer::{Kind, Plan, PlanRow, Verdict};
+use milena_transfer::{Kind, Plan, PlanRow, TransferOutcome};
 use milena_wire::Uuid;
 use serde::Serialize;
 
@@ -33,7 +33,6 @@ pub enum Depth {
 
 /// What an import of one node would do. The fields are the JSON of `milena import`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Summary {
     /// The node's directories.
     pub directories: Vec<PathBuf>,
@@ -84,7 +83,7 @@ pub struct Summary {
 impl Summary {
     /// The kinds of state that are taken over.
     pub fn copied(&self) -> impl Iterator<Item = &str> {
-        self.plan.iter().filter(|it| it.verdict == Verdict::Copied).map(|it| it.what.as_str())
+        self.plan.iter().filter(|it| it.verdict == TransferOutcome::Copied).map(|it| it.what.as_str())
     }
 }
 
@@ -167,7 +166,7 @@ impl Survey {
         }
         summary.notes.extend(translated.notes);
         (summary.left_out, summary.obstacles, summary.plan) =
-            (plan.phrases(Verdict::LeftOut), plan.phrases(Verdict::Refused), plan.rows());
+            (plan.phrases(TransferOutcome::LeftOut), plan.phrases(TransferOutcome::Refused), plan.rows());
     }
 
     fn read_replica(

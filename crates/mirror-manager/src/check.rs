@@ -12,7 +12,7 @@ use milena_registry::transfer::{GivenUp, Item};
 use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_security::Operation;
 use milena_server_common::clock;
-use milena_transfer::{Access, ClusterState, Kind, Part, Plan, Transfer, Verdict};
+use milena_transfer::{Access, ClusterState, Kind, Part, Plan, Transfer, TransferOutcome};
 use milena_wire::{ApiKey, Uuid};
 
 use crate::MirrorManager;
@@ -40,7 +40,7 @@ impl MirrorManager {
             .map_err(|problem| plan.refuse(Kind::Topics, problem.to_string()))
             .unwrap_or_default();
         (check.left_out, check.problems, check.plan) =
-            (plan.phrases(Verdict::LeftOut), plan.phrases(Verdict::Refused), plan.rows());
+            (plan.phrases(TransferOutcome::LeftOut), plan.phrases(TransferOutcome::Refused), plan.rows());
         (check, survey)
     }
 
@@ -78,7 +78,7 @@ impl MirrorManager {
             .chain(&groups.left_out)
             .for_each(|it| plan.leave_out(Kind::Offsets, it));
         survey.left_out.iter().for_each(|it| plan.leave_out(Kind::Topics, it));
-        let acls = source.acls(self.image().level()).await?;
+        let acls = source.acls().await?;
         // Without Describe on the cluster, Kafka leaves groups out of its list and reports no error.
         if matches!(acls, SourceAcls::Hidden) && !mirror.groups.excluded.iter().any(|it| it == "*") {
             let what = "groups: the source lists only those that the mirror may describe";
@@ -174,9 +174,6 @@ impl MirrorManager {
         unmatched(&mirror.topics, survey.layout.0.keys(), "topic")
             .iter()
             .for_each(|it| plan.leave_out(Kind::Topics, it));
-        if config.tier_backup() && !image.level().allows(milena_levels::Ability::Transfers) {
-            plan.leave_out(Kind::Topics, "a backup of the copies: it begins at their promotion");
-        }
         if survey.topics.topics.iter().any(|it| it.id == Uuid::ZERO) {
             let note =
                 "topic ids: the source has none, so a topic that is created anew there may go unnoticed";

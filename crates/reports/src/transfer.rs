@@ -8,7 +8,7 @@ pub struct PlanRow {
     /// The name of the kind.
     pub kind: String,
     /// What happens.
-    pub verdict: Verdict,
+    pub verdict: TransferOutcome,
     /// A phrase that names the state, with the reason or the remedy.
     pub what: String,
 }
@@ -16,7 +16,7 @@ pub struct PlanRow {
 /// Whether state reaches the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum TransferOutcome {
     /// It does.
     Copied,
     /// The transfer goes on without it.
@@ -25,7 +25,7 @@ pub enum Verdict {
     Refused,
 }
 
-impl Verdict {
+impl TransferOutcome {
     /// Its word in tables.
     pub fn name(self) -> &'static str {
         match self {

@@ -12,7 +12,7 @@ use milena_server_common::clock;
 use milena_tier::restore::Restore;
 use milena_tier::survey::Survey;
 use milena_tier::{TierError, keys};
-use milena_transfer::{Kind, Plan, Verdict};
+use milena_transfer::{Kind, Plan, TransferOutcome};
 use milena_wire::{ErrorCode, Uuid};
 use tokio::time::timeout;
 use tracing::info;
@@ -88,19 +88,6 @@ impl TierManager {
         Ok(())
     }
 
-    /// Restores with the default options.
-    #[deprecated = "use `restore`"]
-    pub async fn restore_cluster(
-        &self,
-        from: &str,
-        is_dry_run: bool,
-        audited: &mut Vec<Record>,
-    ) -> Result<Restored, String> {
-        let options =
-            RestoreOptions { from: from.to_owned(), dry_run: is_dry_run, ..RestoreOptions::default() };
-        self.plan_and_restore(&options, audited).await.map_err(|it| it.to_string())
-    }
-
     /// Gives this cluster what another one has left in the store. `audited` gets the changes of its security.
     /// The error's code is retriable if another attempt may succeed.
     pub async fn restore(
@@ -141,7 +128,7 @@ impl TierManager {
             Err(error @ ImportError::Refused(_)) => plan.refuse(Kind::Schemas, error.to_string()),
             tried => tried.map_err(|it| TierError::Unavailable(it.to_string()))?,
         }
-        if let refusals @ [_, ..] = &plan.phrases(Verdict::Refused)[..] {
+        if let refusals @ [_, ..] = &plan.phrases(TransferOutcome::Refused)[..] {
             return Err(TierError::Refused(refusals.join(". Also, ")));
         }
         let offsets = self.offset_commands(&survey, &mut plan);

@@ -11,7 +11,7 @@ use milena_metadata::tier::{TierFolder, TierPointer};
 use milena_metadata::{Image, Record, Topic};
 use milena_records::Offset;
 use milena_transfer::{
-    Access, ClusterState, Kind, Part, Plan, Target, Transfer, Verdict, kept_defaults, skip_ids,
+    Access, ClusterState, Kind, Part, Plan, Target, Transfer, TransferOutcome, kept_defaults, skip_ids,
 };
 use milena_wire::Uuid;
 
@@ -133,7 +133,7 @@ impl Restore {
             matches_ranges: image.acls().matches_ranges(),
             replicas: usize::MAX,
         };
-        self.plan(image, &target, Part::Uncounted).phrases(Verdict::Refused).into_iter().next()
+        self.plan(image, &target, Part::Uncounted).phrases(TransferOutcome::Refused).into_iter().next()
     }
 
     /// What becomes of each kind of state in the cluster of `image`.
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn range_of_addresses_is_restored_only_where_it_means_the_same() {
         let founded = |level| {
-            Image::default().with(1, &features::format(&Image::default(), "id", Some(Level(level))).records)
+            Image::default().with(1, &features::format(&Image::default(), "id", Level(level)).records)
         };
         let acl =
             Acl { host: Host::new("10.0.0.0/8"), ..Acl::for_everything(&Principal::user("a")).remove(0) };

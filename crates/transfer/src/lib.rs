@@ -10,7 +10,7 @@ mod rules;
 mod table;
 
 pub use kind::Kind;
-pub use milena_reports::transfer::{PlanRow, Verdict};
+pub use milena_reports::transfer::{PlanRow, TransferOutcome};
 pub use plan::{ClusterState, Part, Plan, Target, plan};
 pub use rules::{Access, SCHEMA_ID_MARGIN, follow, kept_defaults, skip_ids};
 pub use table::Transfer;

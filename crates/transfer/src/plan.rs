@@ -1,6 +1,6 @@
 //! From what a source has to what is copied, left out or refused.
 
-use crate::{Access, Kind, PlanRow, Transfer, Verdict};
+use crate::{Access, Kind, PlanRow, Transfer, TransferOutcome};
 
 /// What a source has of one kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +68,9 @@ pub fn plan(transfer: Transfer, source: &ClusterState, target: &Target) -> Plan 
         match (transfer.carries(*kind), part) {
             (Err(why), _) => plan.leave_out(*kind, format!("{what}: {why}")),
             (_, Part::Unreadable(why)) => plan.leave_out(*kind, format!("{what}: {why}")),
-            (Ok(how), _) => plan.add(*kind, Verdict::Copied, format!("{what} {how}").trim_end().to_owned()),
+            (Ok(how), _) => {
+                plan.add(*kind, TransferOutcome::Copied, format!("{what} {how}").trim_end().to_owned())
+            }
         }
     }
     plan.check_access(transfer, source, target);
@@ -84,12 +86,12 @@ pub fn plan(transfer: Transfer, source: &ClusterState, target: &Target) -> Plan 
 impl Plan {
     /// Names something that does not reach the target.
     pub fn leave_out(&mut self, kind: Kind, what: impl Into<String>) {
-        self.add(kind, Verdict::LeftOut, what.into());
+        self.add(kind, TransferOutcome::LeftOut, what.into());
     }
 
     /// Names something that prevents the transfer.
     pub fn refuse(&mut self, kind: Kind, what: impl Into<String>) {
-        self.add(kind, Verdict::Refused, what.into());
+        self.add(kind, TransferOutcome::Refused, what.into());
     }
 
     /// Answers for the ACLs of groups, which every transfer copies but not every target matches. `denied` is a group that
@@ -115,7 +117,7 @@ impl Plan {
     }
 
     /// The phrases with this verdict.
-    pub fn phrases(&self, verdict: Verdict) -> Vec<String> {
+    pub fn phrases(&self, verdict: TransferOutcome) -> Vec<String> {
         self.rows.iter().filter(|it| it.verdict == verdict).map(|it| it.what.clone()).collect()
     }
 
@@ -126,7 +128,7 @@ impl Plan {
         rows
     }
 
-    fn add(&mut self, kind: Kind, verdict: Verdict, what: String) {
+    fn add(&mut self, kind: Kind, verdict: TransferOutcome, what: String) {
         self.rows.push(PlanRow { kind: kind.name().to_owned(), verdict, what });
     }
 

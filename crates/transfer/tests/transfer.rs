@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_config::Overrides;
 use milena_state_machine::RaftGroup;
 use milena_transfer::{
-    Access, ClusterState, Kind, Part, Target, Transfer, Verdict, follow, kept_defaults, plan,
+    Access, ClusterState, Kind, Part, Target, Transfer, TransferOutcome, follow, kept_defaults, plan,
 };
 
 const TRANSFERS: [Transfer; 4] = [Transfer::Import, Transfer::Export, Transfer::Mirror, Transfer::Restore];
@@ -29,7 +29,7 @@ fn only_a_more_open_target_is_refused() {
                 &ClusterState::new(from, |_| Part::Read(0)),
                 &Target { access: Some(to), ..TARGET },
             );
-            assert_eq!(made.phrases(Verdict::Refused).len(), refusals, "{from:?} to {to:?}");
+            assert_eq!(made.phrases(TransferOutcome::Refused).len(), refusals, "{from:?} to {to:?}");
         }
     }
 }
@@ -45,7 +45,7 @@ fn each_kind_is_kept_by_one_raft_group() {
 fn state_that_cannot_be_read_is_named() {
     let source = ClusterState::new(Access::Open, |_| Part::Unreadable("hidden".to_owned()));
     for transfer in TRANSFERS {
-        assert_eq!(plan(transfer, &source, &TARGET).phrases(Verdict::LeftOut).len(), Kind::ALL.len());
+        assert_eq!(plan(transfer, &source, &TARGET).phrases(TransferOutcome::LeftOut).len(), Kind::ALL.len());
     }
 }
 

@@ -9,7 +9,7 @@ use milena_reports::mirrors::{MirrorCheck, NewMirror};
 use milena_tool_common::connection::ConnectionArgs;
 use milena_tool_common::output::Align::Left;
 use milena_tool_common::output::{self, Format, Table, say};
-use milena_transfer::{Kind, PlanRow, Transfer, Verdict};
+use milena_transfer::{Kind, PlanRow, Transfer, TransferOutcome};
 
 use super::{parse_name, source};
 
@@ -43,9 +43,6 @@ pub struct NewMirrorArgs {
     /// Accept that schemas of the source cannot be copied, as when their ids mean other schemas here.
     #[arg(long)]
     pub(super) accept_loss: bool,
-    /// An older flag for the loss of schemas.
-    #[arg(long, hide_short_help = true)]
-    pub(super) accept_schema_loss: bool,
     /// What happens when the source has lost records that are copied already.
     #[arg(long, value_enum, value_name = "ACTION", default_value_t)]
     on_truncation: OnTruncation,
@@ -102,7 +99,7 @@ impl NewMirrorArgs {
             exclude_groups: self.exclude_groups.clone(),
             acls: self.acls,
             open_to_everybody: self.open_to_everybody,
-            accept_schema_loss: self.accept_loss || self.accept_schema_loss,
+            accept_schema_loss: self.accept_loss,
             follow_truncation: self.on_truncation == OnTruncation::Follow,
             bytes_per_second: self.rate,
             replication_factor: self.replication_factor,
@@ -141,7 +138,7 @@ pub(super) fn tables(check: &MirrorCheck) -> Vec<Table> {
     check
         .plan
         .iter()
-        .filter(|it| it.verdict == Verdict::Copied && !is_shown(it))
+        .filter(|it| it.verdict == TransferOutcome::Copied && !is_shown(it))
         .for_each(|it| row(it.verdict.name(), &it.what));
     // The source does not tell whether it has any of these, so they share a row.
     let uncounted = |what: &str| {

@@ -11,7 +11,7 @@ use milena_metadata::records::{ClusterSecretSet, PartitionSet, ProducerIdsAlloca
 use milena_metadata::{BrokerId, Partition, PartitionEpoch, Record, Resource, names};
 use milena_records::LeaderEpoch;
 use milena_security::Secret;
-use milena_transfer::Verdict;
+use milena_transfer::TransferOutcome;
 
 use super::report::{ReplicaEnd, Reports};
 use super::{Refusal, settings, state};
@@ -43,7 +43,7 @@ impl Plan {
     ) -> Result<Self, Refusal> {
         let translated = settings::translate(metadata, config);
         let transfer = state::plan(metadata, &translated, Default::default());
-        let refused = transfer.phrases(Verdict::Refused);
+        let refused = transfer.phrases(TransferOutcome::Refused);
         if !refused.is_empty() {
             return Err(Refusal::Metadata(refused));
         }
@@ -57,7 +57,7 @@ impl Plan {
                 .chain(reports.values().map(|it| it.coordinator_epoch))
                 .fold(0, i32::max),
             has_acls: !metadata.acls.is_empty(),
-            left_out: transfer.phrases(Verdict::LeftOut),
+            left_out: transfer.phrases(TransferOutcome::LeftOut),
             ..Self::default()
         };
         plan.records.push(ProducerIdsAllocated { next: metadata.next_producer_id }.into());

@@ -13,7 +13,7 @@ use milena_config::{BrokerConfig, Layer};
 use milena_metadata::tier::TierPointer;
 use milena_metadata::{BrokerId, Command, Image, Resource};
 use milena_reports::tiers::{RestoreOptions, Restored, RestoredPartition};
-use milena_transfer::{Access, Kind, Part, Plan, Target, Verdict};
+use milena_transfer::{Access, Kind, Part, Plan, Target, TransferOutcome};
 use milena_wire::Uuid;
 
 use crate::backup::{self, Backup, SchemaContext};
@@ -152,7 +152,7 @@ impl Survey {
                 format!("node {id} has not registered yet, so topics would lose replicas; start it"),
             );
         }
-        if plan.phrases(Verdict::Refused).is_empty()
+        if plan.phrases(TransferOutcome::Refused).is_empty()
             && let Err(why) = self.try_changes(image, config)
         {
             plan.refuse(Kind::Topics, why);
@@ -185,7 +185,7 @@ impl Survey {
             partitions: partitions.collect(),
             acls: old.acls().len(),
             groups: BTreeSet::from_iter(self.positions.iter().map(|it| &it.group)).len(),
-            missing: plan.phrases(Verdict::LeftOut),
+            missing: plan.phrases(TransferOutcome::LeftOut),
             plan: plan.rows(),
         }
     }
