@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use milena_admin::failure::{Failure, Outcome};
-use milena_history_check::{History, Verdict, check};
+use milena_history_check::{History, HistoryCheck, check};
 use milena_tool_common::output::{self, Align, Format, Table};
 use milena_tool_common::outside::read_text;
 
@@ -37,7 +37,7 @@ impl CheckArgs {
     }
 }
 
-fn tables(verdict: &Verdict) -> Vec<Table> {
+fn tables(verdict: &HistoryCheck) -> Vec<Table> {
     let mut summary = Table::new([
         ("SENT", Align::Right),
         ("ACKED", Align::Right),

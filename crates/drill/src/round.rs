@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use milena_admin::failure::Outcome;
 use milena_admin::topics;
-use milena_history_check::{self as check, Event, Micros, Verdict};
 use milena_client::Topic;
+use milena_history_check::{self as check, Event, HistoryCheck, Micros};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -70,7 +70,7 @@ pub struct Round {
     /// What changed although nothing was done.
     pub disturbances: Vec<String>,
     /// What the checker says.
-    pub verdict: Verdict,
+    pub verdict: HistoryCheck,
 }
 
 /// Runs one round.

@@ -31,5 +31,5 @@ pub use event::{
     Settled, Transaction, Value,
 };
 pub use history::{History, NotAHistory};
-pub use verdict::{Verdict, check};
+pub use verdict::{HistoryCheck, check};
 pub use windows::{Window, longest_window, windows};

@@ -83,14 +83,14 @@ fn end_offset(began: Micros, offset: i64) -> Event {
 
 /// Asserts which anomalies `events` show, and how many of each.
 #[track_caller]
-fn shows(events: impl IntoIterator<Item = Event>, expected: &[(Kind, u64)]) -> Verdict {
+fn shows(events: impl IntoIterator<Item = Event>, expected: &[(Kind, u64)]) -> HistoryCheck {
     let verdict = check(&events.into_iter().collect());
     assert_eq!(verdict.counts, BTreeMap::from_iter(expected.iter().copied()), "{:#?}", verdict.examples);
     verdict
 }
 
 #[track_caller]
-fn is_clean(events: impl IntoIterator<Item = Event>) -> Verdict {
+fn is_clean(events: impl IntoIterator<Item = Event>) -> HistoryCheck {
     shows(events, &[])
 }
 

@@ -15,7 +15,7 @@ const MAX_EXAMPLES: usize = 3;
 
 /// What a history shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Verdict {
+pub struct HistoryCheck {
     /// How often each kind was found; kinds that were not are absent.
     pub counts: BTreeMap<Kind, u64>,
     /// Some of each.
@@ -32,7 +32,7 @@ pub struct Verdict {
     pub commits_acked: u64,
 }
 
-impl Verdict {
+impl HistoryCheck {
     /// Whether there is no anomaly.
     pub fn is_clean(&self) -> bool {
         self.counts.is_empty()
@@ -45,9 +45,9 @@ impl Verdict {
 }
 
 /// Anomalies as they are found.
-pub(crate) type Findings = Verdict;
+pub(crate) type Findings = HistoryCheck;
 
-impl Verdict {
+impl HistoryCheck {
     pub(crate) fn add(&mut self, kind: Kind, subject: &str, at: Micros, what: impl FnOnce() -> String) {
         *self.counts.entry(kind).or_default() += 1;
         let same = self.examples.iter().filter(|it| it.kind == kind && it.subject == subject);
@@ -58,7 +58,7 @@ impl Verdict {
 }
 
 /// Judges a history.
-pub fn check(history: &History) -> Verdict {
+pub fn check(history: &History) -> HistoryCheck {
     let sent = history.events.iter().filter(|it| matches!(it, Event::Send(_))).count() as u64;
     let mut findings = Findings { sent, ..Findings::default() };
     let transactions = Transactions::of(history);
