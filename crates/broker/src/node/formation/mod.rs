@@ -1,7 +1,7 @@
 //! Forming and joining a cluster. A node with an empty directory asks the configured nodes for their state, and then
 //! forms a cluster with them or joins the existing one. A node with a used directory continues in its cluster.
 //!
-//! [`verdict`] decides what the responses mean; [`join_service`] answers the same question of others.
+//! [`step`] decides what the responses mean; [`join_service`] answers the same question of others.
 
 pub(crate) mod duplicate_node;
 pub(crate) mod former_addresses;
@@ -20,11 +20,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use milena_cluster::releases;
 use milena_config::BrokerConfig;
 use milena_levels::Level;
 use milena_log::MetaProperties;
 use milena_monitoring::http::progress::Progress;
-use milena_peer::message::{Peer, Stage};
+use milena_peer::message::{HelloRequest, Peer, Stage};
 use milena_quorum::{Founding, StoredLog};
 use milena_replica_manager::data_dir::DataDir;
 use milena_wire::Uuid;
@@ -33,9 +34,8 @@ use tracing::{info, warn};
 
 pub(crate) use join_service::{JoinService, StartState};
 pub(crate) use peering::Peering;
-use readmission::Obstacle;
 pub use verdict::Refusal;
-pub(crate) use verdict::{Answer, NewNode, Verdict, judge, list};
+pub(crate) use verdict::{Answer, FormationStep, NewNode, judge, list};
 
 /// Longest wait for one node's response.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a node could not form or join a cluster.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum FormingError {
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -112,6 +111,9 @@ pub(crate) async fn with_peers(
         }
     }
     if let Some(meta) = before.clone().filter(|_| data_dir.has_raft_log()) {
+        if meta.level < Level::FLOOR {
+            check_releases(config, &meta.cluster_id, &peering.join_service).await?;
+        }
         let membership = settled(meta, Vec::new(), peering);
         duplicate_node::check(config, &peering.join_service).await?;
         let emptied = data_dir.root().join(StoredLog::EMPTIED);
@@ -130,22 +132,22 @@ pub(crate) async fn with_peers(
     let (node_id, is_imported) = (config.node_id(), milena_import::tree::Pending::is_in(data_dir.root()));
     let wanted = before.as_ref().map(|meta| meta.cluster_id.clone()).or(cluster_id.map(str::to_owned));
     let me = new_node(config, wanted, peering);
-    let verdict = if config.quorum().names_others(node_id) {
+    let step = if config.quorum().names_others(node_id) {
         peering.join_service.set_state(StartState::New(me.clone()));
         let start = if is_imported { Start::Imported } else { Start::Empty };
         ask_until_decided(&me, start, config, peering, progress).await?
     } else {
         let voters = vec![Peer { node: me.node, address: me.address.clone() }];
-        Verdict::Found { cluster_id: me.wanted.clone().unwrap_or_else(|| me.proposal.clone()), voters }
+        FormationStep::Found { cluster_id: me.wanted.clone().unwrap_or_else(|| me.proposal.clone()), voters }
     };
     let directory_id = peering.join_service.directory.to_string();
-    let (cluster_id, founders) = match verdict {
-        Verdict::Found { cluster_id, voters } => (cluster_id, voters),
-        Verdict::Join { cluster_id, peers } | Verdict::Rejoin { cluster_id, peers, .. } => {
+    let (cluster_id, founders) = match step {
+        FormationStep::Found { cluster_id, voters } => (cluster_id, voters),
+        FormationStep::Join { cluster_id, peers } | FormationStep::Rejoin { cluster_id, peers, .. } => {
             peering.join_service.learn(&peers);
             (cluster_id, Vec::new())
         }
-        Verdict::Wait(_) => unreachable!("waiting does not end the questions"),
+        FormationStep::Wait(_) => unreachable!("waiting does not end the questions"),
     };
     if !founders.is_empty() {
         if let Some(dir) = data_dirs.iter().find(|dir| dir.partition_count() > 0 && !is_imported) {
@@ -158,6 +160,15 @@ pub(crate) async fn with_peers(
         None => format(data_dir, &cluster_id, node_id, &directory_id)?,
     };
     Ok(settled(meta, founders, peering))
+}
+
+/// Ends the start beside a node of an earlier release, before this node takes part in Raft.
+async fn check_releases(config: &BrokerConfig, cluster_id: &str, own: &JoinService) -> Result<(), Refusal> {
+    let quorum = config.quorum();
+    let addresses = quorum.voters.iter().map(|voter| &voter.address).chain(&quorum.bootstrap_servers);
+    let asked = addresses.map(|address| own.security.hello(address, HelloRequest::default(), TIMEOUT));
+    let mut members = join_all(asked).await.into_iter().flatten().filter(|it| it.cluster_id == cluster_id);
+    Ok(members.try_for_each(|it| releases::check(&it))?)
 }
 
 fn new_node(config: &BrokerConfig, wanted: Option<String>, peering: &Peering) -> NewNode {
@@ -198,7 +209,7 @@ async fn ask_until_decided(
     config: &BrokerConfig,
     peering: &Peering,
     progress: &Progress,
-) -> Result<Verdict, FormingError> {
+) -> Result<FormationStep, FormingError> {
     let quorum = config.quorum();
     let others = quorum.voters.iter().filter(|voter| voter.id as u64 != me.node);
     let mut addresses: Vec<String> = others.map(|voter| voter.address.clone()).collect();
@@ -219,16 +230,18 @@ async fn ask_until_decided(
         answers.extend(duplicate_node::incumbent(me, &answers, &peering.join_service.security).await);
         may_found &=
             !answers.iter().any(|it| it.response.as_ref().is_ok_and(|it| it.stage() == Stage::Formed));
-        let (verdict, unheard) = (judge(me, &answers)?, verdict::unheard(me, &answers));
+        let (step, unheard) = (judge(me, &answers)?, verdict::unheard(me, &answers));
         let unrelated = match start {
             Start::Emptied(Some(former)) => missing_relation(former, &answers, peering).await,
             _ => None,
         };
-        let missing = match &verdict {
+        let missing = match &step {
             _ if unrelated.is_some() => unrelated,
-            Verdict::Wait(missing) => Some(missing.clone()),
-            Verdict::Found { .. } if !may_found => Some("the voters that have the cluster's data".to_owned()),
-            Verdict::Found { .. } => {
+            FormationStep::Wait(missing) => Some(missing.clone()),
+            FormationStep::Found { .. } if !may_found => {
+                Some("the voters that have the cluster's data".to_owned())
+            }
+            FormationStep::Found { .. } => {
                 let waits = !unheard.is_empty()
                     && (start != Start::Imported || config.is_set("milena.founding.wait.ms"))
                     && could_found.get_or_insert_with(Instant::now).elapsed() < founding_wait;
@@ -241,22 +254,25 @@ async fn ask_until_decided(
                     )
                 })
             }
-            Verdict::Join { .. } => None,
-            Verdict::Rejoin { cluster_id, peers, registered } => {
+            FormationStep::Join { .. } => None,
+            FormationStep::Rejoin { cluster_id, peers, .. } => {
                 peering.join_service.learn(peers);
-                missing_to_rejoin(peering, cluster_id, *registered).await?
+                let peers = peering
+                    .belong_to(cluster_id)
+                    .ok_or_else(|| Refusal::InvalidClusterId(cluster_id.clone()))?;
+                readmission::ask(&peering.join_service, &peers).await.err()
             }
         };
         let Some(missing) = missing else {
-            log(&verdict);
-            return Ok(verdict);
+            log(&step);
+            return Ok(step);
         };
         if logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
             logged = Some(Instant::now());
             info!(node = me.node, "waiting for {missing}");
         }
         progress.enter(format!("waiting for {missing}"));
-        let rejoins = matches!(verdict, Verdict::Rejoin { .. });
+        let rejoins = matches!(step, FormationStep::Rejoin { .. });
         tokio::time::sleep(if rejoins { READMISSION_PAUSE } else { ROUND_PAUSE }).await;
     }
 }
@@ -280,22 +296,6 @@ async fn missing_relation(former: Founding, answers: &[Answer], peering: &Peerin
     None
 }
 
-/// Asks for this voter's readmission; `None` if it is granted.
-async fn missing_to_rejoin(
-    peering: &Peering,
-    cluster_id: &str,
-    registered: Uuid,
-) -> Result<Option<String>, Refusal> {
-    let own = &peering.join_service;
-    let refusal = || Refusal::LostLog { node: own.node.0, cluster_id: cluster_id.to_owned(), registered };
-    let peers = peering.belong_to(cluster_id).ok_or_else(refusal)?;
-    match readmission::ask(own, &peers).await {
-        Ok(()) => Ok(None),
-        Err(Obstacle::Wait(missing)) => Ok(Some(missing)),
-        Err(Obstacle::EarlierRelease) => Err(refusal()),
-    }
-}
-
 /// Adds the members of a running cluster: the configured nodes may be only some of them, without the leader.
 fn learn_of_others(me: &NewNode, answers: &[Answer], addresses: &mut Vec<String>) {
     let members = answers.iter().filter_map(|answer| answer.response.as_ref().ok());
@@ -308,19 +308,19 @@ fn learn_of_others(me: &NewNode, answers: &[Answer], addresses: &mut Vec<String>
     }
 }
 
-fn log(verdict: &Verdict) {
-    match verdict {
-        Verdict::Found { cluster_id, voters } => {
+fn log(step: &FormationStep) {
+    match step {
+        FormationStep::Found { cluster_id, voters } => {
             info!(cluster_id, voters = list(voters), "forming a new cluster")
         }
-        Verdict::Join { cluster_id, .. } => info!(cluster_id, "joining a running cluster"),
-        Verdict::Rejoin { cluster_id, registered, .. } => warn!(
+        FormationStep::Join { cluster_id, .. } => info!(cluster_id, "joining a running cluster"),
+        FormationStep::Rejoin { cluster_id, registered, .. } => warn!(
             cluster_id,
             lost_directory = %registered,
             event = "quorum",
             "this voter has lost its metadata log, and rejoins; if its volume is only not mounted, stop it and mount that"
         ),
-        Verdict::Wait(_) => {}
+        FormationStep::Wait(_) => {}
     }
 }
 

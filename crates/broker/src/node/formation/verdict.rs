@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use milena_cluster::releases;
+use milena_metadata::decide::floor::BelowFloor;
 use milena_peer::message::{HelloResponse, Peer, Stage};
 use milena_wire::Uuid;
 
@@ -39,7 +41,7 @@ pub(crate) struct Answer {
 
 /// What the node does next.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Verdict {
+pub(crate) enum FormationStep {
     /// Ask again; the text says what is missing.
     Wait(String),
     /// Form a cluster with these voters.
@@ -52,7 +54,6 @@ pub(crate) enum Verdict {
 
 /// Why a node must not start. Waiting cannot solve any of these.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each variant's text says what it means")]
 pub enum Refusal {
     #[error(
         "controller.quorum.voters differs between nodes: here it is {ours}, node {node} at {address} has {theirs}; \
@@ -78,17 +79,14 @@ pub enum Refusal {
          the list"
     )]
     WrongNode { address: String, expected: u64, found: u64 },
-    #[error(
-        "node {node} is a voter of cluster {cluster_id} and was registered with data directory {registered}, but its \
-         directory here is empty: a voter without its log could vote twice and lose what was committed, and the \
-         leader's release cannot readmit it. Give it back its directory; or, if that is lost, take it out first (milena \
-         cluster remove-voter {node}) and start it again; a controller is then to be added (milena cluster add-voter {node})"
-    )]
-    LostLog { node: u64, cluster_id: String, registered: Uuid },
+    #[error("the cluster id {0:?} has characters that nodes cannot send to each other")]
+    InvalidClusterId(String),
+    #[error(transparent)]
+    BelowFloor(#[from] BelowFloor),
 }
 
 /// Decides on the results of all requests.
-pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal> {
+pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<FormationStep, Refusal> {
     let is_own = |answer: &&Answer| {
         answer.response.as_ref().is_ok_and(|response| *response.incarnation == me.incarnation.0)
     };
@@ -120,12 +118,13 @@ pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal
         }
     }
     let cluster_id = agreed_id(me, &others)?;
+    others.iter().try_for_each(|(_, response)| releases::check(response))?;
     let at = |stage: Stage| others.iter().filter(move |(_, response)| response.stage() == stage);
     if at(Stage::Formed).next().is_some() {
         let leader = at(Stage::Formed).find(|(_, response)| response.is_leader);
         return Ok(match leader {
             Some((_, leader)) => join(me, leader),
-            None => Verdict::Wait(format!(
+            None => FormationStep::Wait(format!(
                 "the leader of cluster {}: a majority of its voters must run with their data",
                 cluster_id.unwrap_or_default()
             )),
@@ -134,9 +133,13 @@ pub(crate) fn judge(me: &NewNode, answers: &[Answer]) -> Result<Verdict, Refusal
     if let Some((address, founder)) = at(Stage::Forming).next() {
         same_voters(me, address, founder)?;
         let founding =
-            Verdict::Found { cluster_id: founder.cluster_id.clone(), voters: founder.voters.clone() };
+            FormationStep::Found { cluster_id: founder.cluster_id.clone(), voters: founder.voters.clone() };
         let is_voter = founder.voters.iter().any(|voter| voter.node == me.node);
-        return Ok(if is_voter { founding } else { Verdict::Wait("the voters to found the cluster".into()) });
+        return Ok(if is_voter {
+            founding
+        } else {
+            FormationStep::Wait("the voters to found the cluster".into())
+        });
     }
     found(me, cluster_id, answers, &others)
 }
@@ -177,12 +180,14 @@ fn agreed_id(me: &NewNode, others: &[(&str, &HelloResponse)]) -> Result<Option<S
     Ok(agreed.map(str::to_owned).or_else(|| me.wanted.clone()))
 }
 
-fn join(me: &NewNode, leader: &HelloResponse) -> Verdict {
+fn join(me: &NewNode, leader: &HelloResponse) -> FormationStep {
     let is_voter = leader.voters.iter().any(|voter| voter.node == me.node);
     let (cluster_id, peers) = (leader.cluster_id.clone(), leader.peers.clone());
     match <[u8; 16]>::try_from(&leader.registered_directory[..]) {
-        Ok(registered) if is_voter => Verdict::Rejoin { cluster_id, peers, registered: Uuid(registered) },
-        _ => Verdict::Join { cluster_id, peers },
+        Ok(registered) if is_voter => {
+            FormationStep::Rejoin { cluster_id, peers, registered: Uuid(registered) }
+        }
+        _ => FormationStep::Join { cluster_id, peers },
     }
 }
 
@@ -205,7 +210,7 @@ fn found(
     cluster_id: Option<String>,
     answers: &[Answer],
     others: &[(&str, &HelloResponse)],
-) -> Result<Verdict, Refusal> {
+) -> Result<FormationStep, Refusal> {
     for (address, response) in others {
         same_voters(me, address, response)?;
     }
@@ -213,7 +218,7 @@ fn found(
         false => me.voters.clone(),
         true => match discovered(me, answers, others) {
             Ok(voters) => voters,
-            Err(missing) => return Ok(Verdict::Wait(missing)),
+            Err(missing) => return Ok(FormationStep::Wait(missing)),
         },
     };
     let is_voter = |id: u64| voters.iter().any(|voter| voter.node == id);
@@ -226,12 +231,12 @@ fn found(
         if !silent.is_empty() {
             missing.push_str(&format!("; no answer from {}", list(&silent)));
         }
-        return Ok(Verdict::Wait(missing));
+        return Ok(FormationStep::Wait(missing));
     }
     let present = 1 + others.iter().filter(|(_, response)| is_voter(response.node)).count();
     let majority = voters.len() / 2 + 1;
     if present < majority {
-        return Ok(Verdict::Wait(format!(
+        return Ok(FormationStep::Wait(format!(
             "{} of {} voters to found the cluster; no answer from {}",
             majority,
             voters.len(),
@@ -242,10 +247,10 @@ fn found(
     let first = voters.first().map_or(me.node, |voter| voter.node);
     match cluster_id {
         Some(cluster_id) if me.wanted.is_some() || first == me.node => {
-            Ok(Verdict::Found { cluster_id, voters })
+            Ok(FormationStep::Found { cluster_id, voters })
         }
-        None if first == me.node => Ok(Verdict::Found { cluster_id: me.proposal.clone(), voters }),
-        _ => Ok(Verdict::Wait(format!("node {first}, which founds the cluster"))),
+        None if first == me.node => Ok(FormationStep::Found { cluster_id: me.proposal.clone(), voters }),
+        _ => Ok(FormationStep::Wait(format!("node {first}, which founds the cluster"))),
     }
 }
 

@@ -3,7 +3,7 @@
 use milena_peer::message::{HelloResponse, Peer, Stage};
 use milena_wire::Uuid;
 
-use super::{Answer, NewNode, Refusal, Verdict, judge, list};
+use super::{Answer, FormationStep, NewNode, Refusal, judge, list};
 
 fn peer(node: u64) -> Peer {
     Peer { node, address: format!("n{node}:9093") }
@@ -53,12 +53,12 @@ fn silence(node: u64) -> Answer {
     Answer { address: format!("n{node}:9093"), response: Err("connection refused".to_owned()) }
 }
 
-fn found(cluster_id: &str, voters: &[u64]) -> Result<Verdict, Refusal> {
-    Ok(Verdict::Found { cluster_id: cluster_id.to_owned(), voters: peers(voters) })
+fn found(cluster_id: &str, voters: &[u64]) -> Result<FormationStep, Refusal> {
+    Ok(FormationStep::Found { cluster_id: cluster_id.to_owned(), voters: peers(voters) })
 }
 
-fn wait(missing: &str) -> Result<Verdict, Refusal> {
-    Ok(Verdict::Wait(missing.to_owned()))
+fn wait(missing: &str) -> Result<FormationStep, Refusal> {
+    Ok(FormationStep::Wait(missing.to_owned()))
 }
 
 #[test]
@@ -107,8 +107,8 @@ fn configured_cluster_id_lets_any_majority_found() {
 fn addresses_alone_name_the_voters_once_all_of_them_answer() {
     let one = new_node(1, &[]);
     let (itself, two, three) = (answer(new(1, &[])), answer(new(2, &[])), answer(new(3, &[])));
-    let verdict = judge(&one, &[itself.clone(), two.clone(), silence(3)]);
-    assert_eq!(verdict, wait("an answer from n3:9093"));
+    let step = judge(&one, &[itself.clone(), two.clone(), silence(3)]);
+    assert_eq!(step, wait("an answer from n3:9093"));
     assert_eq!(judge(&one, &[itself.clone(), two.clone(), three.clone()]), found("chosen-by-1", &[1, 2, 3]));
     // An even number of voters tolerates no more failures than one fewer.
     assert_eq!(
@@ -141,7 +141,7 @@ fn running_cluster_is_joined_on_its_leaders_word_alone() {
         wait("the leader of cluster c: a majority of its voters must run with their data")
     );
     let known = HelloResponse { peers: peers(&[1, 2, 3]), ..leader(1, "c", &[1, 2, 3]) };
-    let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1, 2, 3]) };
+    let join = FormationStep::Join { cluster_id: "c".to_owned(), peers: peers(&[1, 2, 3]) };
     assert_eq!(judge(&four, &[answer(known.clone()), answer(follower)]), Ok(join.clone()));
     // A configured voter that starts for the first time after the cluster was formed.
     assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known)]), Ok(join));
@@ -154,10 +154,10 @@ fn voter_whose_directory_is_gone_must_be_readmitted() {
         peers: peers(&[1]),
         ..leader(1, "c", voters)
     };
-    let rejoin = Verdict::Rejoin { cluster_id: "c".to_owned(), peers: peers(&[1]), registered };
+    let rejoin = FormationStep::Rejoin { cluster_id: "c".to_owned(), peers: peers(&[1]), registered };
     assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2, 3]))]), Ok(rejoin));
     // A node that is not a voter may return with an empty directory.
-    let join = Verdict::Join { cluster_id: "c".to_owned(), peers: peers(&[1]) };
+    let join = FormationStep::Join { cluster_id: "c".to_owned(), peers: peers(&[1]) };
     assert_eq!(judge(&new_node(3, &[1, 2, 3]), &[answer(known(&[1, 2]))]), Ok(join));
 }
 #[test]
