@@ -51,14 +51,14 @@ pub struct ImportArgs {
 /// The JSON of a check or an import.
 #[derive(Serialize)]
 struct Page {
-    result: Verdict,
+    result: ImportStatus,
     #[serde(flatten)]
     summary: Summary,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Verdict {
+enum ImportStatus {
     Importable,
     Imported,
     AlreadyImported,
@@ -94,9 +94,9 @@ impl ImportArgs {
             Format::Table => page.write_to(&mut output::stdout())?,
         }
         match page.result {
-            Verdict::Importable | Verdict::Imported | Verdict::AlreadyImported => Ok(()),
-            Verdict::Refused => Err(Failure::Reported),
-            Verdict::Unreadable => Err(Failure::ReportedAs(UNREADABLE)),
+            ImportStatus::Importable | ImportStatus::Imported | ImportStatus::AlreadyImported => Ok(()),
+            ImportStatus::Refused => Err(Failure::Reported),
+            ImportStatus::Unreadable => Err(Failure::ReportedAs(UNREADABLE)),
         }
     }
 
@@ -104,7 +104,7 @@ impl ImportArgs {
         let mut summary = Summary::default();
         summary.directories = self.dirs.clone();
         if self.dirs.iter().all(|dir| tree::is_imported(dir)) {
-            return Page { result: Verdict::AlreadyImported, summary };
+            return Page { result: ImportStatus::AlreadyImported, summary };
         }
         let mut shown = Instant::now();
         let mut progress = |step: &str, done: usize, all: usize| {
@@ -118,17 +118,17 @@ impl ImportArgs {
         let result = Survey::of(&self.dirs, &config, depth, &mut progress).and_then(|survey| {
             summary = survey.summary.clone();
             match () {
-                () if !summary.obstacles.is_empty() => Ok(Verdict::Refused),
-                () if self.check => Ok(Verdict::Importable),
-                () => tree::build(&survey, &mut progress).map(|()| Verdict::Imported),
+                () if !summary.obstacles.is_empty() => Ok(ImportStatus::Refused),
+                () if self.check => Ok(ImportStatus::Importable),
+                () => tree::build(&survey, &mut progress).map(|()| ImportStatus::Imported),
             }
         });
         let result = result.unwrap_or_else(|error| {
             summary.obstacles.push(error.to_string());
             if error.is_unreadable() && summary.cluster_id.is_empty() {
-                Verdict::Unreadable
+                ImportStatus::Unreadable
             } else {
-                Verdict::Refused
+                ImportStatus::Refused
             }
         });
         Page { result, summary }
@@ -165,12 +165,12 @@ impl Page {
             writeln!(out, "  {label:<12}{}", printable(&text))?;
         }
         let conclusion = match self.result {
-            Verdict::Importable => "It can be imported. Nothing was changed.",
-            Verdict::Imported => {
+            ImportStatus::Importable => "It can be imported. Nothing was changed.",
+            ImportStatus::Imported => {
                 "Imported. Start `milena serve` with the same settings; `milena import --undo` goes back."
             }
-            Verdict::AlreadyImported => "Already imported. Nothing was changed.",
-            Verdict::Refused | Verdict::Unreadable => {
+            ImportStatus::AlreadyImported => "Already imported. Nothing was changed.",
+            ImportStatus::Refused | ImportStatus::Unreadable => {
                 "It cannot be imported. Apache Kafka's files are unchanged."
             }
         };
