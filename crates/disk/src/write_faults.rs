@@ -38,7 +38,7 @@ struct Suspect {
     error: String,
     /// Whether a write has failed since the last look.
     has_failed: bool,
-    verdict: Verdict,
+    writability: Writability,
 }
 
 impl WriteFaults {
@@ -57,7 +57,7 @@ impl WriteFaults {
     pub fn of(&self, folder: &Path) -> Option<String> {
         let suspects = self.has_any().then(|| self.suspects.lock().unwrap())?;
         let mut found = folder.ancestors().take(2).filter_map(|it| suspects.get(it));
-        found.find(|it| it.verdict.is_unwritable).map(|it| it.error.clone())
+        found.find(|it| it.writability.is_unwritable).map(|it| it.error.clone())
     }
 
     /// Notes that `path` could not be changed, or could not grow to `len` bytes.
@@ -93,9 +93,9 @@ impl WriteFaults {
         }
         let mut suspects = self.suspects.lock().unwrap();
         suspects.retain(|_, it| {
-            it.verdict.look(std::mem::take(&mut it.has_failed), elapsed) || it.probe.is_some()
+            it.writability.look(std::mem::take(&mut it.has_failed), elapsed) || it.probe.is_some()
         });
-        let cause = suspects.values().find(|it| it.verdict.is_unwritable).map(|it| it.error.clone());
+        let cause = suspects.values().find(|it| it.writability.is_unwritable).map(|it| it.error.clone());
         drop(suspects);
         match (self.has_any.swap(cause.is_some(), Ordering::Relaxed), cause) {
             (false, Some(cause)) => {
@@ -123,7 +123,7 @@ fn probe(folder: &Path, path: &Path, len: u64) -> io::Result<()> {
 
 /// Decides about one folder. Pure.
 #[derive(Debug, Default)]
-struct Verdict {
+struct Writability {
     is_unwritable: bool,
     /// Time since the first of the present failures.
     failing: Option<Duration>,
@@ -133,7 +133,7 @@ struct Verdict {
     wait: Duration,
 }
 
-impl Verdict {
+impl Writability {
     /// Returns whether there is anything to remember.
     fn look(&mut self, has_failed: bool, elapsed: Duration) -> bool {
         self.failing = self.failing.map(|it| it + elapsed);
@@ -160,13 +160,13 @@ mod tests {
             ("x.x.x...", "..UUUU.."),
             ("xx..xx.........", ".UU..UUUUUUUU.."),
         ] {
-            let mut verdict = Verdict::default();
+            let mut writability = Writability::default();
             let seen = failures.chars().map(|it| {
-                verdict.look(it == 'x', LASTING);
-                if verdict.is_unwritable { 'U' } else { '.' }
+                writability.look(it == 'x', LASTING);
+                if writability.is_unwritable { 'U' } else { '.' }
             });
             assert_eq!(String::from_iter(seen), want, "{failures}");
-            assert!(!verdict.look(false, MEMORY), "{failures}");
+            assert!(!writability.look(false, MEMORY), "{failures}");
         }
     }
 
