@@ -39,7 +39,6 @@ impl Command {
 
 /// What a connection shows about its client, in log indexes; see [`Groups::latest_loss`].
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct CommitSource {
     /// It commits as a member.
     pub is_member: bool,
@@ -50,7 +49,7 @@ pub struct CommitSource {
 }
 
 #[derive(Debug, PartialEq)]
-enum Verdict {
+enum CommitDecision {
     Accept,
     /// The commit succeeds, but the group stays where it is.
     Ignore,
@@ -58,13 +57,13 @@ enum Verdict {
 }
 
 impl stored::ReplacedPositions {
-    fn judge(&self, source: CommitSource, has_fetched: bool, offset: i64, committed: i64) -> Verdict {
+    fn judge(&self, source: CommitSource, has_fetched: bool, offset: i64, committed: i64) -> CommitDecision {
         let (is_old, is_informed) =
             (source.since < self.index, has_fetched || source.trusted_to >= self.index);
         let (skips, is_within) = (offset > committed, (self.first..=self.last).contains(&offset));
         let is_refused = match (source.is_member, is_informed) {
             // A member that has joined again may still finish its work on records of the replaced topic.
-            (true, true) if is_old && skips && is_within => return Verdict::Ignore,
+            (true, true) if is_old && skips && is_within => return CommitDecision::Ignore,
             (true, true) => false,
             // It has kept its position. Without a rebalance, a fetch of offsets need not change that.
             (true, false) | (false, true) => is_old,
@@ -76,7 +75,7 @@ impl stored::ReplacedPositions {
             }
         };
         // Tools keep notes under negative offsets.
-        if is_refused && offset >= 0 { Verdict::Refuse } else { Verdict::Accept }
+        if is_refused && offset >= 0 { CommitDecision::Refuse } else { CommitDecision::Accept }
     }
 }
 
@@ -120,9 +119,9 @@ impl Groups {
             mark.has_commit |=
                 !source.is_member && marks.any(|it| it.1.replaced.is_some_and(|it| it.has_commit));
             match mark.judge(source, has_fetched((mark.index, it.partition)), it.offset, present.0) {
-                Verdict::Accept => {}
-                Verdict::Ignore => (it.offset, it.leader_epoch) = present,
-                Verdict::Refuse => return Err(it.clone()),
+                CommitDecision::Accept => {}
+                CommitDecision::Ignore => (it.offset, it.leader_epoch) = present,
+                CommitDecision::Refuse => return Err(it.clone()),
             }
         }
         Ok(())
