@@ -78,7 +78,7 @@ enum Inode {
 }
 
 /// Bytes that an operation about to happen may still store, or its failure.
-enum Verdict {
+enum WriteAllowance {
     Go,
     Partly(usize, io::Error),
 }
@@ -223,19 +223,21 @@ impl State {
     }
 
     /// Counts one change and says whether it happens.
-    fn change(&mut self) -> io::Result<Verdict> {
+    fn change(&mut self) -> io::Result<WriteAllowance> {
         self.alive()?;
         let at = self.changes;
         self.changes += 1;
-        let Some((_, fault)) = self.fault.filter(|(due, _)| *due == at) else { return Ok(Verdict::Go) };
+        let Some((_, fault)) = self.fault.filter(|(due, _)| *due == at) else {
+            return Ok(WriteAllowance::Go);
+        };
         self.fault = None;
         match fault {
             Fault::Error(kind) => Err(kind.into()),
             Fault::System(code) => Err(io::Error::from_raw_os_error(code)),
-            Fault::Torn { kind, after_bytes } => Ok(Verdict::Partly(after_bytes, kind.into())),
+            Fault::Torn { kind, after_bytes } => Ok(WriteAllowance::Partly(after_bytes, kind.into())),
             Fault::Crash { after_bytes } => {
                 self.dead = true;
-                Ok(Verdict::Partly(after_bytes, io::Error::other("the process crashes")))
+                Ok(WriteAllowance::Partly(after_bytes, io::Error::other("the process crashes")))
             }
         }
     }
@@ -243,8 +245,8 @@ impl State {
     /// A change that happens whole or not at all.
     fn change_whole(&mut self) -> io::Result<()> {
         match self.change()? {
-            Verdict::Go => Ok(()),
-            Verdict::Partly(_, error) => Err(error),
+            WriteAllowance::Go => Ok(()),
+            WriteAllowance::Partly(_, error) => Err(error),
         }
     }
 

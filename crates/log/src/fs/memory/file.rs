@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice};
 
-use super::{Inode, MemoryFs, Verdict};
+use super::{Inode, MemoryFs, WriteAllowance};
 use crate::fs::{File, Wait};
 
 #[derive(Debug)]
@@ -34,11 +34,11 @@ impl File for MemoryFile {
 
     fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut state = MemoryFs::lock(&self.fs);
-        let verdict = state.change()?;
+        let allowance = state.change()?;
         let mut bytes: Vec<u8> = pieces.iter().flat_map(|piece| piece.iter().copied()).collect();
-        let error = match verdict {
-            Verdict::Go => None,
-            Verdict::Partly(stored, error) => {
+        let error = match allowance {
+            WriteAllowance::Go => None,
+            WriteAllowance::Partly(stored, error) => {
                 bytes.truncate(stored);
                 Some(error)
             }
