@@ -30,7 +30,7 @@ pub struct MirrorLeader<'a> {
 
 /// What follows from a step of the replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub struct StepOutcome {
     /// Why the partition rests for a moment.
     pub error: Option<String>,
     /// What the metadata must learn before the partition goes on.
@@ -53,17 +53,17 @@ impl MirrorLeader<'_> {
     }
 
     /// Judges a step of a log that ended at `end`. `unknown_for_ms`: for how long each step was an unknown epoch.
-    pub fn judge(&self, step: CopyStep, end: Offset, unknown_for_ms: i64) -> Verdict {
-        let found = |kind| Verdict { error: None, finding: Some(kind) };
-        let failed = |fault, reason: String| Verdict {
+    pub fn judge(&self, step: CopyStep, end: Offset, unknown_for_ms: i64) -> StepOutcome {
+        let found = |kind| StepOutcome { error: None, finding: Some(kind) };
+        let failed = |fault, reason: String| StepOutcome {
             finding: Some(FindingKind::Failed(fault, format!("partition {}: {reason}", self.index))),
             error: Some(reason),
         };
         let last = end + -1;
         match step {
             CopyStep::Agreed if self.notes.may_truncate => found(FindingKind::Resynced),
-            CopyStep::Agreed | CopyStep::Again | CopyStep::LowerRecoveryPoint => Verdict::default(),
-            CopyStep::Later(why) => Verdict { error: Some(why), finding: None },
+            CopyStep::Agreed | CopyStep::Again | CopyStep::LowerRecoveryPoint => StepOutcome::default(),
+            CopyStep::Later(why) => StepOutcome { error: Some(why), finding: None },
             CopyStep::NeedsEpochAbove(epoch) => found(FindingKind::SourceEpoch(epoch)),
             CopyStep::NeedsNewEpoch => found(FindingKind::Resynced),
             CopyStep::BeginsAt(start) => found(FindingKind::BeginsAt(start.0)),
@@ -94,7 +94,7 @@ impl MirrorLeader<'_> {
                 );
                 match unknown_for_ms >= UNKNOWN_EPOCH_PATIENCE_MS {
                     true => failed(MirrorFault::Replaced, why),
-                    false => Verdict { error: Some(why), finding: None },
+                    false => StepOutcome { error: Some(why), finding: None },
                 }
             }
             CopyStep::Unreadable(why) => failed(MirrorFault::Unreadable, why),

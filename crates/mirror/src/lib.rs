@@ -16,7 +16,7 @@ mod rate;
 pub use client::{check_client_settings, is_client_setting};
 pub use comparison::Comparison;
 pub use lag::Lag;
-pub use leader::{MirrorLeader, Verdict};
+pub use leader::{MirrorLeader, StepOutcome};
 pub use log_start::HeldStart;
 pub use promotion::{CopyState, Ends, Next, Promotion, Report, Task};
 pub use providers::{is_provider_topic, provider_topics};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_disk::SpaceLevel;
 use milena_metadata::decide::mirrors::findings::{Finding, FindingKind};
 use milena_metadata::mirror::MirrorState;
-use milena_mirror::{MirrorLeader, Verdict};
+use milena_mirror::{MirrorLeader, StepOutcome};
 use milena_partition::EpochEnd;
 use milena_records::{BatchHeader, LeaderEpoch, Offset};
 use milena_replica::{CopyPermits, CopyStep, SourcePosition, SourceResponse};
@@ -140,7 +140,7 @@ impl Fetcher {
             leader.complete_ms = track.lag.complete_ms();
             since.elapsed()
         });
-        let Verdict { error, finding } = leader.judge(step, end, unknown_for.as_millis() as i64);
+        let StepOutcome { error, finding } = leader.judge(step, end, unknown_for.as_millis() as i64);
         if let Some(error) = error {
             self.running.hold(place, &error, RETRY_PAUSE);
         }
