@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use verdict::{Verdict, differ, judge};
+use verdict::{LogRelation, differ, judge};
 
 /// Entries that are compared up to an index. Commands hold times and random numbers, so two histories share few.
 const WINDOW: u64 = 8;
@@ -80,14 +80,14 @@ impl History {
     /// member of another history to roll back; any other may be the one with the wrong history.
     pub(crate) async fn check_follower(&self, to: NodeId, term: u64) -> Result<(), Unreachable> {
         self.join();
-        let Some((verdict, theirs)) = self.misfit(to, Some(term)).await? else { return Ok(()) };
+        let Some((relation, theirs)) = self.misfit(to, Some(term)).await? else { return Ok(()) };
         if !self.is_confirmed().await {
             // The member refuses the entries, which tells a replaced leader of the newer term.
-            let is_replaced = verdict == Verdict::HasMore && theirs.term > term;
+            let is_replaced = relation == LogRelation::HasMore && theirs.term > term;
             return if is_replaced { Ok(()) } else { Err(other_history(to)) };
         }
         // Only now is this log sure to have all that was committed when the member answered.
-        if self.judge(to, &theirs)? != Verdict::Fits
+        if self.judge(to, &theirs)? != LogRelation::Fits
             && let Some(network) = &self.network
         {
             let first_index = self.first_difference(to, &theirs).await?;
@@ -109,11 +109,11 @@ impl History {
         let others = join_all(others.map(|it| timeout(self.wait_for(*it), self.misfit(*it, None))));
         let (asked, others) = join(self.misfit(to, None), others).await;
         let last = self.wal.positions(self.group.0).last;
-        let is_ahead = |(verdict, theirs): (Verdict, CompareResponse)| {
-            verdict == Verdict::HasMore && theirs.committed.map(log_id_from).map(position) > last
+        let is_ahead = |(relation, theirs): (LogRelation, CompareResponse)| {
+            relation == LogRelation::HasMore && theirs.committed.map(log_id_from).map(position) > last
         };
         match asked? {
-            Some((Verdict::Contradicts, _)) => Err(other_history(to)),
+            Some((LogRelation::Contradicts, _)) => Err(other_history(to)),
             _ if others.into_iter().filter_map(|it| it.ok()?.ok()?).any(is_ahead) => Err(Unreachable {
                 node: to,
                 reason: "not called: another voter has committed more".to_owned(),
@@ -205,7 +205,7 @@ impl History {
         &self,
         to: NodeId,
         led: Option<u64>,
-    ) -> Result<Option<(Verdict, CompareResponse)>, Unreachable> {
+    ) -> Result<Option<(LogRelation, CompareResponse)>, Unreachable> {
         let known = self.findings.lock().unwrap().fitting.get(&to).copied();
         if known.is_some_and(|(at, term)| term == led && at.elapsed() < VALID) {
             self.findings.lock().unwrap().unanswered.remove(&to);
@@ -214,17 +214,17 @@ impl History {
         let own = self.summary();
         let indexes = [own.last, own.committed].map(|it| it.map_or(0, |it| it.index));
         let theirs = self.ask(to, indexes.into(), None).await?;
-        let verdict = self.judge(to, &theirs)?;
+        let relation = self.judge(to, &theirs)?;
         let mut findings = self.findings.lock().unwrap();
-        if verdict == Verdict::Fits {
+        if relation == LogRelation::Fits {
             findings.fitting.insert(to, (Instant::now(), led));
             findings.contradicting.remove(&to);
             return Ok(None);
         }
-        if verdict == Verdict::Contradicts && findings.contradicting.insert(to) {
+        if relation == LogRelation::Contradicts && findings.contradicting.insert(to) {
             tracing::warn!(group = %self.group, node = %to, event = "quorum", "another node has other Raft entries than this one; the majority's entries will stay");
         }
-        Ok(Some((verdict, theirs)))
+        Ok(Some((relation, theirs)))
     }
 
     async fn ask(
@@ -247,7 +247,7 @@ impl History {
         self.ask(to, Vec::new(), None).await.is_ok()
     }
 
-    fn judge(&self, to: NodeId, theirs: &CompareResponse) -> Result<Verdict, Unreachable> {
+    fn judge(&self, to: NodeId, theirs: &CompareResponse) -> Result<LogRelation, Unreachable> {
         Ok(judge(&self.counterpart(to, theirs)?, theirs))
     }
 

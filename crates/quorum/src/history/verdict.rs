@@ -4,7 +4,7 @@ use crate::message::{CompareResponse, EntryDigest, LogId};
 
 /// How another member's log relates to this node's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum LogRelation {
     /// Raft can bring the two together.
     Fits,
     /// It has committed an entry that this log lacks. That is usual, unless this node leads.
@@ -14,7 +14,7 @@ pub(super) enum Verdict {
 }
 
 /// `own` has the digests that this log has for the indexes in `theirs`.
-pub(super) fn judge(own: &CompareResponse, theirs: &CompareResponse) -> Verdict {
+pub(super) fn judge(own: &CompareResponse, theirs: &CompareResponse) -> LogRelation {
     let own_at = |index| own.entries.iter().find(|it| it.index == index);
     let has_other_command =
         |it: &EntryDigest| own_at(it.index).is_some_and(|own| own.term == it.term && differ(own, it));
@@ -23,13 +23,13 @@ pub(super) fn judge(own: &CompareResponse, theirs: &CompareResponse) -> Verdict 
     if theirs.entries.iter().any(has_other_command)
         || committed(own).any(|a| committed(theirs).any(|b| falls(a, b) || falls(b, a)))
     {
-        return Verdict::Contradicts;
+        return LogRelation::Contradicts;
     }
     let is_lacking = |it: LogId| {
         Some(it.index) > own.last.map(|last| last.index)
             || own_at(it.index).is_some_and(|own| own.term != it.term)
     };
-    if theirs.committed.is_some_and(is_lacking) { Verdict::HasMore } else { Verdict::Fits }
+    if theirs.committed.is_some_and(is_lacking) { LogRelation::HasMore } else { LogRelation::Fits }
 }
 
 /// Whether two entries of one index are known to differ.
@@ -44,7 +44,7 @@ fn committed(log: &CompareResponse) -> impl Iterator<Item = LogId> {
 
 #[cfg(test)]
 mod tests {
-    use super::Verdict::{Contradicts, Fits, HasMore};
+    use super::LogRelation::{Contradicts, Fits, HasMore};
     use super::*;
 
     /// A word is an entry: its term and its command, `!` at the commit index. `-` is a purged one.
