@@ -35,7 +35,7 @@ pub struct Batch {
 
 /// What happens to such a batch.
 #[derive(Debug, Clone)]
-pub enum Verdict {
+pub enum BatchDecision {
     /// It is appended.
     Pass,
     /// It is refused for these records, by index.
@@ -63,24 +63,24 @@ impl RegistryManager {
         batches: Vec<Batch>,
         client: &Client,
         client_id: &str,
-    ) -> Vec<Verdict> {
+    ) -> Vec<BatchDecision> {
         let (batches, revision) = (Arc::new(batches), self.state().revision());
         let mut found = self.check_apart(&batches).await;
         let is_current = found.iter().all(|it| it.count == 0) || self.catch_up().await;
         if self.state().revision() != revision && found.iter().any(|it| it.count > 0) {
             found = self.check_apart(&batches).await;
         }
-        let verdict = |(batch, found): (&Batch, Violations)| {
+        let decision = |(batch, found): (&Batch, Violations)| {
             if found.count > 0 && is_current {
                 self.violations.add(batch, &found, (client, client_id));
             }
             match found.count > 0 && batch.rules.refuses {
-                true if is_current => Verdict::Refuse(found.records),
-                true => Verdict::Unknown,
-                false => Verdict::Pass,
+                true if is_current => BatchDecision::Refuse(found.records),
+                true => BatchDecision::Unknown,
+                false => BatchDecision::Pass,
             }
         };
-        batches.iter().zip(found).map(verdict).collect()
+        batches.iter().zip(found).map(decision).collect()
     }
 
     /// By topic, the records that have broken its rules since the start.

@@ -12,7 +12,7 @@ mod pages;
 mod rollback;
 mod store;
 
-pub use batches::{Batch, Verdict};
+pub use batches::{Batch, BatchDecision};
 pub use formation::form;
 pub use import::ImportError;
 pub use machine::{SchemaMachine, StoredSchemas};

@@ -20,7 +20,7 @@ use milena_metadata::BrokerId;
 use milena_partition::Guard;
 use milena_quotas::QuotaKind;
 use milena_records::BatchHeader;
-use milena_registry_manager::{RegistryManager, Verdict};
+use milena_registry_manager::{BatchDecision, RegistryManager};
 use milena_replica::{Acks, Appended, ProduceRefusal};
 use milena_replica_manager::namesakes::ClientRole;
 use milena_replica_manager::partitions::{Partitions, TopicRef};
@@ -346,9 +346,11 @@ impl Appender<'_> {
             }
             Err(code) if is_retried(code) => failed(index, code, None),
             Err(code) => return failed(index, code, None),
-            Ok(guard) => match self.schemas.verdict(place, partitions, &replica) {
-                Verdict::Refuse(records) if replica.is_leader() => return against_schema(&replica, records),
-                Verdict::Pass => {
+            Ok(guard) => match self.schemas.decision(place, partitions, &replica) {
+                BatchDecision::Refuse(records) if replica.is_leader() => {
+                    return against_schema(&replica, records);
+                }
+                BatchDecision::Pass => {
                     let stored = &session.quotas.stored_bytes;
                     let over_budget =
                         stored.refusal(self.budgets, &replica.topic, || replica.would_write(&batch));

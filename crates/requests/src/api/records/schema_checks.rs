@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_records::Prefixes;
-use milena_registry_manager::{Batch, RegistryManager, Verdict};
+use milena_registry_manager::{Batch, BatchDecision, RegistryManager};
 use milena_replica::{Acks, ValidBatch};
 use milena_replica_manager::partitions::Partitions;
 use milena_replica_manager::replica::Replica;
@@ -18,7 +18,7 @@ use crate::api::context::Caller;
 /// The verdicts about a request's batches, and the batches that have none yet.
 #[derive(Default)]
 pub(super) struct SchemaChecks {
-    verdicts: BTreeMap<Place, Verdict>,
+    decisions: BTreeMap<Place, BatchDecision>,
     open: Vec<(Place, Batch)>,
     /// The batches whose ids were read by their usual validation, which need not be repeated.
     pub validated: BTreeMap<Place, ValidBatch>,
@@ -58,7 +58,7 @@ impl SchemaChecks {
                 });
                 match valid.filter(|_| registry.passes_at_once(&batch, &prefixes)) {
                     Some(valid) => {
-                        checks.verdicts.insert((at, place), Verdict::Pass);
+                        checks.decisions.insert((at, place), BatchDecision::Pass);
                         checks.validated.insert((at, place), valid);
                     }
                     None => checks.open.push(((at, place), batch)),
@@ -77,17 +77,17 @@ impl SchemaChecks {
         self.validated.clear();
         if !self.is_done() {
             let (places, batches): (Vec<_>, _) = self.open.drain(..).unzip();
-            let verdicts = registry.judge(batches, &caller.session.client, &caller.client_id).await;
-            self.verdicts.extend(places.into_iter().zip(verdicts));
+            let decisions = registry.judge(batches, &caller.session.client, &caller.client_id).await;
+            self.decisions.extend(places.into_iter().zip(decisions));
         }
     }
 
     /// A replica or its rules may be newer than the check.
-    pub fn verdict(&self, place: Place, partitions: &Partitions, replica: &Replica) -> &Verdict {
-        self.verdicts.get(&place).unwrap_or_else(|| {
+    pub fn decision(&self, place: Place, partitions: &Partitions, replica: &Replica) -> &BatchDecision {
+        self.decisions.get(&place).unwrap_or_else(|| {
             let is_needed =
                 partitions.has_schema_rules() && replica.config().schema_rules().is_some_and(|it| it.refuses);
-            if is_needed { &Verdict::Unknown } else { &Verdict::Pass }
+            if is_needed { &BatchDecision::Unknown } else { &BatchDecision::Pass }
         })
     }
 }
