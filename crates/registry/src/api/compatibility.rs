@@ -14,7 +14,7 @@ use crate::{Code, Refusal, Version};
 const MOST_FINDINGS: usize = 100;
 
 #[derive(Default)]
-pub(super) struct Verdict {
+pub(super) struct Compatibility {
     /// Empty if the schema is compatible.
     pub messages: Vec<String>,
     pub warnings: Vec<String>,
@@ -34,7 +34,7 @@ impl Call<'_> {
             ],
         };
         let config = self.at.registry.config(subject, self.at.policy);
-        let verdict = match self.draft(subject, &self.read()?, &config, true) {
+        let compatibility = match self.draft(subject, &self.read()?, &config, true) {
             Ok(mut draft) => {
                 draft.inherit(
                     self.at.registry.live(subject).next(),
@@ -45,25 +45,25 @@ impl Call<'_> {
                 self.compare(&draft, &config, earlier)
             }
             Err(it) if is_verbose && it.code == Code::InvalidSchema => {
-                Verdict { messages: vec![it.message], ..Verdict::default() }
+                Compatibility { messages: vec![it.message], ..Compatibility::default() }
             }
             Err(refusal) => return Err(refusal),
         };
-        let mut answer = json!({ "is_compatible": verdict.messages.is_empty() });
+        let mut answer = json!({ "is_compatible": compatibility.messages.is_empty() });
         if is_verbose {
-            answer["messages"] = verdict.messages.into();
+            answer["messages"] = compatibility.messages.into();
         }
         if self.target.flag("explain") {
-            answer["compared"] = verdict.compared.into();
-            answer["warnings"] = verdict.warnings.into();
+            answer["compared"] = compatibility.compared.into();
+            answer["warnings"] = compatibility.warnings.into();
         }
         Ok(answer.to_string())
     }
 
     /// `earlier` has the newest first. The comparison ends with the first version that fails.
-    pub(super) fn compare(&self, draft: &Draft, config: &Config, earlier: Vec<&Version>) -> Verdict {
-        let (level, mut verdict) =
-            (config.compatibility_level.as_deref().unwrap_or_default(), Verdict::default());
+    pub(super) fn compare(&self, draft: &Draft, config: &Config, earlier: Vec<&Version>) -> Compatibility {
+        let (level, mut compatibility) =
+            (config.compatibility_level.as_deref().unwrap_or_default(), Compatibility::default());
         let group = config.compatibility_group.as_ref().map(|name| (name, draft.content.property(name)));
         let earlier = earlier
             .into_iter()
@@ -77,17 +77,21 @@ impl Call<'_> {
         let directions =
             [(true, "FORWARD"), (false, "BACKWARD")].into_iter().filter(|(_, not)| !level.starts_with(not));
         for old in earlier {
-            verdict.compared += 1;
+            compatibility.compared += 1;
             for (new_reads, _) in directions.clone() {
                 for finding in self.findings(draft, old, new_reads, config) {
-                    let all = if finding.is_warning { &mut verdict.warnings } else { &mut verdict.messages };
+                    let all = if finding.is_warning {
+                        &mut compatibility.warnings
+                    } else {
+                        &mut compatibility.messages
+                    };
                     all.extend((all.len() < MOST_FINDINGS).then(|| {
                         in_words(&finding, old.number, new_reads, is_for_people || finding.is_warning)
                     }));
                 }
             }
-            if !verdict.messages.is_empty() {
-                verdict.messages.extend(match is_for_people {
+            if !compatibility.messages.is_empty() {
+                compatibility.messages.extend(match is_for_people {
                     true => vec![format!("compared with version {} at the level {level}", old.number)],
                     false => vec![
                         format!("{{oldSchemaVersion: {}}}", old.number),
@@ -97,7 +101,7 @@ impl Call<'_> {
                 break;
             }
         }
-        verdict
+        compatibility
     }
 
     fn findings(&self, draft: &Draft, old: &Version, new_reads: bool, config: &Config) -> Vec<Finding> {

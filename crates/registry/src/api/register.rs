@@ -92,14 +92,14 @@ impl<'a> Call<'a> {
                 "Version is not one more than previous version; the next is {number}"
             )));
         }
-        let verdict = self.compare(&draft, config, registry.live(subject).collect());
-        if !verdict.messages.is_empty() {
+        let compatibility = self.compare(&draft, config, registry.live(subject).collect());
+        if !compatibility.messages.is_empty() {
             return Err(Code::Incompatible.because(format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
-                verdict.messages.join(", ")
+                compatibility.messages.join(", ")
             )));
         }
-        self.warnings = verdict.warnings;
+        self.warnings = compatibility.warnings;
         let id = self.id_for(subject::split(subject).0, &draft.content)?;
         let replaced = registry
             .versions(subject)
