@@ -52,7 +52,7 @@ pub(crate) struct Walk {
     depth: usize,
     budget: Budget,
     exceeded: Option<Stop>,
-    verdicts: BTreeMap<Pair, Verdict>,
+    states: BTreeMap<Pair, PairState>,
     /// The pairs that have passed, in that order.
     passed: Vec<Pair>,
     /// A type that is used in several places has its findings at the first.
@@ -67,7 +67,7 @@ pub(crate) type Wording = (String, String);
 type Pair = (u32, u32, bool);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum PairState {
     Pending,
     /// Pending, and a cycle has counted it as passed.
     Assumed,
@@ -99,7 +99,7 @@ impl Walk {
             depth: 0,
             budget: Budget::new(MAX_STEPS, MAX_DEPTH),
             exceeded: None,
-            verdicts: BTreeMap::new(),
+            states: BTreeMap::new(),
             passed: Vec::new(),
             reported: BTreeSet::new(),
             failures: Vec::new(),
@@ -148,13 +148,13 @@ impl Walk {
         }
         let pair = (reader as u32, writer as u32, self.is_reversed);
         let needs_findings = !self.is_trial && self.reported.insert(pair);
-        if let Some(verdict) = self.verdicts.get_mut(&pair).filter(|_| !needs_findings) {
-            if *verdict == Verdict::Pending {
-                *verdict = Verdict::Assumed;
+        if let Some(state) = self.states.get_mut(&pair).filter(|_| !needs_findings) {
+            if *state == PairState::Pending {
+                *state = PairState::Assumed;
             }
-            return Start::Known(*verdict != Verdict::Failed);
+            return Start::Known(*state != PairState::Failed);
         }
-        self.verdicts.insert(pair, Verdict::Pending);
+        self.states.insert(pair, PairState::Pending);
         let had_failed = replace(&mut self.has_failed, false);
         let visit = Visit { pair, path_bytes: self.path.len(), passed: self.passed.len(), had_failed };
         self.path.push_str(place);
@@ -166,13 +166,14 @@ impl Walk {
         self.depth -= 1;
         self.path.truncate(visit.path_bytes);
         let passes = !replace(&mut self.has_failed, visit.had_failed);
-        let before = self.verdicts.insert(visit.pair, if passes { Verdict::Passed } else { Verdict::Failed });
+        let before =
+            self.states.insert(visit.pair, if passes { PairState::Passed } else { PairState::Failed });
         if passes {
             self.passed.push(visit.pair);
-        } else if before == Some(Verdict::Assumed) {
+        } else if before == Some(PairState::Assumed) {
             // These may have passed only because of the wrong assumption.
             for pair in self.passed.drain(visit.passed..) {
-                self.verdicts.remove(&pair);
+                self.states.remove(&pair);
             }
         }
         passes
