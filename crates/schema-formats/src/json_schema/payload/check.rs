@@ -18,13 +18,13 @@ const VERDICT_BYTES: usize = 128;
 
 /// For each item or property, whether a subschema has applied to it. Empty unless an `unevaluated*` asks.
 type Evaluated = Vec<bool>;
-type Verdict<T = ()> = Result<T, Fault>;
+type Checked<T = ()> = Result<T, Fault>;
 
 struct Check<'a> {
     graph: &'a Graph,
     budget: Budget,
     matcher: Matcher,
-    kept: BTreeMap<(usize, Identity, bool), Verdict<Evaluated>>,
+    kept: BTreeMap<(usize, Identity, bool), Checked<Evaluated>>,
     kept_bytes: usize,
     /// A limit that has ended the walk. No `not` or other branch can turn that into a pass.
     stop: Option<Stop>,
@@ -44,12 +44,12 @@ struct Visit<'a> {
 pub(super) fn check(graph: &Graph, value: &Json, budget: Budget) -> Result<(), Stop> {
     let (matcher, kept, kept_bytes, stop) = Default::default();
     let mut check = Check { graph, budget, matcher, kept, kept_bytes, stop };
-    let verdict = check.visit(Visit { id: ROOT, value, depth: 0, level: 0, needs_evaluated: false });
-    check.stop.or_else(|| Some(reasons::mismatch(graph, value, verdict.err()?))).map_or(Ok(()), Err)
+    let checked = check.visit(Visit { id: ROOT, value, depth: 0, level: 0, needs_evaluated: false });
+    check.stop.or_else(|| Some(reasons::mismatch(graph, value, checked.err()?))).map_or(Ok(()), Err)
 }
 
 impl Check<'_> {
-    fn visit(&mut self, mut at: Visit<'_>) -> Verdict<Evaluated> {
+    fn visit(&mut self, mut at: Visit<'_>) -> Checked<Evaluated> {
         let schema = &self.graph[at.id];
         self.own_keywords(at)?;
         let (count, unevaluated) = match at.value {
@@ -77,7 +77,7 @@ impl Check<'_> {
         Ok(evaluated)
     }
 
-    fn own_keywords(&mut self, at: Visit<'_>) -> Verdict {
+    fn own_keywords(&mut self, at: Visit<'_>) -> Checked {
         self.spend(at, 0)?;
         let schema = &self.graph[at.id];
         at.require(schema.constant != Some(false), "false")?;
@@ -98,7 +98,7 @@ impl Check<'_> {
         keyword: &'static str,
         children: &Children,
         evaluated: &mut Evaluated,
-    ) -> Verdict {
+    ) -> Checked {
         match (keyword, children) {
             ("$ref", Children::One(id)) => merge(evaluated, self.reference(at.with(*id)))?,
             ("allOf", Children::List(ids)) => {
@@ -127,20 +127,20 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn reference(&mut self, at: Visit<'_>) -> Verdict<Evaluated> {
+    fn reference(&mut self, at: Visit<'_>) -> Checked<Evaluated> {
         let (key, before) = ((at.id, at.value as Identity, at.needs_evaluated), self.budget.spent);
         if let Some(known) = self.kept.get(&key) {
             return known.clone();
         }
-        let verdict = self.visit(at);
+        let checked = self.visit(at);
         if self.budget.spent - before >= KEPT_FROM_STEPS {
             if self.kept_bytes > KEPT_BYTES {
                 (self.kept, self.kept_bytes) = Default::default();
             }
-            self.kept_bytes += VERDICT_BYTES + verdict.as_ref().map_or(0, Vec::len);
-            self.kept.insert(key, verdict.clone());
+            self.kept_bytes += VERDICT_BYTES + checked.as_ref().map_or(0, Vec::len);
+            self.kept.insert(key, checked.clone());
         }
-        verdict
+        checked
     }
 
     /// Of several faults, that of the branch which got furthest is most likely the intended one.
@@ -150,7 +150,7 @@ impl Check<'_> {
         is_exclusive: bool,
         ids: &[usize],
         evaluated: &mut Evaluated,
-    ) -> Verdict {
+    ) -> Checked {
         let (mut fits, mut furthest) = (false, at.fault("anyOf"));
         let progress = |it: Fault| {
             (
@@ -171,7 +171,7 @@ impl Check<'_> {
         if fits { Ok(()) } else { Err(furthest) }
     }
 
-    fn items(&mut self, at: Visit<'_>, items: &[Json], evaluated: &mut Evaluated) -> Verdict {
+    fn items(&mut self, at: Visit<'_>, items: &[Json], evaluated: &mut Evaluated) -> Checked {
         let schema = &self.graph[at.id];
         for (position, item) in items.iter().enumerate() {
             let Some(id) = schema.item(position) else { break };
@@ -196,7 +196,7 @@ impl Check<'_> {
         at: Visit<'_>,
         members: &[(String, Json)],
         evaluated: &mut Evaluated,
-    ) -> Verdict {
+    ) -> Checked {
         let schema = &self.graph[at.id];
         let (named, patterns) = (schema.named("properties"), schema.named("patternProperties"));
         let (rest, names) = (schema.one("additionalProperties"), schema.one("propertyNames"));
@@ -233,12 +233,12 @@ impl Check<'_> {
     /// The next key has the same address, so the verdicts about this one are dropped.
     fn allows_key(&mut self, at: Visit<'_>, key: &str) -> bool {
         let kept = (std::mem::take(&mut self.kept), self.kept_bytes);
-        let verdict = self.visit(at.inner(at.id, &key.into()));
+        let checked = self.visit(at.inner(at.id, &key.into()));
         (self.kept, self.kept_bytes) = kept;
-        verdict.is_ok()
+        checked.is_ok()
     }
 
-    fn matches(&mut self, at: Visit<'_>, pattern: &str, text: &str) -> Verdict<bool> {
+    fn matches(&mut self, at: Visit<'_>, pattern: &str, text: &str) -> Checked<bool> {
         self.matcher.matches(pattern, text, &mut self.budget).map_err(|why| {
             self.stop.get_or_insert(Stop::mismatch(why.0));
             at.fault("pattern")
@@ -246,7 +246,7 @@ impl Check<'_> {
     }
 
     /// Takes one step and `more`.
-    fn spend(&mut self, at: Visit<'_>, more: usize) -> Verdict {
+    fn spend(&mut self, at: Visit<'_>, more: usize) -> Checked {
         self.budget.spent += more;
         if self.stop.is_none() {
             self.stop = self.budget.enter(at.depth).err();
@@ -268,13 +268,13 @@ impl Visit<'_> {
         Fault { id: self.id, keyword, value: self.value, level: self.level, position: 0 }
     }
 
-    fn require(self, holds: bool, keyword: &'static str) -> Verdict {
+    fn require(self, holds: bool, keyword: &'static str) -> Checked {
         if holds { Ok(()) } else { Err(self.fault(keyword)) }
     }
 }
 
-fn merge(evaluated: &mut Evaluated, verdict: Verdict<Evaluated>) -> Verdict {
-    verdict.map(|more| evaluated.iter_mut().zip(more).for_each(|(it, also)| *it |= also))
+fn merge(evaluated: &mut Evaluated, checked: Checked<Evaluated>) -> Checked {
+    checked.map(|more| evaluated.iter_mut().zip(more).for_each(|(it, also)| *it |= also))
 }
 
 fn mark(evaluated: &mut Evaluated, position: usize) {
