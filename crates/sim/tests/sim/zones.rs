@@ -28,13 +28,13 @@ fn votes_that_never_move_are_noticed() {
     assert!(stopped > 20, "{stopped}");
 }
 
-type Verdict = Result<(), &'static str>;
+type Checked = Result<(), &'static str>;
 
-fn require(holds: bool, otherwise: &'static str) -> Verdict {
+fn require(holds: bool, otherwise: &'static str) -> Checked {
     if holds { Ok(()) } else { Err(otherwise) }
 }
 
-fn run(seed: u64, exchanges: bool) -> Verdict {
+fn run(seed: u64, exchanges: bool) -> Checked {
     let mut world = World::new(seed, exchanges);
     let all = Vec::from_iter(world.zones.keys().copied());
     // The racks of an old cluster arrive with a rolling restart.
@@ -89,7 +89,7 @@ impl World {
             (BrokerConfig::new(Default::default()).unwrap(), Image::default(), group.voters.clone());
         let mut world =
             Self { random, config, image, zones, has_racks: false, exchanges, group, leader: None, later };
-        world.commit(features::format(&world.image, "zones", None));
+        world.commit(features::format(&world.image, "zones", milena_levels::Level::FLOOR));
         (1..=count).for_each(|id| world.start(BrokerId(id)));
         world
     }
@@ -169,12 +169,12 @@ impl World {
         Ok(true)
     }
 
-    fn settle(&mut self) -> Verdict {
+    fn settle(&mut self) -> Checked {
         (0..SETTLING).try_for_each(|_| self.round().map(drop))?;
         require(!self.round()?, "the votes do not come to rest")
     }
 
-    fn lose(&mut self, zone: usize) -> Verdict {
+    fn lose(&mut self, zone: usize) -> Checked {
         self.settle()?;
         let lost = Vec::from_iter(self.zones.iter().filter(|(_, it)| **it == zone).map(|(id, _)| *id));
         if self.image.brokers().any(|it| self.zones[&it.id] == ZONES - 1) {
@@ -190,7 +190,7 @@ impl World {
     }
 
     /// Creates a topic in a copy of the metadata, and fences the lost brokers there one after the other.
-    fn check_partitions(&mut self, lost: &[BrokerId]) -> Verdict {
+    fn check_partitions(&mut self, lost: &[BrokerId]) -> Checked {
         let new = topics::NewTopic {
             name: "t".into(),
             partitions: 72,
