@@ -17,7 +17,6 @@ use super::check;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Kind {
-    /// A topic.
     Topic = 2,
     /// A broker; the empty name means the defaults of all brokers.
     Broker = 4,
@@ -25,14 +24,12 @@ pub enum Kind {
     BrokerLogger = 8,
     /// A subscription to client metrics.
     ClientMetrics = 16,
-    /// A group.
     Group = 32,
 }
 
 /// One configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Name.
     pub name: String,
     /// Value; `None` if it has none or is secret.
     pub value: Option<String>,
@@ -70,11 +67,9 @@ impl Source {
     pub const DYNAMIC_BROKER: Source = Source(2);
     /// Of all brokers, set at run time.
     pub const DYNAMIC_DEFAULT_BROKER: Source = Source(3);
-    /// The default.
     pub const DEFAULT: Source = Source(5);
     /// Of a client metrics subscription.
     pub const CLIENT_METRICS: Source = Source(7);
-    /// Of the group.
     pub const GROUP: Source = Source(8);
 
     /// Kafka's name.
@@ -96,7 +91,6 @@ impl Source {
 /// A change of one configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Sets the value.
     Set(String, String),
     /// Goes back to the default.
     Unset(String),
@@ -107,7 +101,6 @@ pub enum Change {
 }
 
 impl Change {
-    /// Name of the configuration.
     pub fn name(&self) -> &str {
         match self {
             Self::Set(name, _) | Self::Unset(name) | Self::Append(name, _) | Self::Subtract(name, _) => name,

@@ -12,7 +12,6 @@ use super::check;
 /// A token. Times are in milliseconds since 1970.
 #[derive(Debug, Clone)]
 pub struct Token {
-    /// Its name.
     pub id: String,
     /// The password for a login by it, before it is written in base64.
     pub hmac: Vec<u8>,

@@ -16,7 +16,6 @@ const NO_MAJORITY: &str =
 /// What is known of a partition.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
-    /// Its leader.
     pub leader: Option<i32>,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<i32>,
@@ -122,12 +121,13 @@ impl Facts {
         self.explain_with(&BTreeMap::new(), &BTreeSet::new())
     }
 
-    /// The same, given the error of each replica that cannot be written, and the replicas whose logs are `closed`.
+    /// As [`Self::explain`], given the error of each replica that cannot be written, and the replicas whose logs are
+    /// `closed`.
     pub fn explain_with(&self, write_errors: &BTreeMap<i32, &str>, closed: &BTreeSet<i32>) -> Explained {
         self.explain_observed(write_errors, closed, &[])
     }
 
-    /// The same, given what has stalled of this partition and of the Raft groups.
+    /// As [`Self::explain_with`], given what has stalled of this partition and of the Raft groups.
     pub fn explain_observed(
         &self,
         write_errors: &BTreeMap<i32, &str>,

@@ -23,7 +23,7 @@ pub enum Failure {
     },
     /// The error is printed already; only the exit code is left.
     Reported,
-    /// The same, for a command that has more than one exit code for failures.
+    /// As [`Self::Reported`], for a command that has more than one exit code for failures.
     ReportedAs(u8),
     /// The reader of the output has closed it (`milena consume | head`): end quietly.
     BrokenPipe,

@@ -123,7 +123,7 @@ pub async fn commit(
     commit_with_epochs(client, group, offsets.collect()).await
 }
 
-/// The same with the leader epochs of the last consumed records.
+/// As [`commit`], with the leader epochs of the last consumed records.
 pub async fn commit_with_epochs(
     client: &Client,
     group: &str,
@@ -137,7 +137,7 @@ pub async fn commit_with_epochs(
     .await
 }
 
-/// The same with the text that a consumer has attached to each.
+/// As [`commit_with_epochs`], with the text that a consumer has attached to each.
 pub async fn commit_with_metadata(
     client: &Client,
     group: &str,

@@ -18,7 +18,6 @@ pub use milena_group::GroupType;
 /// A group as a list shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing {
-    /// Group id.
     pub id: String,
     /// `consumer`, `connect`, or empty.
     pub protocol: String,
@@ -31,9 +30,7 @@ pub struct Listing {
 /// A group and its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Group id.
     pub id: String,
-    /// Its type.
     pub kind: GroupType,
     /// Kafka's name of the state.
     pub state: String,
@@ -50,11 +47,9 @@ pub struct GroupDescription {
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Member id.
     pub id: String,
     /// Group instance id of a static member.
     pub instance: Option<String>,
-    /// Client id.
     pub client: String,
     /// Host it connects from, as the broker prints it.
     pub host: String,

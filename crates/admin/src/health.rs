@@ -23,7 +23,6 @@ const REPLICATED: usize = 3;
 pub struct Health {
     /// Whether there are no `reasons`.
     pub healthy: bool,
-    /// Live brokers.
     pub brokers: usize,
     /// The active controller.
     pub controller: Option<i32>,
@@ -31,7 +30,6 @@ pub struct Health {
     pub reasons: Vec<String>,
     /// Voters that do not answer it.
     pub silent_voters: Vec<i32>,
-    /// Brokers that are fenced.
     pub fenced_brokers: Vec<i32>,
     /// The brokers that this client cannot reach at their advertised addresses.
     pub misadvertised_brokers: Vec<i32>,
@@ -109,7 +107,7 @@ impl Health {
         self
     }
 
-    /// The same from the answers for a diagnosis.
+    /// As [`Self::of`], from the answers for a diagnosis.
     pub fn of_examined(found: &Examination) -> Self {
         let settings = found.broker_settings.values().next().map(Vec::as_slice).unwrap_or_default();
         Self::judge(&found.members, &found.fenced, found.quorum.as_ref(), found.unhealthy(), 1)

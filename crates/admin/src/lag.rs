@@ -21,7 +21,7 @@ pub async fn timestamps(
     first_records(client, offsets, |record| record.timestamp).await
 }
 
-/// The same for any part of the records.
+/// As [`timestamps`], for any part of the records.
 pub async fn first_records<T>(
     client: &Client,
     offsets: &BTreeMap<TopicPartition, i64>,

@@ -53,9 +53,7 @@ const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// A partition by its topic's name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// Topic.
     pub topic: String,
-    /// Partition.
     pub partition: i32,
 }
 

@@ -31,7 +31,7 @@ pub async fn of_broker(
     Ok(found.into_iter().filter_map(|(at, it)| Some((at, it.current?))).collect())
 }
 
-/// The same with the directories to which they move.
+/// As [`of_broker`], with the directories to which they move.
 pub async fn placements(
     client: &Client,
     broker: i32,

@@ -29,7 +29,6 @@ pub mod at {
 /// What was found: an offset, and the timestamp of the record there. Both -1 if there is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
-    /// The offset.
     pub offset: i64,
     /// Milliseconds since 1970.
     pub timestamp: i64,

@@ -12,7 +12,6 @@ use crate::offsets::{self, at};
 /// A topic, or some of its partitions: `orders` or `orders:0,2`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicSelection {
-    /// The topic.
     pub topic: String,
     /// Its partitions; all if empty.
     pub partitions: Vec<i32>,

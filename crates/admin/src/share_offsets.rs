@@ -80,7 +80,7 @@ pub async fn describe(client: &Client, group: &str) -> Result<ShareOffsets, Erro
     Ok(describe_with_waiting(client, group).await?.0)
 }
 
-/// The same, and the waiting records where the leaders report some of that kind.
+/// As [`describe`], and the waiting records where the leaders report some of that kind.
 pub async fn describe_with_waiting(
     client: &Client,
     group: &str,

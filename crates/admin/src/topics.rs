@@ -24,7 +24,6 @@ use super::{CHANGE_TIMEOUT_MS, TopicPartition, check};
 /// A topic and its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Name.
     pub name: String,
     /// Id; zero if the broker reports none.
     pub id: Uuid,
@@ -34,7 +33,6 @@ pub struct TopicDescription {
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// A partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionDescription {
     /// Number.
@@ -73,7 +71,6 @@ impl TopicDescription {
 /// A topic to be created.
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
-    /// Name.
     pub name: String,
     /// Partitions; -1 takes the broker's default.
     pub partitions: i32,

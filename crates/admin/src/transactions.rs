@@ -22,7 +22,6 @@ pub struct Listing {
     pub id: String,
     /// Broker that coordinates it.
     pub coordinator: i32,
-    /// Producer id.
     pub producer_id: i64,
     /// Kafka's name of the state, such as `Ongoing`.
     pub state: String,
@@ -48,9 +47,7 @@ pub struct Description {
     pub id: String,
     /// Broker that coordinates it.
     pub coordinator: i32,
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Kafka's name of the state.
     pub state: String,
@@ -65,9 +62,7 @@ pub struct Description {
 /// A transaction that is open in a partition and that no coordinator will end.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Hanging {
-    /// The partition.
     pub partition: TopicPartition,
-    /// Its producer.
     pub producer: ProducerState,
 }
 

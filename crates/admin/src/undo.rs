@@ -37,7 +37,7 @@ pub async fn topics(client: &Client, brokers: &[i32]) -> Outcome<KeptTopics> {
     Ok(newest)
 }
 
-/// The same from one broker, so without their bytes.
+/// As [`topics`], from one broker, so without their bytes.
 pub async fn topics_in_brief(client: &Client) -> Result<KeptTopics, Error> {
     let kept = ask(client, Target::Any, UndoRequest::Topics, "list the deleted topics").await?;
     Ok(kept.unwrap_or(KeptTopics { why_final: Some(NO_UNDO.to_owned()), ..KeptTopics::default() }))

@@ -16,16 +16,13 @@ pub type User = (String, Vec<(ScramHash, i32)>);
 /// A change of a user's password for one mechanism.
 #[derive(Debug, Clone)]
 pub enum Change {
-    /// Sets it.
     Set {
         /// The mechanism.
         hash: ScramHash,
         /// How often the password is hashed.
         iterations: u32,
-        /// The password.
         password: Secret,
     },
-    /// Removes it.
     Remove(ScramHash),
 }
 

@@ -21,7 +21,6 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// A node of the quorum: its id and the id of its data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoterKey {
-    /// Its id.
     pub id: i32,
     /// Its data directory's id.
     pub directory: Uuid,

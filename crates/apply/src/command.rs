@@ -51,7 +51,6 @@ pub struct ApplyArgs {
 }
 
 impl ApplyArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let findings = &mut Findings::default();
         let manifests = self.read(findings)?;

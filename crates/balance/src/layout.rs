@@ -36,13 +36,11 @@ pub enum BrokerState {
 /// A broker as reports show it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BrokerSummary {
-    /// Its id.
     pub id: BrokerId,
     /// Its state, as the balancer sees it.
     pub state: BrokerState,
     /// Its replicas, including those that are being added or removed. Those of deleted topics count only in a drain.
     pub replicas: usize,
-    /// Their size.
     pub size_bytes: u64,
     /// Partitions that it leads.
     pub leaders: usize,
@@ -61,7 +59,7 @@ pub(crate) struct Layout<'a> {
 
 pub(crate) struct PlannedBroker {
     pub(crate) now: BrokerSummary,
-    /// The same number for all brokers of a rack.
+    /// One number for all brokers of a rack.
     pub(crate) rack: Option<usize>,
     pub(crate) history: BrokerHistory,
     /// Its replicas together.
@@ -70,7 +68,7 @@ pub(crate) struct PlannedBroker {
     pub(crate) share: Weight,
     /// Bytes of its replicas after all moves.
     pub(crate) final_bytes: f64,
-    /// The same, including the replicas that leave. They need space until their copies are complete.
+    /// As `final_bytes`, including the replicas that leave. They need space until their copies are complete.
     pub(crate) peak_bytes: f64,
     /// The disk use up to which a move that is not urgent may fill it.
     pub(crate) soft_limit: f64,

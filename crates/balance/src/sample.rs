@@ -13,18 +13,15 @@ pub struct Sample {
     pub produce_p99_us: u64,
     /// Whether a disk is stalled: it finishes no writes.
     pub disk_stands_still: bool,
-    /// All its replicas.
     pub replicas: Vec<ReplicaSample>,
 }
 
 /// The load of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaSample {
-    /// Id of the topic.
     pub topic: Uuid,
     /// Number of the partition.
     pub index: i32,
-    /// Size of the log.
     pub size_bytes: u64,
     /// Bytes that producers have written since the replica was opened.
     pub bytes_in: u64,

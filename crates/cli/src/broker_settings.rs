@@ -34,7 +34,7 @@ impl SettingsArgs {
         self.load_with(outside::variables().collect())
     }
 
-    /// The same with the variables of another process.
+    /// As [`Self::load`], with the variables of another process.
     pub fn load_with(self, environment: Vec<(String, String)>) -> Result<Loaded, String> {
         let mut sources = Sources {
             file: self.config.as_deref().map(read).transpose()?,

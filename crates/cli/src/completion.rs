@@ -35,7 +35,6 @@ pub struct CompletionsArgs {
 }
 
 impl CompletionsArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let name = match self.shell {
             Shell::Bash => "bash",

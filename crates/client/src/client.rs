@@ -257,7 +257,7 @@ impl Client {
         self.topic_once(Topic::is_led, name, create).await
     }
 
-    /// The same for a producer: the topic may be created, and one partition with a leader is enough.
+    /// As [`Self::topic`], for a producer: the topic may be created, and one partition with a leader is enough.
     pub async fn writable_topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
         self.topic_once(|topic| topic.partitions.iter().any(|it| it.leader.is_some()), name, true).await
     }

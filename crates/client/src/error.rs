@@ -10,7 +10,6 @@ use crate::{LoginFault, TlsFault};
 /// Why a call failed. Every caller that waited for the same result gets a clone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// An invalid address.
     #[error("{address} is not an address: {reason}; write host:port, for example localhost:9092")]
     BadAddress {
         /// As given.
@@ -43,7 +42,6 @@ pub enum Error {
          its `advertised.listeners` to an address that clients reach"
     )]
     Misadvertised {
-        /// Its id.
         broker: i32,
         /// `host:port`, as advertised.
         address: String,
@@ -97,7 +95,6 @@ pub enum Error {
     /// The broker does not speak any version that we do.
     #[error("{address} serves {api} in {theirs}, and this client in {ours:?}; one of the two is too old")]
     NoCommonVersion {
-        /// Which API.
         api: ApiKey,
         /// `host:port`.
         address: String,
@@ -127,7 +124,6 @@ pub enum Error {
     /// A partition that the topic does not have.
     #[error("topic {topic} has no partition {partition}, it has {count}")]
     NoSuchPartition {
-        /// The topic.
         topic: String,
         /// As asked for.
         partition: i32,
@@ -137,7 +133,6 @@ pub enum Error {
     /// The bytes are not a valid response.
     #[error("{address} answered {api} with bytes that are not a valid response: {reason}")]
     BadAnswer {
-        /// Which API.
         api: ApiKey,
         /// `host:port`.
         address: String,
@@ -146,26 +141,14 @@ pub enum Error {
     },
     /// A partition that this consumer does not read.
     #[error("{topic}-{partition} is not among the partitions that this consumer reads")]
-    NotAssigned {
-        /// The topic.
-        topic: String,
-        /// The partition.
-        partition: i32,
-    },
+    NotAssigned { topic: String, partition: i32 },
     /// No committed offset, and the options do not say where to begin.
     #[error("the group has no offset for {topic}-{partition}; choose where to begin: earliest or latest")]
-    NoPosition {
-        /// The topic.
-        topic: String,
-        /// The partition.
-        partition: i32,
-    },
+    NoPosition { topic: String, partition: i32 },
     /// Records that cannot be read.
     #[error("{topic}-{partition} at offset {offset}: {reason}")]
     BadRecords {
-        /// The topic.
         topic: String,
-        /// The partition.
         partition: i32,
         /// Base offset of the batch, or the position before it.
         offset: i64,
@@ -178,7 +161,6 @@ pub enum Error {
     /// A request that the chosen version cannot carry.
     #[error("{api} cannot be sent: {reason}")]
     BadRequest {
-        /// Which API.
         api: ApiKey,
         /// What does not fit.
         reason: EncodeError,

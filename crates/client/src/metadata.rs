@@ -13,7 +13,6 @@ use crate::address::Address;
 /// A broker and its advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its id.
     pub id: i32,
     /// Advertised host.
     pub host: String,
@@ -34,14 +33,11 @@ pub struct Partition {
     pub leader_epoch: i32,
     /// Ids of all replicas, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Ids of the in-sync replicas.
     pub in_sync_replicas: Vec<i32>,
 }
 
-/// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
     /// Its id; zero if the broker does not report it.
     pub id: Uuid,

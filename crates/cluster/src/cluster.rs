@@ -30,9 +30,7 @@ const AUTO_CREATE_TIMEOUT_MS: i32 = 5_000;
 
 /// The metadata, the brokers and the two quorums.
 pub struct Cluster {
-    /// This broker.
     pub broker_id: BrokerId,
-    /// The current settings.
     pub settings: Arc<Settings>,
     /// The metadata that this broker has applied, and that it returns to clients.
     pub view: Arc<View>,
@@ -55,7 +53,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The current settings.
     #[inline]
     pub fn settings(&self) -> Guard<Arc<BrokerConfig>> {
         self.settings.broker()

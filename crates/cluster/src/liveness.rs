@@ -22,7 +22,7 @@ const FENCING_DELAY: Duration = Duration::from_secs(1);
 
 /// Entries by which a node may lag behind in a Raft group: more than a busy node lags between two heartbeats.
 pub const MAX_LAG: u64 = 1_000;
-/// The same limit for a voter that lacks large entries: a slow link needs a second or two for them.
+/// As `MAX_LAG`, for a voter that lacks large entries: a slow link needs a second or two for them.
 const MAX_LAG_BYTES: u64 = 1 << 20;
 
 /// Most brokers that are contacted for one response. In a larger cluster the connections would cost more than the
@@ -154,7 +154,6 @@ impl Liveness {
         self.waiting_groups.lock().unwrap().clone()
     }
 
-    /// Sets these groups.
     pub fn set_waiting_groups(&self, groups: Vec<(GroupId, Duration)>) {
         *self.waiting_groups.lock().unwrap() = groups;
     }

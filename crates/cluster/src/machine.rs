@@ -44,7 +44,6 @@ impl Committed {
         }
     }
 
-    /// The current image.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }

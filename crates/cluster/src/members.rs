@@ -197,7 +197,6 @@ pub enum MembersError {
     /// No leader made the change in time; it may still take effect.
     #[error("the leader of {group} did not answer in time: {last}")]
     TimedOut {
-        /// The Raft group.
         group: String,
         /// The last error.
         last: String,

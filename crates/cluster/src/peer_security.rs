@@ -13,7 +13,6 @@ use milena_wire::ErrorCode;
 use crate::Explained;
 use crate::{Members, releases};
 
-/// The setting.
 pub const SETTING: &str = "milena.peer.security";
 /// Longest wait for the answer of a node.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,7 +21,6 @@ pub enum ConfigCommand {
 }
 
 impl ConfigCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             ConfigCommand::Describe(it) => it.run().await,

@@ -48,7 +48,6 @@ pub struct ConsoleArgs {
 }
 
 impl ConsoleArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let security = match self.login {
             true => self.connection.security.read()?,

@@ -91,7 +91,6 @@ produce -f json` reads), or a template:\n  %t topic, %p partition, %o offset, %e
 value, number of headers; %% a percent sign\n  \\n \\t \\r \\0 \\\\ \\xHH bytes";
 
 impl ConsumeArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         if self.filter.is_some() && (self.group.is_some() || self.share_group.is_some()) {
             return Err(Failure::new("with --filter, the group would lose the records that do not match")

@@ -54,7 +54,6 @@ pub struct BundleArgs {
 }
 
 impl DebugCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let Self::Bundle(args) = self;
         let files = collect(&args.connection.open().await?).await?;

@@ -25,7 +25,6 @@ struct Report<'a> {
 }
 
 impl DoctorArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let mut found = Examination::of(&client).await?;

@@ -31,7 +31,6 @@ pub enum ExplainSubject {
 }
 
 impl ExplainSubject {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             Self::Partition(it) => it.run().await,
@@ -48,7 +47,6 @@ pub enum ExplainCommand {
 }
 
 impl ExplainCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             ExplainCommand::Partition(it) => it.run().await,

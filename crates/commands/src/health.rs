@@ -51,7 +51,6 @@ pub struct HealthArgs {
 }
 
 impl HealthArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         if self.ready {
             let message = readiness::ask(&self.http_listener, self.timeout).await?;

@@ -144,7 +144,6 @@ impl ProduceArgs {
         }
     }
 
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         if self.topic.is_none() && self.format == LineFormat::Text {
             return Err(Failure::new("which topic?").hint("milena produce TOPIC"));

@@ -56,7 +56,6 @@ pub struct AddArgs {
 }
 
 impl ProfileCommand {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let message = match self {
             Self::Add(it) => it.add()?,

@@ -97,7 +97,6 @@ pub struct StatusArgs {
 }
 
 impl TierCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let args = match self {
             Self::Status(args) => args,

@@ -43,7 +43,6 @@ pub enum TopicCommand {
 }
 
 impl TopicCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             TopicCommand::Create(it) => it.run().await,

@@ -25,7 +25,6 @@ pub enum TxnCommand {
 }
 
 impl TxnCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             TxnCommand::List(it) => it.run().await,

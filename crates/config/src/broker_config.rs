@@ -76,7 +76,7 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// The same broker with these settings altered at run time, for all brokers and for this one.
+    /// This broker with these settings altered at run time, for all brokers and for this one.
     ///
     /// Cannot fail: a value that does not parse is ignored, and so is a setting that cannot change at run time, or
     /// that [`BrokerConfig::validate_effects`] refuses.

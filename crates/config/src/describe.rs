@@ -27,13 +27,11 @@ pub enum Source {
 /// One setting as reported to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Name.
     pub name: String,
     /// Value in force; null when unset or sensitive.
     pub value: Option<String>,
     /// Where it was set.
     pub source: Source,
-    /// Type code.
     pub kind: ConfigType,
     /// Whether the value is withheld.
     pub sensitive: bool,

@@ -11,7 +11,6 @@ pub enum Invalid {
     /// The value has the wrong form or lies outside the setting's bounds.
     #[error("Invalid value {value} for configuration {name}: {reason}")]
     Value {
-        /// Name of the setting.
         name: String,
         /// The value as it was given.
         value: String,
@@ -20,10 +19,7 @@ pub enum Invalid {
     },
     /// A list names one member twice.
     #[error("Configuration '{name}' values must not be duplicated.")]
-    Duplicated {
-        /// Name of the setting.
-        name: String,
-    },
+    Duplicated { name: String },
     /// A topic has no such setting.
     #[error("Unknown topic config name: {0}")]
     UnknownTopicConfig(String),
@@ -85,7 +81,6 @@ pub enum StartError {
     /// The first user of the cluster cannot be read. The value is a secret.
     #[error("{variable}: {reason}")]
     FirstUser {
-        /// The variable.
         variable: &'static str,
         /// What is wrong.
         reason: String,

@@ -7,9 +7,7 @@ use crate::StartError;
 /// The user that is created if a cluster has no user yet.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FirstUser {
-    /// Its name.
     pub name: String,
-    /// Its password.
     pub password: String,
 }
 

@@ -7,7 +7,6 @@ use crate::{BrokerConfig, Invalid, Overrides};
 /// A service with a port of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HttpApi {
-    /// The schema registry.
     Registry,
     /// Records over HTTP.
     Rest,

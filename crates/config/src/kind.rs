@@ -78,11 +78,9 @@ impl ConfigType {
 pub enum Value {
     /// Not set. Some settings have this as their default.
     Null,
-    /// Of a Boolean.
     Boolean(bool),
     /// Of an Int, Short or Long, within the type's range.
     Long(i64),
-    /// Of a Double.
     Double(f64),
     /// Of a String, Class or Password.
     Text(String),

@@ -81,7 +81,6 @@ pub struct Listener {
     pub host: String,
     /// Port. 0 means any free port when binding, and the bound port when advertised.
     pub port: u16,
-    /// Its protocol.
     pub protocol: SecurityProtocol,
 }
 

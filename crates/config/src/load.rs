@@ -62,7 +62,8 @@ impl Sources {
         self.load_for(Purpose::Serve, outside)
     }
 
-    /// The same for a tool that works on the data directory and opens no listener: the keys of TLS may be missing.
+    /// As [`Self::load_with`], for a tool that works on the data directory and opens no listener: the keys of TLS may
+    /// be missing.
     pub fn load_for_storage(self, outside: &dyn Outside) -> Result<Loaded, StartError> {
         self.load_for(Purpose::Storage, outside)
     }

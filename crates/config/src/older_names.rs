@@ -6,7 +6,6 @@ use crate::{Invalid, Overrides, StartError};
 
 const LISTENERS: &str = "listeners";
 const ADVERTISED_LISTENERS: &str = "advertised.listeners";
-/// The default of `port`.
 const DEFAULT_PORT: u16 = 9092;
 
 /// Replaces the older names with the newer ones. An explicit newer name takes precedence. Returns messages that

@@ -14,7 +14,6 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// What providers read.
 pub trait Outside {
-    /// An environment variable.
     fn variable(&self, name: &str) -> Option<String>;
     /// The bytes of a regular file; the error is a sentence that names it.
     fn read(&self, file: &Path) -> Result<Vec<u8>, String>;

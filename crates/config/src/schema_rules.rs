@@ -22,7 +22,7 @@ pub enum NameStrategy {
 pub struct SchemaRules {
     /// `None` if keys are not checked.
     pub key: Option<NameStrategy>,
-    /// The same for values.
+    /// As `key`, for values.
     pub value: Option<NameStrategy>,
     /// Whether a payload must be a value of its schema.
     pub checks_payloads: bool,

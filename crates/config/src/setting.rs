@@ -32,7 +32,6 @@ pub enum Scope {
 /// A broker setting that applies when this one is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
-    /// Its name.
     pub name: &'static str,
     /// The unit its number has.
     pub unit: Unit,
@@ -41,7 +40,6 @@ pub struct Synonym {
 /// Unit of a synonym in relation to the setting it stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
-    /// The same.
     Same,
     /// Minutes, where the setting has milliseconds.
     Minutes,
@@ -68,7 +66,6 @@ pub struct Setting {
     pub name: &'static str,
     /// Name of the method that reads it on its typed view.
     pub accessor: &'static str,
-    /// Its type.
     pub kind: ConfigType,
     /// Its default, as a client sees it; absent for "not set".
     pub default: Option<&'static str>,

@@ -71,7 +71,6 @@ fn store_of_plug_in(settings: &Overrides) -> Result<String, Invalid> {
 pub struct AgeAndSize {
     /// Milliseconds.
     pub ms: i64,
-    /// Bytes.
     pub bytes: i64,
 }
 

@@ -42,13 +42,11 @@ pub enum CompressionType {
     Producer,
     /// None.
     Uncompressed,
-    /// gzip.
     Gzip,
     /// snappy, in xerial framing.
     Snappy,
     /// lz4 frames.
     Lz4,
-    /// zstd.
     Zstd,
 }
 

@@ -2,12 +2,9 @@
 
 use crate::StartError;
 
-/// One topic to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicToCreate {
-    /// Its name.
     pub name: String,
-    /// Number of partitions.
     pub partitions: i32,
     /// Number of replicas.
     pub replication_factor: i16,

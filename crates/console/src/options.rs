@@ -51,7 +51,6 @@ pub enum Admission {
 /// A listener for programs.
 #[derive(Debug, Clone)]
 pub struct ClientEndpoint {
-    /// Name of the listener.
     pub name: String,
     /// As `host:port`.
     pub address: String,
@@ -75,13 +74,11 @@ pub trait GroupSource: Sync {
 /// What the console shows of a group.
 #[derive(Debug, Default)]
 pub struct GroupFacts {
-    /// Group id.
     pub id: String,
     /// Kafka's name of the state.
     pub state: String,
     /// The type, such as `classic` or `consumer`.
     pub kind: String,
-    /// The members.
     pub members: Vec<MemberFacts>,
 }
 
@@ -109,9 +106,7 @@ impl GroupFacts {
 /// What it shows of a member.
 #[derive(Debug)]
 pub struct MemberFacts {
-    /// Member id.
     pub id: String,
-    /// Client id.
     pub client: String,
     /// The client's address.
     pub host: String,

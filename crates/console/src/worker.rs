@@ -62,22 +62,22 @@ impl Console {
         }
     }
 
-    /// The same console for browsers that reach it under a prefix.
+    /// This console for browsers that reach it under a prefix.
     pub fn below(self, prefix: PathPrefix) -> Self {
         Self { prefix, ..self }
     }
 
-    /// The same console for browsers that reach it at the origin of this address. [`Console::below`] sets the prefix.
+    /// This console for browsers that reach it at the origin of this address. [`Console::below`] sets the prefix.
     pub fn with_public_url(self, url: Option<PublicUrl>) -> Self {
         Self { public_url: url.map(Arc::new), ..self }
     }
 
-    /// The same console, which tells programs this address of the cluster's own registry.
+    /// This console, which tells programs this address of the cluster's own registry.
     pub fn with_registry_url(self, registry_url: Option<String>) -> Self {
         Self { registry_url, ..self }
     }
 
-    /// The same console, which also lets viewers in by tokens.
+    /// This console, which also lets viewers in by tokens.
     pub fn with_sign_on(self, sign_on: Option<SignOn>) -> Self {
         Self { sign_on: sign_on.map(Arc::new), ..self }
     }
@@ -87,7 +87,7 @@ impl Console {
         Self::serves_below(&PathPrefix::default(), request)
     }
 
-    /// The same for a console with a prefix.
+    /// As [`Self::serves`], for a console with a prefix.
     pub fn serves_below(prefix: &PathPrefix, request: &HttpRequest) -> bool {
         let is_browser =
             request.headers().get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));

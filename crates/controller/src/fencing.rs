@@ -19,9 +19,7 @@ const CONTACT_TIME: Duration = Duration::from_secs(1);
 /// A decision about a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Fence it.
     Fence(BrokerId, FenceReason),
-    /// Unfence it.
     Unfence(BrokerId, BrokerEpoch),
 }
 

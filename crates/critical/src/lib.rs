@@ -43,7 +43,7 @@ pub fn task<T: 'static>(name: &'static str, work: impl Future<Output = T> + Send
     boxed_task(name, Box::pin(work))
 }
 
-/// The same for the work of a thread.
+/// As [`task`], for the work of a thread.
 pub fn thread<T>(name: &'static str, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     move || run(name, work)
 }

@@ -22,7 +22,6 @@ pub struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let name = self.file.display();
         let text =

@@ -20,7 +20,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A broker's process.
 pub struct Node {
-    /// Its node id.
     pub id: i32,
     launch: Launch,
     child: Option<Child>,
@@ -183,7 +182,6 @@ impl Node {
         }
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: Signal) -> Outcome {
         system::signal(self.pid()?, signal)
     }

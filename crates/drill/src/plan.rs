@@ -12,7 +12,6 @@ use crate::shape::LoadShape;
 
 /// What all rounds have in common.
 pub struct Plan {
-    /// The fault.
     pub fault: Fault,
     /// The broker that it targets.
     pub aim: Aim,
@@ -20,7 +19,6 @@ pub struct Plan {
     pub cut: Cut,
     /// How long it lasts at least.
     pub lasts: Duration,
-    /// Partitions of the load.
     pub partitions: i32,
     /// The rest of the load; the topic's name is set for each round.
     pub shape: LoadShape,

@@ -6,7 +6,6 @@ use std::net::{TcpListener, UdpSocket};
 use milena_admin::failure::{Failure, Outcome};
 use milena_tool_common::platform;
 
-/// The address of loopback.
 pub const LOOPBACK: &str = "127.0.0.1";
 
 /// A port that the kernel gives to no program that asks for a free one, and to no outgoing connection.
@@ -19,7 +18,6 @@ pub struct Port {
 }
 
 impl Port {
-    /// Any free port.
     pub fn any() -> Outcome<Self> {
         Self::of(0)
     }

@@ -28,7 +28,6 @@ pub struct PowerLoss {
     pub flush_messages: String,
     /// Bytes cut from the ends of the topic's segments.
     pub dropped_bytes: u64,
-    /// Segments that were cut.
     pub cut_segments: u64,
     /// What was not dropped, for people.
     pub not_dropped: &'static str,

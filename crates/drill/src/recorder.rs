@@ -20,7 +20,6 @@ impl Recorder {
         Self { origin: Instant::now(), events: Mutex::default(), errors: Mutex::default() }
     }
 
-    /// The time now.
     pub fn now(&self) -> Micros {
         self.at(Instant::now())
     }

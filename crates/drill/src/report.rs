@@ -16,13 +16,11 @@ use crate::stats::{Spread, span};
 /// What a drill has shown.
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// The fault's name.
     pub fault: String,
     /// What was run, for people.
     pub setting: String,
     /// Sums over the rounds.
     pub summary: Summary,
-    /// The rounds.
     pub rounds: Vec<Round>,
     /// Why the drill ended before its last round, if it did.
     pub ended_early: Option<String>,
@@ -33,11 +31,11 @@ pub struct Report {
 pub struct Summary {
     /// Partitions that the victim led: as the load's producer saw it.
     pub led_client_us: Option<Spread>,
-    /// The same, as probes saw it.
+    /// As `led_client_us`, as probes saw it.
     pub led_server_us: Option<Spread>,
     /// Partitions that the victim followed: as the load's producer saw it.
     pub followed_client_us: Option<Spread>,
-    /// The same, as probes saw it.
+    /// As `followed_client_us`, as probes saw it.
     pub followed_server_us: Option<Spread>,
     /// Until metadata could be changed again.
     pub control_us: Option<Spread>,
@@ -45,13 +43,11 @@ pub struct Summary {
     pub whole_us: Option<Spread>,
     /// Partitions that never acknowledged a write again, summed over the rounds.
     pub never_back: u64,
-    /// Records sent.
     pub sent: u64,
     /// Records acknowledged.
     pub acked: u64,
     /// Records with an unknown outcome.
     pub unknown: u64,
-    /// Commits acknowledged.
     pub commits: u64,
     /// Transactions, if there were any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,7 +83,6 @@ impl Report {
             && whole
     }
 
-    /// Prints the page.
     pub fn print(&self) -> Outcome {
         let mut out = output::stdout();
         let summary = &self.summary;

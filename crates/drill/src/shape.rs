@@ -5,9 +5,7 @@ use std::time::Duration;
 /// What a load is made of.
 #[derive(Clone, Debug)]
 pub struct LoadShape {
-    /// The topic.
     pub topic: String,
-    /// Its partitions.
     pub partitions: i32,
     /// Time between two records of a partition.
     pub every: Duration,

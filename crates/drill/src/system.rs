@@ -33,7 +33,7 @@ pub fn run(program: &str, arguments: &[&str]) -> Outcome {
     output(program, arguments).map(drop)
 }
 
-/// The same, and returns what the program has printed.
+/// As [`run`], and returns what the program has printed.
 pub fn output(program: &str, arguments: &[&str]) -> Outcome<String> {
     let path = find(program).unwrap_or_else(|| program.into());
     let done = Command::new(path).args(arguments).stdin(Stdio::null()).output();

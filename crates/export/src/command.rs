@@ -58,7 +58,6 @@ struct Shared {
 }
 
 impl ExportArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         if self.to.len() > 1 && self.to.len() != self.dirs.len() {
             let what =

@@ -13,7 +13,6 @@ use milena_quorum::StoredLog;
 
 use crate::{cannot, failure};
 
-/// A stopped node.
 pub(crate) struct Node {
     pub id: i32,
     pub cluster_id: String,

@@ -28,7 +28,6 @@ pub enum GroupChange {
     Assigned {
         /// The assignment epoch.
         epoch: i32,
-        /// Number of members.
         members: usize,
         /// Number of members whose target has changed.
         changed_members: usize,
@@ -37,9 +36,7 @@ pub enum GroupChange {
     },
     /// The coordinator has removed a member after a time-out.
     MemberExpired {
-        /// Its member id.
         member_id: String,
-        /// Its client id.
         client_id: String,
         /// Which time ran out.
         cause: &'static str,
@@ -63,11 +60,8 @@ impl Effect {
 /// The answer to one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// JoinGroup.
     Join(Result<Joined, JoinRefused>),
-    /// SyncGroup.
     Sync(Result<Synced, Refusal>),
-    /// Heartbeat.
     Heartbeat(Result<(), Refusal>),
     /// ConsumerGroupHeartbeat or ShareGroupHeartbeat.
     ConsumerHeartbeat(Result<MemberUpdate, HeartbeatRefused>),

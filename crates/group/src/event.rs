@@ -37,11 +37,8 @@ pub struct ProposalId {
 /// One event. Those with a [`RequestId`] are answered with one [`Reply`](crate::Reply).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// JoinGroup.
     Join(RequestId, Join),
-    /// SyncGroup.
     Sync(RequestId, Sync),
-    /// Heartbeat.
     Heartbeat(RequestId, Heartbeat),
     /// ConsumerGroupHeartbeat.
     ConsumerHeartbeat(RequestId, Box<ConsumerHeartbeat>),
@@ -53,7 +50,6 @@ pub enum Event {
     DescriptionUpdate(RequestId, Box<DescriptionUpdate>),
     /// The broker could not create the [missing topics](crate::StreamsUpdate::missing_topics) of a streams group.
     TopicsNotCreated {
-        /// Group id.
         group: String,
         /// For operators.
         reason: String,
@@ -62,11 +58,9 @@ pub enum Event {
     ChangeShareOffsets(RequestId, ChangeShareOffsets),
     /// The cluster's metadata has changed. A new coordinator knows no topic until it gets its first catalog.
     CatalogChanged(SharedCatalog),
-    /// LeaveGroup.
     Leave(RequestId, Leave),
     /// OffsetCommit, of the partitions that exist.
     CommitOffsets(RequestId, CommitOffsets),
-    /// OffsetDelete.
     DeleteOffsets(RequestId, DeleteOffsets),
     /// DeleteGroups, one group of it.
     DeleteGroup(RequestId, DeleteGroup),

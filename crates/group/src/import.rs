@@ -25,9 +25,7 @@ pub struct ImportCommand(stored::ImportCommand);
 /// The partition that an imported offset is for.
 #[derive(Debug, Clone, Copy)]
 pub struct ImportedPartition<'a> {
-    /// Id of its topic.
     pub topic_id: TopicId,
-    /// Name of its topic.
     pub topic: &'a str,
     /// Its number.
     pub partition: i32,

@@ -27,7 +27,6 @@ pub struct Settings {
     pub max_offset_metadata: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval_ms: u64,
     /// How long a join of a member that the group has not seen before may wait. Kafka has it fixed at five
     /// minutes.

@@ -47,7 +47,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All kinds.
     pub const ALL: [Self; 18] = [
         Self::LostWrite,
         Self::Unseen,

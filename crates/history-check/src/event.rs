@@ -39,7 +39,6 @@ pub struct Send {
     pub began: Micros,
     /// When its outcome was known.
     pub ended: Micros,
-    /// Which producer.
     pub producer: u32,
     /// Its sequence number among the sends of that producer.
     pub number: u64,
@@ -121,7 +120,6 @@ pub struct Poll {
     pub began: Micros,
     /// When the poll returned.
     pub ended: Micros,
-    /// Which consumer.
     pub consumer: u32,
     /// Topic and partition.
     pub partition: String,
@@ -137,7 +135,6 @@ pub struct Poll {
 pub struct Assigned {
     /// When the consumer learned of it.
     pub at: Micros,
-    /// Which consumer.
     pub consumer: u32,
     /// The group, generation (or member epoch) and member that gave it the partitions; absent for a consumer that
     /// chose them by itself.
@@ -154,7 +151,6 @@ pub struct Commit {
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
-    /// The group.
     pub group: String,
     /// Topic and partition.
     pub partition: String,
@@ -173,7 +169,6 @@ pub struct FetchedCommit {
     pub began: Micros,
     /// When the answer came.
     pub ended: Micros,
-    /// The group.
     pub group: String,
     /// Topic and partition.
     pub partition: String,

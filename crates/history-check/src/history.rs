@@ -5,7 +5,6 @@ use crate::event::Event;
 /// The clients' operations and their results, in no particular order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// Its events.
     pub events: Vec<Event>,
 }
 

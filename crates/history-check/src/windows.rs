@@ -13,7 +13,6 @@ pub struct Window {
 }
 
 impl Window {
-    /// Its length.
     pub fn length(&self) -> Micros {
         self.to - self.from
     }

@@ -21,7 +21,6 @@ use crate::address::Url;
 use crate::connections::{Connections, Sender};
 use crate::{FetchError, Proxies, TIMEOUT, USER_AGENT};
 
-/// Largest answer.
 const MAX_ANSWER_BYTES: usize = 1 << 30;
 /// A body is sent in frames of this size, each of which shows that the server still reads.
 const FRAME_BYTES: usize = 256 << 10;

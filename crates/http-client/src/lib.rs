@@ -113,7 +113,7 @@ impl Document {
         Self::allowing(address, tls, Unencrypted::Loopback)
     }
 
-    /// The same with a choice of the servers that may answer without encryption.
+    /// As [`Self::new`], with a choice of the servers that may answer without encryption.
     pub fn allowing(address: &str, tls: &Settings, unencrypted: Unencrypted) -> Result<Self, InvalidAddress> {
         Ok(Self(match Address::parse(address.trim(), unencrypted)? {
             Address::File(path) => Source::File(path),
@@ -144,7 +144,8 @@ impl Document {
         self.read(Some(authorization), Some(form)).await
     }
 
-    /// The same with or without a login and a form. The login goes to no other server, whatever the redirects say.
+    /// As [`Self::post`], with or without a login and a form. The login goes to no other server, whatever the redirects
+    /// say.
     pub async fn read(
         &self,
         authorization: Option<String>,

@@ -21,5 +21,4 @@ pub use streams::BodyWriter;
 
 /// A request as it arrives.
 pub type HttpRequest = hyper::Request<hyper::body::Incoming>;
-/// A whole response.
 pub type HttpResponse = hyper::Response<Full<Bytes>>;

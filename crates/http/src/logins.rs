@@ -72,7 +72,6 @@ impl<S: Clone> Sessions<S> {
         open.get(id).map(|it| it.value.clone())
     }
 
-    /// Ends a session.
     pub fn end(&self, id: &str) {
         self.0.lock().unwrap().remove(id);
     }

@@ -18,7 +18,6 @@ pub trait HttpPages: Send + Sync {
 /// The other end of a connection to the HTTP port.
 #[derive(Debug, Clone, Copy)]
 pub struct HttpPeer {
-    /// Its address.
     pub address: IpAddr,
     /// Whether it uses TLS.
     pub is_encrypted: bool,

@@ -34,11 +34,8 @@ pub enum Depth {
 /// What an import of one node would do. The fields are the JSON of `milena import`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// The node's directories.
     pub directories: Vec<PathBuf>,
-    /// `cluster.id`.
     pub cluster_id: String,
-    /// `node.id`.
     pub node_id: i32,
     /// The level of `metadata.version`.
     pub metadata_version: Option<i16>,
@@ -68,7 +65,6 @@ pub struct Summary {
     pub users: usize,
     /// Entries of the access control lists.
     pub acls: usize,
-    /// Client quotas.
     pub quotas: usize,
     /// What the operator must know or do.
     pub notes: Vec<String>,

@@ -15,7 +15,6 @@ const FULL_BATCH: usize = 256 << 10;
 pub struct Entry {
     /// Records of the metadata log have none.
     pub key: Option<Vec<u8>>,
-    /// The value.
     pub value: Vec<u8>,
 }
 

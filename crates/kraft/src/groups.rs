@@ -10,7 +10,6 @@ use crate::batch::{for_each_record, required};
 use crate::codec::{Reader, Writer, messages};
 use crate::{Entry, Error, Fault};
 
-/// Name of the topic.
 pub const TOPIC: &str = "__consumer_offsets";
 
 // Types of records: the number with which a key begins.
@@ -27,7 +26,6 @@ const STREAMS_GROUP: i16 = 17;
 pub struct Groups {
     /// The groups that have a record. A group that only commits offsets has none.
     pub groups: BTreeMap<String, Group>,
-    /// Committed offsets.
     pub offsets: BTreeMap<OffsetKey, Committed>,
     /// Offsets of transactions that have no marker yet, by producer id.
     pub pending: BTreeMap<i64, Pending>,
@@ -40,7 +38,6 @@ pub enum Group {
     Classic {
         /// Such as `consumer` or `connect`.
         protocol_type: String,
-        /// Generation id.
         generation: i32,
         /// When its state last changed, in milliseconds since 1970; -1 if unknown.
         state_time_ms: i64,
@@ -67,18 +64,14 @@ pub enum Group {
 /// Whose offset in which partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
-    /// Group id.
     pub group: String,
-    /// Name of the topic.
     pub topic: String,
-    /// Index of the partition.
     pub partition: i32,
 }
 
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// The offset.
     pub offset: i64,
     /// Leader epoch of the record before it, or -1.
     pub leader_epoch: i32,
@@ -97,7 +90,6 @@ pub struct Committed {
 /// The offsets of one open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// Epoch of the producer.
     pub producer_epoch: i16,
     /// What a commit of the transaction sets.
     pub offsets: BTreeMap<OffsetKey, Committed>,

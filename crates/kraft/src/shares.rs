@@ -10,7 +10,6 @@ use crate::batch::{for_each_record, required};
 use crate::codec::{Reader, Writer, messages};
 use crate::{Entry, Error, Fault};
 
-/// Name of the topic.
 pub const TOPIC: &str = "__share_group_state";
 
 // Types of records: the number with which a key begins.
@@ -22,11 +21,8 @@ const DONE: [i8; 2] = [2, 4];
 /// A share group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShareKey {
-    /// Group id.
     pub group: String,
-    /// Id of the topic.
     pub topic_id: Uuid,
-    /// Index of the partition.
     pub partition: i32,
 }
 

@@ -9,7 +9,6 @@ use crate::batch::{for_each_record, required};
 use crate::codec::{Reader, Writer, messages};
 use crate::{Entry, Error, Fault};
 
-/// Name of the topic.
 pub const TOPIC: &str = "__transaction_state";
 /// The only type of record.
 const TRANSACTION: i16 = 0;
@@ -17,13 +16,11 @@ const TRANSACTION: i16 = 0;
 /// The state of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Producer id.
     pub producer_id: i64,
     /// The id before the epochs ran out, or -1.
     pub previous_producer_id: i64,
     /// The id that takes over when this transaction is complete, or -1.
     pub next_producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Goes with `next_producer_id`, or -1.
     pub next_producer_epoch: i16,

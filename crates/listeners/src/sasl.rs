@@ -25,7 +25,6 @@ const LONGEST_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
 /// The logins of a listener.
 pub struct ListenerSasl {
-    /// The enabled mechanisms.
     pub mechanisms: Vec<Mechanism>,
     /// Delays the answers to failed logins.
     pub failed_logins: FailedLogins,
@@ -43,7 +42,6 @@ pub struct ListenerSasl {
 
 /// The identity of a client, and the proof that it has shown.
 pub struct Identity {
-    /// The client's principal.
     pub principal: Principal,
     /// The mechanism of its login.
     pub mechanism: Mechanism,

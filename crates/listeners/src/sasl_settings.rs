@@ -56,12 +56,7 @@ pub enum SaslError {
     Tokens(#[from] TokenError),
     /// A listener's own `connections.max.reauth.ms` is not a number.
     #[error("{setting}={value:?}: expected a number of milliseconds, or 0 for no limit")]
-    Lifetime {
-        /// Name of the setting.
-        setting: String,
-        /// Its value.
-        value: String,
-    },
+    Lifetime { setting: String, value: String },
 }
 
 /// The address of the keys for a listener's tokens, if they come from another machine without encryption.
@@ -90,7 +85,8 @@ impl SaslSettings {
         }
     }
 
-    /// The same with the passwords that these listeners have in their settings, and the tokens of the first that takes any.
+    /// As [`Self::of_cluster_users`], with the passwords that these listeners have in their settings, and the tokens of
+    /// the first that takes any.
     pub fn of_all_users<'a>(config: &BrokerConfig, listeners: impl Iterator<Item = &'a Self>) -> Self {
         listeners.fold(Self::of_cluster_users(config), |mut all, it| {
             all.users.extend(it.users.clone());
@@ -98,7 +94,7 @@ impl SaslSettings {
         })
     }
 
-    /// The same before the listeners are open. They report the errors of their JAAS texts.
+    /// As [`Self::of_all_users`], before the listeners are open. They report the errors of their JAAS texts.
     pub fn of_configured_users(config: &BrokerConfig) -> Self {
         let users = |listener: &Listener| {
             let (_, offered) = config.of_listener(&listener.name, "sasl.enabled.mechanisms")?;

@@ -31,9 +31,7 @@ pub enum ListenError {
          this one elsewhere with --set listeners={name}://{host}:PORT"
     )]
     InUse {
-        /// The address.
         address: SocketAddr,
-        /// Name of the listener.
         name: String,
         /// Its host as configured.
         host: String,
@@ -49,12 +47,7 @@ pub enum ListenError {
     Names(#[from] milena_security::InvalidRule),
     /// A listener's own `max.connections` is no number.
     #[error("{setting}={value:?}: expected a number of connections")]
-    MaxConnections {
-        /// Name of the setting.
-        setting: String,
-        /// Its value.
-        value: String,
-    },
+    MaxConnections { setting: String, value: String },
     /// It is not known who may see metrics.
     #[error(transparent)]
     Access(#[from] AccessError),
@@ -88,7 +81,6 @@ pub enum ListenError {
     Peers {
         /// Its host as configured.
         host: String,
-        /// Its port.
         port: u16,
         /// The error of the operating system.
         source: io::Error,
@@ -96,11 +88,9 @@ pub enum ListenError {
     /// The host name is unknown here, or the address does not belong to this machine.
     #[error("listener {name}: cannot listen on {host}:{port}: {source}")]
     Address {
-        /// Name of the listener.
         name: String,
         /// Its host as configured.
         host: String,
-        /// Its port.
         port: u16,
         /// The error of the operating system.
         source: io::Error,
@@ -109,7 +99,6 @@ pub enum ListenError {
 
 /// A bound listener: its sockets and its advertised endpoint.
 pub struct Bound {
-    /// Name of the listener.
     pub name: Arc<str>,
     /// One socket for each address of its host.
     pub sockets: Vec<std::net::TcpListener>,

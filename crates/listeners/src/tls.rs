@@ -28,7 +28,6 @@ const WARNING_DAYS: [i64; 3] = [1, 7, 30];
 
 /// The TLS configuration of one listener.
 pub struct ListenerTls {
-    /// Name of the listener.
     pub listener: String,
     start: Settings,
     /// With the key store that was set at run time.
@@ -85,7 +84,6 @@ impl ListenerTls {
         Arc::clone(&self.current.load().server.config)
     }
 
-    /// Subject of the certificate.
     pub(crate) fn subject(&self) -> String {
         self.current.load().server.certificate.subject.clone()
     }
@@ -128,7 +126,7 @@ impl ListenerTls {
         }
     }
 
-    /// The same once.
+    /// As [`Self::follow`], once.
     pub async fn adopt(self: &Arc<Self>, committed: &Committed, node: BrokerId) {
         let wanted = self.altered(&committed.image().overrides(&Resource::Broker(node.to_string())));
         if wanted != **self.wanted.load() {

@@ -15,7 +15,6 @@ use crate::{HeartbeatBody, Incarnation, PeerState};
 pub struct Observed {
     /// The process that sent the latest heartbeat.
     pub incarnation: Option<Incarnation>,
-    /// The body of that heartbeat.
     pub body: HeartbeatBody,
     /// Whether it is alive.
     pub state: PeerState,
@@ -28,7 +27,6 @@ pub struct Observed {
 /// A state of the table of one controller.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RelayPosition {
-    /// The controller's term.
     pub term: u64,
     /// The version of the latest change.
     pub version: u64,

@@ -23,7 +23,6 @@ use crate::segment::Place;
 /// An aborted transaction, as reported to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// The transaction's producer.
     pub producer_id: ProducerId,
     /// Offset of its first record.
     pub first_offset: Offset,
@@ -122,7 +121,6 @@ impl AbortedIndex {
         Ok(found)
     }
 
-    /// The search position.
     pub fn position(&self) -> Offset {
         self.from
     }
@@ -133,7 +131,7 @@ impl AbortedIndex {
         self.collect_from(&*self.file, to, found)
     }
 
-    /// The same, or `None` and nothing added if it would wait for the disk.
+    /// As [`Self::collect`], or `None` and nothing added if it would wait for the disk.
     pub fn collect_cached(
         &self,
         to: Offset,

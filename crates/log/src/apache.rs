@@ -15,7 +15,7 @@ use crate::meta_properties::{Pairs, ZOOKEEPER_VERSION};
 const RAFT: &str = "raft";
 /// Folder of Apache Kafka's metadata log: no topic of ours can have this name.
 pub const METADATA_LOG: &str = "__cluster_metadata-0";
-/// The same in release 2.8.
+/// As [`METADATA_LOG`], in release 2.8.
 const FIRST_METADATA_LOG: &str = "@metadata-0";
 /// What Apache's `kafka-storage format` leaves for the first start.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";

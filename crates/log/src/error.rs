@@ -45,7 +45,6 @@ pub enum Error {
     LaterRelease {
         /// The data directory.
         dir: PathBuf,
-        /// The level.
         level: Level,
         /// The first release that knows it, if the directory says so.
         release: Option<String>,
@@ -57,7 +56,6 @@ pub enum Error {
         dir: PathBuf,
         /// First offset of the batch.
         base: Offset,
-        /// Its last offset.
         last: Offset,
         /// Where the log ends.
         end: Offset,
@@ -70,7 +68,6 @@ pub enum Error {
     },
 }
 
-/// Kinds of damage.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The checksum of a batch does not match its bytes.
@@ -94,7 +91,6 @@ pub enum Damage {
     Misplaced {
         /// Least base offset that may come here.
         expected: Offset,
-        /// The one found.
         found: Offset,
     },
     /// The file ends inside a batch or before the recovery point.

@@ -58,7 +58,7 @@ impl Log {
         self.retention_within(limits, now_ms, high_watermark, producers)
     }
 
-    /// The same with other limits than those of the settings, for the segments below `upper`.
+    /// As [`Self::retention`], with other limits than those of the settings, for the segments below `upper`.
     pub fn retention_within(
         &mut self,
         limits: (i64, i64),
@@ -69,7 +69,7 @@ impl Log {
         self.expire(Reason::Retention, limits, now_ms, upper, producers)
     }
 
-    /// The same for segments that tiered storage has. None counts as newer than its last write.
+    /// As [`Self::retention_within`], for segments that tiered storage has. None counts as newer than its last write.
     pub fn local_retention(
         &mut self,
         limits: (i64, i64),
@@ -212,7 +212,6 @@ pub struct Removed {
 }
 
 impl Removed {
-    /// Unlinks them.
     pub fn unlink(&self) -> Result<(), Error> {
         for base in &self.bases {
             for suffix in [names::SUMS, names::TIME_INDEX, names::INDEX, names::TXN_INDEX, names::LOG] {

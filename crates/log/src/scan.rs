@@ -52,7 +52,6 @@ pub(crate) fn base_offset_in(bytes: &[u8]) -> Option<Offset> {
 pub(crate) enum Found {
     /// A batch, whole as far as it was looked at.
     Batch {
-        /// Its header.
         header: BatchHeader,
         /// Byte where it begins.
         position: u64,
@@ -262,7 +261,7 @@ impl Batches {
         self.find_verifying(start..end, |_| false, visit)
     }
 
-    /// The same, and computes the checksums of the batches that `verify` selects.
+    /// As [`Self::find`], and computes the checksums of the batches that `verify` selects.
     pub fn find_verifying<T>(
         &self,
         Range { start, end }: Range<u64>,

@@ -100,7 +100,7 @@ pub(crate) struct Segment {
     pub summed_to: u32,
     /// The `.log` file was there when the log was opened, so it may have a second name.
     pub may_be_linked: bool,
-    /// The same for the index files, until they are first written.
+    /// As `may_be_linked`, for the index files, until they are first written.
     pub indexes_may_be_linked: bool,
     /// This process has created its indexes and only appended to them, so the disk has no outdated entries.
     has_new_indexes: bool,
@@ -476,7 +476,6 @@ impl Segment {
         self.index.len() * IndexEntry::SIZE
     }
 
-    /// Bytes of the time index.
     pub fn time_index_bytes(&self) -> usize {
         self.times.len() * TimeEntry::SIZE
     }

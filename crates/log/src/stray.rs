@@ -31,7 +31,6 @@ pub struct Stray {
 pub struct StrayLog {
     /// The topic that it was written for.
     pub topic_id: TopicId,
-    /// Partition index.
     pub partition: i32,
     /// Leader epoch and end of its last batch; no epoch and offset 0 if it has none.
     pub end: EpochEnd,

@@ -48,7 +48,6 @@ pub struct Endpoint {
     pub listener: String,
     /// Host, without brackets.
     pub host: String,
-    /// Port.
     pub port: u16,
     /// Kafka's code of the security protocol.
     pub security_protocol: i16,

@@ -30,9 +30,7 @@ pub struct Delta {
 /// A partition that is new or changed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PartitionChanged {
-    /// Name of its topic.
     pub name: Arc<str>,
-    /// Id of its topic.
     pub topic: Uuid,
     /// Its number.
     pub index: i32,

@@ -18,7 +18,6 @@ use crate::{Image, Topic, names};
 /// Follows one source cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mirror {
-    /// Its name.
     pub name: String,
     /// Addresses of the source, separated by commas.
     pub bootstrap: String,
@@ -107,7 +106,6 @@ pub struct MirroredTopic {
     pub mirror: String,
     /// Its id at the source; zero if the source has no topic ids.
     pub source_id: Uuid,
-    /// Its state.
     pub state: MirrorState,
     /// Since when, in milliseconds since 1970.
     pub since_ms: i64,
@@ -129,7 +127,6 @@ pub struct Durability {
 /// Something that a mirror copies and that belongs to no topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Setting {
-    /// A quota.
     Quota(Entity, QuotaKind),
     /// A group, and the name of one of its settings.
     OfGroup(String, String),

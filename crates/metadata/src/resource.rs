@@ -3,13 +3,11 @@
 /// Something with settings of its own. The order is that of Kafka's type codes, then of names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
-    /// A topic.
     Topic(String),
     /// A broker by the decimal number of its id; the empty name means all brokers.
     Broker(String),
     /// A subscription to clients' metrics.
     ClientMetrics(String),
-    /// A group.
     Group(String),
 }
 
@@ -39,7 +37,6 @@ impl Resource {
         }
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         match self {
             Self::Topic(name) | Self::Broker(name) | Self::ClientMetrics(name) | Self::Group(name) => name,

@@ -32,7 +32,6 @@ const INDEX: &[u8] = b"m/index";
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one at a time")]
 pub enum Stored {
-    /// A metadata record.
     Record(Record),
     /// Index of the last command that changed the metadata.
     Index(u64),

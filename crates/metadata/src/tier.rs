@@ -28,7 +28,6 @@ pub struct Tiers {
 pub struct TierFolder {
     /// Random.
     pub id: Uuid,
-    /// Id of its topic.
     pub topic: Uuid,
     /// Set once the topic is deleted, or its tiering switched off.
     pub deleted: Option<DeletedTier>,
@@ -37,11 +36,9 @@ pub struct TierFolder {
 /// The outline of a topic that can be restored from its folder: a deleted topic, or any topic of a backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DeletedTier {
-    /// The topic's name.
     pub name: String,
     /// When the coordinator noticed the deletion, in milliseconds since 1970.
     pub since_ms: Option<i64>,
-    /// Number of partitions.
     pub partitions: i32,
     /// Replicas of each.
     pub replication_factor: i32,
@@ -54,7 +51,6 @@ pub struct DeletedTier {
 /// The committed manifest of a partition, and what replicas must know without reading it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TierPointer {
-    /// The topic's folder.
     pub folder: Uuid,
     /// The partition's number.
     pub index: i32,
@@ -96,9 +92,7 @@ pub struct ObjectSummary {
 /// A transaction that was decided when its records were uploaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierTransaction {
-    /// Its producer.
     pub producer_id: ProducerId,
-    /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
     /// Offset of its first record.
     pub first_offset: Offset,

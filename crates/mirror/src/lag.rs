@@ -9,7 +9,7 @@ const MAX_ENDS: usize = 32;
 const CURRENT_MS: i64 = 5_000;
 /// A copy may always lag this long, whatever `delete.retention.ms` says: a change of leader takes a moment.
 const SHORTEST_LAG_MS: i64 = 3_000;
-/// The same for a first copy, which could otherwise never end.
+/// As [`SHORTEST_LAG_MS`], for a first copy, which could otherwise never end.
 const SHORTEST_FIRST_COPY_MS: i64 = 60_000;
 
 /// The end offsets that the source has reported.

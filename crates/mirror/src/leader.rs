@@ -16,7 +16,6 @@ const SHORTEST_NOTE_INTERVAL_MS: i64 = 10_000;
 /// A mirrored partition as its leader knows it.
 #[derive(Debug, Clone, Copy)]
 pub struct MirrorLeader<'a> {
-    /// Its mirror.
     pub mirror: &'a Mirror,
     /// Its number.
     pub index: i32,

@@ -61,9 +61,7 @@ pub enum Report {
 /// How far the copy of a partition is.
 #[derive(Debug, Clone, Copy)]
 pub struct CopyState {
-    /// Its high watermark.
     pub high_watermark: i64,
-    /// Its last stable offset.
     pub last_stable_offset: i64,
     /// Whether it has records that the source has deleted.
     pub keeps_deleted: bool,

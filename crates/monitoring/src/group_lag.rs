@@ -35,7 +35,7 @@ const REST: u32 = 20;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 /// Partitions of groups that are reported one by one: those with the highest lag.
 const MOST_PARTITIONS: usize = 4_000;
-/// The same for topics of groups.
+/// As [`MOST_PARTITIONS`], for topics of groups.
 const MOST_TOPICS: usize = 1_000;
 
 /// The lag of a group in one partition.
@@ -141,7 +141,6 @@ impl GroupLags {
         }
     }
 
-    /// The newest report.
     pub(crate) fn newest(&self) -> Arc<LagReport> {
         self.newest.load_full()
     }
@@ -185,7 +184,7 @@ impl GroupLags {
         vec![GroupLag { partitions: partitions.collect(), history: history.unwrap_or_default(), ..whole }]
     }
 
-    /// The same by group and topic.
+    /// As [`Self::now`], by group and topic.
     pub(crate) async fn by_topic(self: &Arc<Self>, shows: impl Fn(&PartitionLag) -> bool) -> Vec<TopicLag> {
         let shown = self.topics().await.into_iter().filter(|(first, _)| shows(first));
         let lags = shown.map(|(first, sum)| TopicLag {

@@ -13,7 +13,6 @@ use crate::monitor::BrokerMonitor;
 
 /// Time between two readings. A window is one to two times as long.
 const STEP: Duration = Duration::from_secs(RecentTraffic::STEP_SECONDS);
-/// Steps of the history.
 const STEPS: usize = 60;
 /// Partitions in a report.
 const BUSIEST: usize = 50;

@@ -9,7 +9,6 @@ use milena_records::{LeaderEpoch, Offset};
 /// One leader epoch and the first offset written in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// First offset written in it; for a new leader that has written nothing, its log end offset.
     pub start_offset: Offset,

@@ -10,7 +10,6 @@ use crate::{EpochCache, EpochEnd, EpochRefusal, ReplicaState, Role};
 pub struct FollowerFetch {
     /// The follower's broker id.
     pub replica: i32,
-    /// Its broker epoch.
     pub broker_epoch: i64,
     /// The leader epoch in which it follows.
     pub leader_epoch: LeaderEpoch,
@@ -18,7 +17,6 @@ pub struct FollowerFetch {
     pub fetch_offset: Offset,
     /// Epoch of its last record, [`LeaderEpoch::NONE`] if it has none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Its log start offset.
     pub log_start: Offset,
 }
 

@@ -11,7 +11,6 @@ use crate::{EpochCache, EpochEnd, ReplicaState, Role};
 /// The position that a follower sends to its leader. It is kept with the request, to judge the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// Id of the leader.
     pub leader: i32,
     /// Leader epoch in which the follower follows.
     pub leader_epoch: LeaderEpoch,

@@ -14,7 +14,6 @@ const NEVER: i64 = i64::MIN / 2;
 pub struct Follower {
     /// Next offset that it requested: it has everything before. `None` until it has fetched in this epoch.
     pub log_end: Option<Offset>,
-    /// Its log start offset.
     pub log_start: Offset,
     /// Time of its last fetch, in milliseconds of the caller's monotonic clock.
     pub fetched_at: i64,

@@ -62,7 +62,6 @@ pub struct BrokerLife {
 /// All registered brokers, shared by all partitions of a broker.
 pub type Lives = Arc<BTreeMap<i32, BrokerLife>>;
 
-/// Role of this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Serves clients and followers.
@@ -109,13 +108,11 @@ pub enum AppendRefusal {
     NotLeader {
         /// Current leader, -1 if there is none.
         leader: i32,
-        /// Its epoch.
         leader_epoch: i32,
     },
     /// NOT_ENOUGH_REPLICAS: `acks=all` and too few in-sync replicas.
     #[error("{in_sync} in-sync replicas, {required} required by min.insync.replicas")]
     NotEnoughReplicas {
-        /// Number of in-sync replicas.
         in_sync: usize,
         /// Required number.
         required: usize,

@@ -11,7 +11,6 @@ use crate::transactions::CompletedTransaction;
 /// The coordinator's decision about a producer's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// The producer.
     pub producer_id: ProducerId,
     /// The epoch of the marker. With `transaction.version` 2 it is the one after the transaction's epoch, which it
     /// fences.
@@ -28,7 +27,6 @@ pub struct Marker {
 /// What to do with a valid marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MarkerVerdict {
-    /// Append it.
     Append,
     /// Nothing: an earlier delivery is already in the log.
     AlreadyWritten,
@@ -40,7 +38,6 @@ pub enum MarkerFence {
     /// INVALID_PRODUCER_EPOCH: the marker's transaction has ended, and another one has begun.
     #[error("producer {producer_id}: marker epoch {got}, producer epoch {current}")]
     ProducerEpoch {
-        /// The producer.
         producer_id: i64,
         /// Latest known epoch.
         current: i16,
@@ -50,7 +47,6 @@ pub enum MarkerFence {
     /// TRANSACTION_COORDINATOR_FENCED: a later coordinator has already written a marker.
     #[error("producer {producer_id}: coordinator epoch {got} is older than {current}")]
     CoordinatorEpoch {
-        /// The producer.
         producer_id: i64,
         /// Latest known epoch.
         current: i32,

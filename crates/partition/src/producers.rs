@@ -55,9 +55,7 @@ impl BatchMetadata {
 /// A producer in Kafka's `.snapshot` file, which contains only its last batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// The producer.
     pub producer_id: ProducerId,
-    /// Its latest epoch.
     pub epoch: ProducerEpoch,
     /// Sequence of its last record, -1 if none is known.
     pub last_sequence: i32,
@@ -101,7 +99,6 @@ pub enum SequenceRefusal {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER: there is a gap, or the batch repeats one that is no longer remembered.
     #[error("producer {producer_id}: sequence {got} does not follow {expected_after}")]
     OutOfOrder {
-        /// The producer.
         producer_id: i64,
         /// Last sequence number in the log, -1 at the start of an epoch.
         expected_after: i32,
@@ -111,7 +108,6 @@ pub enum SequenceRefusal {
     /// INVALID_PRODUCER_EPOCH: the producer already has a later epoch.
     #[error("producer {producer_id}: epoch {got} is older than {current}")]
     FencedEpoch {
-        /// The producer.
         producer_id: i64,
         /// Latest known epoch.
         current: i16,
@@ -121,24 +117,17 @@ pub enum SequenceRefusal {
     /// INVALID_TXN_STATE: a batch without a transaction, while a transaction of the same producer is open.
     #[error("producer {producer_id}: a transaction is open since offset {first_offset}")]
     TransactionOpen {
-        /// The producer.
         producer_id: i64,
         /// First offset of the open transaction.
         first_offset: i64,
     },
     /// INVALID_TXN_STATE: the transaction was not verified with the coordinator.
     #[error("producer {producer_id}: the batch is not part of an ongoing transaction")]
-    NotVerified {
-        /// The producer.
-        producer_id: i64,
-    },
+    NotVerified { producer_id: i64 },
     /// NOT_ENOUGH_REPLICAS, so that the client sends the batch again and it is verified again: since the verification a
     /// marker was written, or the leader epoch has changed.
     #[error("producer {producer_id}: the coordinator's answer is about an earlier transaction or leader")]
-    Outdated {
-        /// The producer.
-        producer_id: i64,
-    },
+    Outdated { producer_id: i64 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -434,8 +423,8 @@ impl Producers {
             .collect()
     }
 
-    /// The same with an entry for each remembered batch, oldest first. Apache Kafka and earlier releases take the last
-    /// entry of a producer.
+    /// As [`Self::entries`], with an entry for each remembered batch, oldest first. Apache Kafka and earlier releases
+    /// take the last entry of a producer.
     pub fn entries_of_all_batches(&self) -> Vec<ProducerEntry> {
         let mut all = Vec::new();
         for (last, producer) in self.entries().into_iter().zip(self.by_id.values()) {

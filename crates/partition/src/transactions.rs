@@ -10,7 +10,6 @@ use milena_records::{Offset, ProducerId, TransactionResult};
 /// A transaction whose marker is in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CompletedTransaction {
-    /// The producer.
     pub producer_id: ProducerId,
     /// Offset of its first record in this partition.
     pub first_offset: Offset,

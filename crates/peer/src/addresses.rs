@@ -17,12 +17,10 @@ impl Addresses {
         self.map.write().unwrap().insert(node, address.into());
     }
 
-    /// Removes a node.
     pub fn remove(&self, node: NodeId) {
         self.map.write().unwrap().remove(&node);
     }
 
-    /// All known addresses.
     pub fn all(&self) -> BTreeMap<NodeId, String> {
         self.map.read().unwrap().clone()
     }

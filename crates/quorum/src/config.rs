@@ -37,7 +37,6 @@ impl Default for Timers {
 pub struct NodeConfig {
     /// Directory that holds `raft/` and `state/`; created if absent.
     pub data_dir: PathBuf,
-    /// This node.
     pub node_id: NodeId,
     /// Voters of a new cluster. Every voter forms its groups with the same list if their logs are empty, and ignores
     /// the list afterwards. If the list is empty, this node waits until a leader adds it. If it holds this node alone,

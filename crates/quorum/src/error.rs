@@ -104,7 +104,6 @@ pub enum OpenError {
         "group {group}: the log starts after index {purged}, but applied state and snapshot reach only index {have}"
     )]
     StateMissing {
-        /// The group's name.
         group: String,
         /// Last index that was purged from the log.
         purged: u64,
@@ -135,7 +134,6 @@ pub enum OpenError {
     /// Consensus did not start or stopped at once.
     #[error("group {group} did not start: {reason}")]
     Group {
-        /// The group's name.
         group: String,
         /// The reason that openraft gives.
         reason: String,

@@ -181,7 +181,7 @@ async fn log_that_ends_otherwise_than_the_applied_state_is_cut() {
     }
 }
 
-/// The same with a log that is merely shorter than the applied state. The entries between are in no log, so a follower
+/// Here the log is merely shorter than the applied state. The entries between are in no log, so a follower
 /// that lacks them must get them from a snapshot, however old the last one is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_that_is_ahead_of_its_log_is_in_a_snapshot() {

@@ -73,8 +73,8 @@ impl Node {
         self.start_with(group, machine, &self.inner.config.initial_voters).await
     }
 
-    /// The same for a group that is formed later, by [`GroupHandle::form`] on this node or another. Until then it writes
-    /// and sends nothing.
+    /// As [`Self::start`], for a group that is formed later, by [`GroupHandle::form`] on this node or another. Until
+    /// then it writes and sends nothing.
     pub async fn start_unformed<M: StateMachine>(
         &self,
         group: GroupId,

@@ -19,7 +19,6 @@ pub struct LeaderInfo {
 /// A group as one of its members sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// The group.
     pub group: GroupId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
@@ -55,7 +54,6 @@ pub struct ReplicaStatus {
 /// The frequently changing part of the status, cheap to read because it has no details of the members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BriefStatus {
-    /// The leader.
     pub leader: LeaderInfo,
     /// Term and index of the last entry in this node's log.
     pub last_log: Option<(u64, u64)>,

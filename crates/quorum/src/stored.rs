@@ -34,9 +34,7 @@ pub struct StoredLog {
 /// Term and index of the last entry of a group. Among a majority of the voters, the greatest has all that is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
-    /// The term.
     pub term: u64,
-    /// The index.
     pub index: u64,
 }
 

@@ -13,7 +13,6 @@ pub enum AlterationError {
     /// A type that no quota is for.
     #[error("Unhandled client quota entity type: {0}")]
     UnknownEntityType(String),
-    /// An empty name.
     #[error("Empty {0} not supported")]
     EmptyName(&'static str),
     /// An address together with a user or a client id.
@@ -22,10 +21,10 @@ pub enum AlterationError {
     /// An address that is none.
     #[error("{0} is not a valid IP or resolvable host.")]
     UnknownHost(String),
-    /// The same entity twice in a request.
+    /// One entity twice in a request.
     #[error("Ignoring duplicate entity {0}")]
     DuplicateEntity(Entity),
-    /// The same quota twice for an entity.
+    /// One quota twice for an entity.
     #[error("Duplicate quota key {0} not updating quota for this entity {1}")]
     DuplicateKey(String, Entity),
     /// A quota that this entity cannot have.

@@ -29,7 +29,6 @@ impl EntityType {
         }
     }
 
-    /// The type of this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
@@ -102,7 +101,6 @@ impl Entity {
         self.0[of_type as usize].as_ref()
     }
 
-    /// Its parts.
     pub fn parts(&self) -> impl Iterator<Item = (EntityType, &Name)> {
         EntityType::ALL.into_iter().filter_map(|of_type| Some((of_type, self.part(of_type)?)))
     }

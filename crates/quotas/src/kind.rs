@@ -41,7 +41,6 @@ impl QuotaKind {
         }
     }
 
-    /// The kind of this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }

@@ -2,7 +2,6 @@
 
 use milena_wire::Uuid;
 
-/// Random bytes.
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the kernel gives random bytes");

@@ -148,7 +148,6 @@ impl BatchHeader {
         bytes[57..61].copy_from_slice(&self.record_count.to_be_bytes());
     }
 
-    /// The header as bytes.
     pub fn to_bytes(&self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];
         self.write_to(&mut bytes);

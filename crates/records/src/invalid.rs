@@ -113,7 +113,6 @@ pub enum BatchFault {
         index: i32,
         /// Its bytes, without the length prefix.
         size: u32,
-        /// The topic's limit.
         limit: u32,
     },
     /// The offsets of the records are not consecutive.

@@ -29,7 +29,7 @@ impl Prefixes {
         (self.keys.len() <= MOST).then_some(&self.keys)
     }
 
-    /// The same of the values.
+    /// As [`Self::of_keys`], of the values.
     pub fn of_values(&self) -> Option<&[Prefix]> {
         (self.values.len() <= MOST).then_some(&self.values)
     }

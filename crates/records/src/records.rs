@@ -57,7 +57,6 @@ pub struct Headers<'a> {
 /// Why a batch cannot be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// Its header.
     #[error(transparent)]
     Header(#[from] HeaderError),
     /// Its record section.
@@ -93,7 +92,6 @@ impl BatchRecords {
         Ok(Self { header, body })
     }
 
-    /// The batch's header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }

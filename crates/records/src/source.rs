@@ -5,7 +5,6 @@ use crate::varint::{unzigzag32, unzigzag64};
 
 /// A forward reader of record bytes; nothing is copied, keys and values are skipped.
 pub(crate) trait Source {
-    /// The next byte.
     fn byte(&mut self) -> Result<u8, RecordsError>;
 
     /// Passes over `count` bytes.

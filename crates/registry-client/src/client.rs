@@ -24,7 +24,6 @@ use crate::bundles::KeptReferences;
 /// Longest wait for an answer of [`RegistryClient::for_lookups`].
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A registry.
 #[derive(Clone)]
 pub struct RegistryClient(Route);
 
@@ -77,7 +76,8 @@ impl RegistryClient {
         Ok(Self::over(Transport::Any(WebClient::default(), url.trim_end_matches('/').to_owned()), user))
     }
 
-    /// The same for a server that only reads schemas. It follows redirects, and takes only small and quick answers.
+    /// As [`Self::at`], for a server that only reads schemas. It follows redirects, and takes only small and quick
+    /// answers.
     pub fn for_lookups(url: &str, user: Option<&str>) -> Result<Self, Failure> {
         Ok(Self::over(Transport::Lookups(folder(url)?), user))
     }

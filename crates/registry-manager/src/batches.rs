@@ -25,9 +25,7 @@ static THREADS: Semaphore = Semaphore::const_new(4);
 
 /// A batch for a topic with rules.
 pub struct Batch {
-    /// The topic.
     pub topic: Arc<str>,
-    /// Its rules.
     pub rules: SchemaRules,
     /// As the producer has sent it.
     pub bytes: Bytes,

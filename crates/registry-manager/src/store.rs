@@ -25,7 +25,6 @@ const THREADS: usize = 4;
 
 /// The Raft group `schemas` and its state.
 pub struct SchemaStore {
-    /// The Raft group.
     pub raft: Proposer<bool>,
     pub(crate) state: StoredSchemas,
     pub(crate) parsed: ParsedSchemas,

@@ -117,7 +117,7 @@ impl Content {
         self.metadata()?.properties.remove(name)
     }
 
-    /// The same text and references with this metadata and these rules, and the GUID that Confluent's registry gives that.
+    /// This text and references with this metadata and these rules, and the GUID that Confluent's registry gives that.
     pub(crate) fn completed(self, metadata: Option<&Metadata>, rule_set: Option<&RuleSet>) -> Self {
         let mut hash = Md5::new_with_prefix(&self.text);
         for it in &self.references {

@@ -53,7 +53,6 @@ pub struct Reference {
     /// The type, import or address by which the schema names it.
     #[serde(deserialize_with = "or_default")]
     pub name: String,
-    /// The subject.
     #[serde(deserialize_with = "or_default")]
     pub subject: String,
     /// The version; -1 in a request means the latest.
@@ -71,7 +70,6 @@ pub struct Bundle {
 }
 
 impl Entry {
-    /// The name of its format.
     pub fn format(&self) -> &str {
         self.schema_type.as_deref().filter(|it| !it.is_empty()).unwrap_or(Format::Avro.name())
     }

@@ -42,7 +42,7 @@ impl Policy {
         }
     }
 
-    /// The same with new ids above `reserved_ids`.
+    /// As [`Self::of`], with new ids above `reserved_ids`.
     #[must_use]
     pub fn reserving(&self, reserved_ids: i32) -> Self {
         Self { reserved_ids, ..self.clone() }

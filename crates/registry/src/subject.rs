@@ -2,7 +2,6 @@
 
 use crate::{Code, Refusal};
 
-/// The default context.
 pub const DEFAULT: &str = ".";
 /// The scope whose config and mode hold for all contexts.
 pub const GLOBAL: &str = ":.__GLOBAL:";

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// A task of the applier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ApplierTask {
     /// Apply what is committed.

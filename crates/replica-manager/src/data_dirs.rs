@@ -32,7 +32,6 @@ use crate::replica::Replica;
 /// Most future replicas whose directory is remembered.
 const MAX_PREFERRED: usize = 10_000;
 
-/// The data directories.
 pub struct DataDirs {
     /// Never empty; the directory with the metadata log comes first.
     dirs: Vec<Arc<DataDir>>,
@@ -196,8 +195,8 @@ impl DataDirs {
         self.find_absent(image, id, true)
     }
 
-    /// The same for a voter that has rejoined by itself. Its volume may only not be mounted, so no partition begins
-    /// empty.
+    /// As [`Self::absent`], for a voter that has rejoined by itself. Its volume may only not be mounted, so no
+    /// partition begins empty.
     pub fn absent_after_rejoin(&self, image: &Image, id: BrokerId) -> BTreeSet<(Uuid, i32)> {
         self.find_absent(image, id, false)
     }

@@ -32,7 +32,6 @@ const LONGEST_DELAY: Duration = Duration::from_millis(500);
 
 /// A replica on its way to another directory.
 pub struct DirMove {
-    /// The replica.
     pub replica: Arc<Replica>,
     /// Its new directory.
     pub to: Arc<DataDir>,
@@ -58,7 +57,6 @@ pub struct Mover {
     pub data_dirs: Arc<DataDirs>,
     /// This broker's replicas.
     pub partitions: Arc<Partitions>,
-    /// The current settings.
     pub settings: Arc<Settings>,
 }
 

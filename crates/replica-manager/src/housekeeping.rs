@@ -43,7 +43,6 @@ pub struct Housekeeping {
     pub partitions: Arc<Partitions>,
     /// This broker's data directories.
     pub data_dirs: Arc<DataDirs>,
-    /// The current settings.
     pub settings: Arc<Settings>,
 }
 

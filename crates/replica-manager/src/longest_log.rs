@@ -37,7 +37,6 @@ type Ends = BTreeMap<PartitionKey, BTreeMap<BrokerId, LogEnd>>;
 
 /// The task of one broker.
 pub struct LongestLog {
-    /// This broker.
     pub broker: BrokerId,
     /// Tells the ends of its logs.
     pub own: CopyService,
@@ -47,7 +46,6 @@ pub struct LongestLog {
     pub liveness: Liveness,
     /// Commits changes of the metadata.
     pub controller: Controller,
-    /// The current settings.
     pub settings: Arc<Settings>,
 }
 

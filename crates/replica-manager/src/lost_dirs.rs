@@ -45,9 +45,7 @@ pub struct LostDirs {
     pub fetchers: Arc<Fetchers>,
     /// Commits changes of the metadata.
     pub controller: Controller,
-    /// The current settings.
     pub settings: Arc<Settings>,
-    /// This broker.
     pub broker: BrokerId,
     /// The broker epoch of this process.
     pub epoch: BrokerEpoch,

@@ -373,7 +373,7 @@ impl Partitions {
         self.remove_replicas(id)
     }
 
-    /// The same, but lost replicas stay lost.
+    /// As [`Self::remove_topic`], but lost replicas stay lost.
     pub(crate) fn remove_replicas(&self, id: Uuid) -> Vec<Arc<Replica>> {
         let mut map = self.map.write().unwrap();
         let replica: Vec<_> = map.topics.remove(&id).into_iter().flatten().flatten().collect();
@@ -386,7 +386,6 @@ impl Partitions {
         replica
     }
 
-    /// Removes one partition.
     pub(crate) fn remove(&self, id: Uuid, index: i32) -> Option<Arc<Replica>> {
         let mut map = self.map.write().unwrap();
         map.lost.remove(&(id, index));

@@ -61,7 +61,7 @@ impl RepairSources {
         self.runtime.block_on(join_all(reads)).into_iter().flatten().map(|it| it.records).collect()
     }
 
-    /// The same for the leader alone; `None` if it does not answer, or cannot read its log at all.
+    /// As [`Self::read`], for the leader alone; `None` if it does not answer, or cannot read its log at all.
     pub(crate) fn read_only_leader(&self, topic: &str, key: PartitionKey, from: Offset) -> Option<Bytes> {
         let leader = self.committed.image().stored_partition(key.topic, key.index)?.leader?;
         let answer = self.runtime.block_on(self.read_one(leader, &request(topic, key, from)))?;

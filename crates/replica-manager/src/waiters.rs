@@ -58,7 +58,7 @@ impl Subscription {
         Arc::new(Self { slot, queued: AtomicBool::new(false), is_follower: false, ready: Arc::clone(ready) })
     }
 
-    /// The same, and also for records that are not committed yet.
+    /// As [`Self::of_consumer`], and also for records that are not committed yet.
     pub(crate) fn of_follower(slot: usize, ready: &Arc<ReadyList>) -> Arc<Self> {
         Arc::new(Self { slot, queued: AtomicBool::new(false), is_follower: true, ready: Arc::clone(ready) })
     }

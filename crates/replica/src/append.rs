@@ -40,7 +40,6 @@ pub struct Appended {
 }
 
 impl Appended {
-    /// Number of records.
     pub fn records(&self) -> u64 {
         u64::try_from(self.end.0 - self.base_offset.0).unwrap_or(0)
     }

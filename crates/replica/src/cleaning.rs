@@ -43,7 +43,6 @@ impl Replica {
         (self.log.recovery_point() < end).then(|| self.log.flush_handle())
     }
 
-    /// Starts a cleaning.
     pub fn begin_cleaning(&mut self, range: Cleanable, options: CleaningOptions) -> Result<Cleaning, Error> {
         // As of 1970 no tombstone has expired.
         let delete_retention_ms = options.delete_retention_ms.saturating_add(options.now_ms);

@@ -38,12 +38,7 @@ pub enum SourceResponse {
     /// The source has other batches from this offset on, whatever their epochs are.
     Rewritten(Offset),
     /// OFFSET_OUT_OF_RANGE, with what the source has answered afterwards.
-    OutOfRange {
-        /// Its log start offset.
-        log_start: Offset,
-        /// Its high watermark.
-        high_watermark: Offset,
-    },
+    OutOfRange { log_start: Offset, high_watermark: Offset },
     /// The source's log goes on to this offset without another batch.
     EmptyUpTo(Offset),
 }
@@ -82,7 +77,7 @@ pub enum CopyStep {
     Overtaken(Range<Offset>),
     /// The source no longer has the copied records from this offset on.
     Truncated(Offset),
-    /// The same, but tiered storage has some of them, so they cannot be cut off.
+    /// As [`Self::Truncated`], but tiered storage has some of them, so they cannot be cut off.
     TruncatedInTier(Offset),
     /// Compaction has removed records from this offset on.
     Compacted(Offset),
@@ -168,7 +163,8 @@ impl Replica {
         if self.is_short_of_space { end } else { self.up_to_decided(end) }
     }
 
-    /// The same for a cleaning, which always waits: a failover cannot tell which markers it has relied on.
+    /// As [`Self::up_to_consistent_point`], for a cleaning, which always waits: a failover cannot tell which markers it
+    /// has relied on.
     pub(crate) fn up_to_decided(&self, end: Offset) -> Offset {
         let copy = self.copy.as_ref().filter(|_| self.state.origin() == Origin::Mirrored);
         let decided = copy.and_then(|it| Some(it.point?.min(it.decided)));

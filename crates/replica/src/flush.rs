@@ -51,7 +51,8 @@ impl Replica {
         handle
     }
 
-    /// The same through the journal, for a topic with `flush.messages`. `None` if it takes [`Replica::begin_flush`].
+    /// As [`Self::begin_flush`], through the journal, for a topic with `flush.messages`. `None` if it takes
+    /// [`Replica::begin_flush`].
     pub fn begin_journal_flush(&mut self) -> Option<JournalFlush> {
         let flush = self.config.flush_messages().ne(&i64::MAX).then(|| self.log.journal_flush())??;
         self.unflushed = Unflushed { has_rolled: self.unflushed.has_rolled, ..Unflushed::default() };

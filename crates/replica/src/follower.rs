@@ -16,7 +16,6 @@ use crate::{Now, Outcome, Position, Refusal, Replica, Response};
 /// What the follower's owner does after a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FollowStep {
-    /// Send the current position.
     SendPosition,
     /// Send the current position after a pause.
     SendPositionLater,

@@ -10,7 +10,6 @@ use crate::{Now, Outcome, Position, Refusal, Replica, Response};
 /// The follower that sends a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Follower {
-    /// Its broker id.
     pub broker: i32,
     /// Its broker epoch (KIP-903).
     pub broker_epoch: i64,
@@ -87,7 +86,7 @@ impl Replica {
         self.next_isr_change_without(limits, &[], now)
     }
 
-    /// The same, but no new change adds one of the `excluded` brokers.
+    /// As [`Self::next_isr_change`], but no new change adds one of the `excluded` brokers.
     pub fn next_isr_change_without(
         &mut self,
         limits: &IsrLimits,

@@ -13,7 +13,6 @@ pub struct Position {
     pub fetch_offset: Offset,
     /// Epoch of its last record; [`LeaderEpoch::NONE`] if it has none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Its log start offset.
     pub log_start: Offset,
     /// Its copy of the high watermark.
     pub high_watermark: Offset,

@@ -14,7 +14,6 @@ use crate::{Now, Replica};
 /// A transaction of the source that was open at a failover, and was aborted here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedCopy {
-    /// Its producer.
     pub producer_id: ProducerId,
     /// Offset of its first record in this partition.
     pub first_offset: Offset,

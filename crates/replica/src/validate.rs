@@ -25,7 +25,6 @@ pub struct ValidBatch {
 }
 
 impl ValidBatch {
-    /// Its header.
     pub fn header(&self) -> &BatchHeader {
         &self.validated.header
     }
@@ -50,7 +49,7 @@ impl Admitted {
         self.validate_noting(zstd_allowed, None)
     }
 
-    /// The same; it can also note how keys and values begin.
+    /// As [`Self::validate`]; it can also note how keys and values begin.
     pub fn validate_noting(
         self,
         zstd_allowed: bool,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BrokerReport {
-    /// Its id.
     pub id: i32,
     /// What it does.
     pub condition: BrokerCondition,

@@ -73,9 +73,7 @@ pub enum ReportQuery {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicLag {
-    /// Group id.
     pub group: String,
-    /// Topic.
     pub topic: String,
     /// Records that the group has not consumed.
     pub records: i64,
@@ -91,7 +89,7 @@ pub struct TrafficReport {
     pub topics: Vec<(String, TrafficCounts)>,
     /// By client id, user and address.
     pub clients: Vec<([String; 3], TrafficCounts)>,
-    /// By how much the counters have grown lately. Release 0.5.0 does not tell.
+    /// By how much the counters have grown lately.
     pub recent: Option<RecentTraffic>,
 }
 
@@ -159,7 +157,6 @@ impl std::ops::AddAssign for TrafficCounts {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupLag {
-    /// Group id.
     pub group: String,
     /// Records that it has not consumed.
     pub records: i64,
@@ -182,9 +179,7 @@ impl GroupLag {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OffsetAge {
-    /// Topic.
     pub topic: String,
-    /// Partition.
     pub partition: i32,
     /// The committed offset.
     pub offset: i64,
@@ -234,7 +229,6 @@ impl TimelineEvent {
     }
 }
 
-/// Selects events.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EventFilter {
@@ -289,7 +283,6 @@ impl EventList {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostReport {
-    /// Release of Milena.
     pub release: String,
     /// Release of the kernel.
     pub kernel: String,
@@ -301,15 +294,12 @@ pub struct HostReport {
     pub binary_replaced: bool,
     /// Open descriptors.
     pub open_files: Option<u64>,
-    /// Their limit.
     pub open_files_limit: Option<u64>,
-    /// Resident memory.
     pub resident_bytes: Option<u64>,
     /// Memory of the process that is swapped out.
     pub swapped_bytes: Option<u64>,
     /// Memory that machine and container allow.
     pub memory_limit_bytes: Option<u64>,
-    /// Connections of clients.
     pub connections: u64,
     /// Seconds until the certificate of each encrypted listener expires.
     pub certificate_seconds: BTreeMap<String, i64>,
@@ -343,7 +333,6 @@ pub struct DeadLetterFailure {
     pub group: String,
     /// The partition, as `topic-index`.
     pub partition: String,
-    /// Name of the queue.
     pub queue: String,
     /// Why it cannot be written, and what to do.
     pub cause: String,

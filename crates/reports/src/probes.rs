@@ -21,7 +21,6 @@ pub struct ProbeReport {
 pub struct Link {
     /// The node.
     pub to: i32,
-    /// Its address.
     pub address: String,
     /// The look-up of its name.
     pub look_up_ms: u64,

@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct StuckKey {
     /// The share group.
     pub group: String,
-    /// Name of the topic.
     pub topic: String,
-    /// Index of the partition.
     pub partition: i32,
     /// Its first unfinished record.
     pub offset: i64,
@@ -24,9 +22,7 @@ pub struct StuckKey {
 pub struct KeptLog {
     /// The share group.
     pub group: String,
-    /// Name of the topic.
     pub topic: String,
-    /// Index of the partition.
     pub partition: i32,
     /// The group's first unfinished record.
     pub offset: i64,

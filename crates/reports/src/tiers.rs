@@ -38,7 +38,7 @@ pub enum TierRequest {
         /// Whether nothing is changed.
         dry_run: bool,
     },
-    /// The same with options that an earlier release must not ignore.
+    /// As [`Self::RestoreCluster`], with options that an earlier release must not ignore.
     RestoreWith(RestoreOptions),
 }
 
@@ -112,7 +112,7 @@ pub struct TopicTier {
     pub pending_seconds: f64,
     /// Since the broker's start.
     pub copies: Requests,
-    /// The same for reads of consumers.
+    /// As `copies`, for reads of consumers.
     pub fetches: Requests,
     /// Objects that were deleted.
     pub deletions: u64,
@@ -126,7 +126,6 @@ pub struct Requests {
     pub successes: u64,
     /// Those that failed.
     pub failures: u64,
-    /// Their bytes.
     pub bytes: u64,
     /// Their time, where it is measured.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,7 +136,6 @@ pub struct Requests {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeletedTopic {
-    /// Its name.
     pub name: String,
     /// Bytes in the store.
     pub bytes: u64,
@@ -151,9 +149,7 @@ pub struct DeletedTopic {
 pub struct Restored {
     /// When the backup was written, in milliseconds since 1970.
     pub backup_ms: Option<i64>,
-    /// All partitions.
     pub partitions: Vec<RestoredPartition>,
-    /// Entries of the ACLs.
     pub acls: usize,
     /// Groups with offsets.
     pub groups: usize,
@@ -170,7 +166,6 @@ pub struct Restored {
 pub struct Verified {
     /// The store id of the cluster.
     pub store_id: String,
-    /// Age of the backup.
     pub age_seconds: f64,
     /// When each backup of that cluster was written, the newest first.
     pub backups_ms: Vec<i64>,
@@ -185,7 +180,6 @@ pub struct Verified {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoredPartition {
-    /// Its topic.
     pub topic: String,
     /// Its number.
     pub index: i32,

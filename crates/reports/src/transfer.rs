@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 /// What happens to a kind of state, or to a part of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanRow {
-    /// The name of the kind.
     pub kind: String,
     /// What happens.
     pub verdict: TransferOutcome,

@@ -10,7 +10,6 @@ pub enum UndoRequest {
     Topics,
     /// Restores a topic. The answer is `null`.
     Restore {
-        /// The topic's id.
         id: String,
         /// Its name from now on.
         name: String,
@@ -37,15 +36,12 @@ pub struct KeptTopics {
     pub metadata_index: u64,
 }
 
-/// A deleted topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeptTopic {
     /// The name that it had.
     pub name: String,
-    /// Its id.
     pub topic_id: String,
-    /// Number of partitions.
     pub partitions: usize,
     /// Those without a leader.
     pub offline: usize,
@@ -108,7 +104,6 @@ pub struct KeptChange {
 pub struct KeptOffset {
     /// The topic's present name.
     pub topic: String,
-    /// The partition's number.
     pub partition: i32,
     /// -1 if the group had none.
     pub offset: i64,

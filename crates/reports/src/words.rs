@@ -15,7 +15,7 @@ pub fn some_of<T: Display>(names: impl IntoIterator<Item = T>) -> String {
     }
 }
 
-/// The same; `None` if there are no names.
+/// As [`some_of`]; `None` if there are no names.
 pub fn listed<T: Display>(names: impl IntoIterator<Item = T>) -> Option<String> {
     Some(some_of(names)).filter(|names| !names.is_empty())
 }

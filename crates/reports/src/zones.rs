@@ -16,7 +16,6 @@ pub struct ZoneReport {
     pub controllers: Vec<i32>,
 }
 
-/// One Raft group.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaftGroup {
@@ -24,7 +23,6 @@ pub struct RaftGroup {
     pub name: String,
     /// Its leader, if a majority follows one.
     pub leader: Option<i32>,
-    /// Its voters.
     pub voters: Vec<i32>,
     /// The voters that do not answer the leader; empty if no leader tells.
     pub silent: Vec<i32>,

@@ -17,7 +17,7 @@ pub(crate) const AT_ONCE: usize = 64;
 const QUICK: Duration = Duration::from_millis(50);
 /// Most bytes of the bodies in one queue.
 const QUEUE_BYTES: usize = 8 * BODY_BYTES;
-/// The same for all requests.
+/// As [`QUEUE_BYTES`], for all requests.
 pub(crate) const ALL_BYTES: usize = 12 * BODY_BYTES;
 /// A queue that has finished no request for this long is stalled.
 const STALL: Duration = Duration::from_secs(2);

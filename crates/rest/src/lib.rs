@@ -39,7 +39,6 @@ pub struct RestOptions {
 /// Whose proxy version 2 follows where they differ.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// Confluent's.
     #[default]
     Confluent,
     /// Records have a `timestamp`, Protobuf's fields their declared names, and `application/json` is the format binary.

@@ -17,7 +17,6 @@ use crate::Dialect;
 use crate::admission::ALL_BYTES;
 use crate::problem::{Answer, Problem};
 
-/// Longest body.
 pub(crate) const BODY_BYTES: usize = 8 << 20;
 /// Longest wait for it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

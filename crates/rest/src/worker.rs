@@ -34,13 +34,13 @@ impl RestPages {
         }
     }
 
-    /// The same pages in another dialect.
+    /// These pages in another dialect.
     #[must_use]
     pub fn with_dialect(self, dialect: Dialect) -> Self {
         Self { dialect, ..self }
     }
 
-    /// The same pages with so many `bytes` for the records of all readers.
+    /// These pages with so many `bytes` for the records of all readers.
     #[must_use]
     pub fn with_memory(self, bytes: usize) -> Self {
         Self { memory_bytes: bytes, ..self }

@@ -45,9 +45,7 @@ pub fn framed(bytes: &[u8]) -> Option<(u32, &[u8])> {
 /// The key or the value of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordPart {
-    /// The key.
     Key,
-    /// The value.
     Value,
 }
 

@@ -52,7 +52,7 @@ pub fn unescaped(text: &str) -> Cow<'_, str> {
     with_characters(text, |_| true)
 }
 
-/// The same JSON with letters, digits and signs in the places of their escapes: many writers escape all but ASCII.
+/// The JSON with letters, digits and signs in the places of their escapes: many writers escape all but ASCII.
 /// Characters that cannot be seen, or that change the direction of a text, stay escaped.
 pub fn readable(text: &str) -> Cow<'_, str> {
     with_characters(text, |it| it == '\'' || it.escape_debug().len() == 1)

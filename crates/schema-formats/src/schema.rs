@@ -5,11 +5,9 @@ use std::fmt;
 /// The language of a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {
-    /// Apache Avro.
     Avro,
     /// Protocol Buffers.
     Protobuf,
-    /// JSON Schema.
     Json,
 }
 
@@ -34,7 +32,7 @@ pub struct Invalid(pub String);
 pub enum Form {
     /// The text that decides whether two schemas are the same.
     Plain,
-    /// The same with `normalize=true`.
+    /// As [`Self::Plain`], with `normalize=true`.
     Normalized,
     /// Avro with its references written out; other formats as [`Form::Plain`].
     Resolved,
@@ -99,7 +97,7 @@ pub trait Schema: std::any::Any + Send + Sync {
     fn check(&self, message: &[usize], payload: &[u8]) -> Result<(), Invalid>;
     /// A payload as JSON on one line, which [`Schema::encode`] reads.
     fn to_json(&self, message: &[usize], payload: &[u8], unions: Unions) -> Result<String, Invalid>;
-    /// The same with the names of Protobuf's fields as the file has them, not in camel case.
+    /// As [`Self::to_json`], with the names of Protobuf's fields as the file has them, not in camel case.
     fn to_json_as_declared(
         &self,
         message: &[usize],
@@ -111,7 +109,8 @@ pub trait Schema: std::any::Any + Send + Sync {
 
     /// The payload of a value in JSON, with defaults filled in.
     fn encode(&self, message: &[usize], json: &str) -> Result<Vec<u8>, Invalid>;
-    /// The same for JSON of a known style. In the plain one, a string for a decimal has its digits instead of its bytes.
+    /// As [`Self::encode`], for JSON of a known style. In the plain one, a string for a decimal has its digits instead
+    /// of its bytes.
     fn encode_as(&self, message: &[usize], json: &str, _style: Unions) -> Result<Vec<u8>, Invalid> {
         self.encode(message, json)
     }

@@ -36,7 +36,6 @@ struct Key {
 /// A proof, with the name of its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proof {
-    /// Name of the secret.
     pub name: String,
     /// The code that proves that the sender knows the secret.
     pub code: Code,

@@ -39,7 +39,7 @@ impl Principal {
         Self(format!("User:{name}").into(), Groups::default())
     }
 
-    /// The same principal as a member of exactly the groups with these names.
+    /// This principal as a member of exactly the groups with these names.
     #[must_use]
     pub fn in_groups<'a>(self, names: impl IntoIterator<Item = &'a str>) -> Self {
         let group = |name| Self(format!("{GROUP}:{name}").into(), Groups::default());
@@ -49,7 +49,7 @@ impl Principal {
         Self(self.0, Groups(Some(Arc::new(groups))))
     }
 
-    /// The same principal after a login that hides its groups. It gets no group's rights, and every group's denials.
+    /// This principal after a login that hides its groups. It gets no group's rights, and every group's denials.
     #[must_use]
     pub fn in_unknown_groups(self) -> Self {
         self.in_groups([UNKNOWN])

@@ -27,7 +27,6 @@ pub struct AccessRequest<'a> {
     pub request: &'a str,
     /// What the client wants to do.
     pub operation: Operation,
-    /// The type of the resource.
     pub kind: ResourceType,
     /// The name of the resource.
     pub name: &'a str,

@@ -73,7 +73,7 @@ pub struct Summary {
     pub total_seconds: f64,
     /// In the last minute.
     pub recent: Buckets,
-    /// The same for each of [`RequestTimes::PARTS`].
+    /// As `recent`, for each of [`RequestTimes::PARTS`].
     pub parts: [Buckets; 5],
 }
 

@@ -35,7 +35,6 @@ pub fn errors() -> BTreeMap<(ApiKey, i16), u64> {
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds to the counter.
     #[inline]
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
@@ -59,11 +58,9 @@ pub struct Traffic {
     pub bytes_out: Counter,
     /// Produce requests, counted once per partition.
     pub produce_requests: Counter,
-    /// Failed Produce requests.
     pub failed_produce_requests: Counter,
     /// Fetch requests, counted once per partition.
     pub fetch_requests: Counter,
-    /// Failed Fetch requests.
     pub failed_fetch_requests: Counter,
 }
 

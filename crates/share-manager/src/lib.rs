@@ -125,7 +125,6 @@ impl Shares {
         ShareSettings::of(group, &self.cluster.view.image(), &self.cluster.settings())
     }
 
-    /// Locks the share sessions.
     pub fn sessions(&self) -> MutexGuard<'_, Sessions> {
         self.sessions.lock().unwrap()
     }
@@ -188,7 +187,7 @@ impl Shares {
         self.start_offsets_of(|_| true).await
     }
 
-    /// The same of some groups.
+    /// As [`Self::start_offsets`], of some groups.
     pub async fn start_offsets_of(
         &self,
         is_wanted: impl Fn(&str) -> bool,

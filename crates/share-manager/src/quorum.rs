@@ -35,7 +35,6 @@ pub struct ShareQuorumTask {
     pub coordination: Proposer<Applied>,
     /// The state of that group.
     pub coordinated: CoordinationState,
-    /// The members of the quorums.
     pub members: Members,
 }
 

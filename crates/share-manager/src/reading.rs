@@ -19,7 +19,7 @@ use super::settings::ShareSettings;
 const MIN_READ_BYTES: usize = 4 << 10;
 /// Most reads of one partition before the fetch turns to its others. Aborted records may fill many.
 const MAX_READS: u32 = 10;
-/// The same with order or delays, where each available record may be in another batch.
+/// As [`MAX_READS`], with order or delays, where each available record may be in another batch.
 const MAX_SCATTERED_READS: u32 = 500;
 /// Most bytes of such a read, unless its first batch has more.
 const MAX_SCATTERED_BYTES: usize = 64 << 10;

@@ -61,7 +61,7 @@ impl Shares {
         self.inspect_with(group, partitions, false).await
     }
 
-    /// The same, optionally with the records that wait for their keys, pauses or times.
+    /// As [`Self::inspect`], optionally with the records that wait for their keys, pauses or times.
     pub async fn inspect_with(
         &self,
         group: &str,

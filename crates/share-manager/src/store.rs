@@ -23,7 +23,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The Raft group `share`, which stores the state of share partitions.
 #[derive(Clone)]
 pub struct ShareStore {
-    /// The Raft group.
     pub raft: Proposer<Answer>,
     /// The stored state of all share partitions.
     pub states: StoredShares,

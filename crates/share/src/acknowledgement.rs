@@ -47,9 +47,7 @@ pub struct Acknowledgement {
 /// The unchecked form on the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcknowledgementBatch {
-    /// First offset.
     pub first: i64,
-    /// Last offset.
     pub last: i64,
     /// One code for all offsets, or one for each.
     pub types: Vec<i8>,

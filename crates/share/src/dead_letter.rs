@@ -47,8 +47,8 @@ impl DeadLetterFormat<'_> {
         self.build(given_up, log, false)
     }
 
-    /// The same for a compacted queue, which refuses a record without a key and takes one without a value for a deletion.
-    /// Such a dead letter gets the key `group:topic:partition:offset`, or an empty value.
+    /// As [`Self::batch`], for a compacted queue, which refuses a record without a key and takes one without a value
+    /// for a deletion. Such a dead letter gets the key `group:topic:partition:offset`, or an empty value.
     pub fn batch_for_compaction(&self, given_up: &[GivenUp], log: &Bytes) -> DeadLetters {
         self.build(given_up, log, true)
     }

@@ -13,11 +13,8 @@ const PAGE_MARK: u8 = 0xff;
 /// One partition as one share group reads it. Those of one group sort next to each other.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SharePartitionId {
-    /// Group id.
     pub group: Arc<str>,
-    /// Id of the topic.
     pub topic_id: Uuid,
-    /// Partition index.
     pub partition: i32,
 }
 
@@ -27,7 +24,7 @@ impl SharePartitionId {
         Self { group, topic_id: Uuid([0; 16]), partition: i32::MIN }
     }
 
-    /// The same in a command.
+    /// This id as a command carries it.
     pub fn to_message(&self) -> Option<message::Key> {
         let topic_id = Bytes::copy_from_slice(&self.topic_id.0);
         Some(message::Key { group: self.group.to_string(), topic_id, partition: self.partition })

@@ -22,7 +22,7 @@ impl LeaderState {
         Self::with_schedule(state, [], end_of_epoch)
     }
 
-    /// The same for a state with delayed records, whose pages [`crate::ShareStates::pages`] has.
+    /// As [`Self::new`], for a state with delayed records, whose pages [`crate::ShareStates::pages`] has.
     pub fn with_schedule(
         state: &PartitionState,
         pages: impl IntoIterator<Item = Page>,

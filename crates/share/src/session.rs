@@ -23,9 +23,7 @@ const MAX_PARTITIONS: usize = 1_000_000;
 /// A member of a share group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Member {
-    /// Group id.
     pub group: Arc<str>,
-    /// Member id.
     pub id: Arc<str>,
 }
 

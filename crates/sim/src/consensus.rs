@@ -43,7 +43,6 @@ pub(crate) trait Consensus<S, A> {
     fn start(&mut self, node: usize);
     /// A process is killed, or the machine under it loses its power.
     fn stop(&mut self, node: usize, power_lost: bool);
-    /// Pauses a process.
     fn pause(&mut self, node: usize, for_us: Time);
     /// Whether a process is running and not paused.
     fn runs(&self, node: usize) -> bool;

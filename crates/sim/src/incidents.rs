@@ -17,7 +17,7 @@ impl Incidents {
         Self { spared: (0..of).filter(|number| !kept.contains(number)).collect(), ..Self::default() }
     }
 
-    /// The same, with a line for each that happens.
+    /// As [`Self::only`], with a line for each that happens.
     pub fn in_words(self) -> Self {
         Self { words: Some(Vec::new()), ..self }
     }

@@ -10,33 +10,74 @@ use milena_wire::ErrorCode;
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     /// A message arrives at a broker.
-    ToNode { to: usize, to_life: u32, from: usize, message: Message },
+    ToNode {
+        to: usize,
+        to_life: u32,
+        from: usize,
+        message: Message,
+    },
     /// An answer arrives at a producer.
-    ToClient { to: usize, generation: u32, partition: usize, sequence: i32, answer: ProduceAnswer },
+    ToClient {
+        to: usize,
+        generation: u32,
+        partition: usize,
+        sequence: i32,
+        answer: ProduceAnswer,
+    },
     /// A request of a producer arrives at a broker.
-    Produce { to: usize, to_life: u32, request: Produce },
+    Produce {
+        to: usize,
+        to_life: u32,
+        request: Produce,
+    },
     /// A broker's periodic timer.
-    Tick { node: usize, life: u32 },
+    Tick {
+        node: usize,
+        life: u32,
+    },
     /// A broker asks its leader again.
-    Refetch { node: usize, life: u32, partition: usize },
+    Refetch {
+        node: usize,
+        life: u32,
+        partition: usize,
+    },
     /// A slow read on a leader ends only now.
-    LateRead { node: usize, life: u32, partition: usize, number: u64 },
+    LateRead {
+        node: usize,
+        life: u32,
+        partition: usize,
+        number: u64,
+    },
     /// A producer's periodic timer.
-    ClientTick { client: usize },
-    /// A consumer polls.
-    ConsumerTick { consumer: usize },
+    ClientTick {
+        client: usize,
+    },
+    ConsumerTick {
+        consumer: usize,
+    },
     /// The quorum's periodic timer.
     RaftTick,
     /// Entries that the quorum's leader took in `term` are on a majority of disks, if that is still reachable.
-    RaftCommit { term: u64 },
+    RaftCommit {
+        term: u64,
+    },
     /// A broker learns what was committed.
-    Push { node: usize, life: u32 },
+    Push {
+        node: usize,
+        life: u32,
+    },
     /// A process starts again.
-    Restart { node: usize },
+    Restart {
+        node: usize,
+    },
     /// The fault of this number in the plan.
-    Fault { number: usize },
+    Fault {
+        number: usize,
+    },
     /// The end of a fault.
-    Heal { number: usize },
+    Heal {
+        number: usize,
+    },
 }
 
 /// Broker to broker.
@@ -93,7 +134,6 @@ pub(crate) struct Produce {
     pub(crate) all: bool,
 }
 
-/// Its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProduceAnswer {
     Stored(Offset),

@@ -5,7 +5,6 @@ use crate::oracle::Violation;
 /// Counts of one run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Events handled.
     pub events: u64,
     /// Faults that took effect.
     pub faults: u64,
@@ -30,7 +29,6 @@ pub struct Stats {
 /// The outcome of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The seed.
     pub seed: u64,
     /// Figures.
     pub stats: Stats,

@@ -17,7 +17,6 @@ use milena_wire::Uuid;
 /// The identity to write into a directory.
 #[derive(Debug, Clone, Default)]
 pub struct Formatting {
-    /// The cluster's id.
     pub cluster_id: String,
     /// The first voters of the cluster (KIP-853). If empty, the settings determine them at the first start.
     pub voters: Vec<FirstVoter>,
@@ -28,7 +27,6 @@ pub struct Formatting {
 /// One of the first voters of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirstVoter {
-    /// `node.id`.
     pub node_id: i32,
     /// Address for other nodes, `host:port`.
     pub address: String,
@@ -36,7 +34,6 @@ pub struct FirstVoter {
     pub directory_id: Option<Uuid>,
 }
 
-/// State of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
     /// There is no such directory.
@@ -53,7 +50,6 @@ pub enum FormatError {
     /// It already belongs to a node.
     #[error("{} is already formatted", .dir.display())]
     Already {
-        /// The directory.
         dir: PathBuf,
         /// The node and cluster that it belongs to.
         found: MetaProperties,
@@ -64,7 +60,6 @@ pub enum FormatError {
     /// A file in it could not be read or written.
     #[error("{}: {source}", .dir.display())]
     Directory {
-        /// The directory.
         dir: PathBuf,
         /// The cause.
         source: milena_log::Error,

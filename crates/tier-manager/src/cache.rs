@@ -16,7 +16,7 @@ const IDLE: Duration = Duration::from_secs(2);
 const WAITING: Duration = Duration::from_millis(100);
 /// So long after its first use a chunk gives way to one that waits, so slow consumers do not stop the others.
 const TURN: Duration = Duration::from_secs(2);
-/// The same for an excerpt or a footer, which serve several chunks.
+/// As [`TURN`], for an excerpt or a footer, which serve several chunks.
 const LONG_TURN: Duration = Duration::from_secs(10);
 /// A part that was not asked for during this time has lost its reader.
 const ABANDONED: Duration = Duration::from_secs(10);
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const EXCERPT_BYTES: (usize, usize) = (4 << 10, 128 << 10);
 /// Each part takes at least this much, which bounds their number.
 const LEAST_BYTES: usize = 2 << 10;
-/// The same for a chunk.
+/// As [`LEAST_BYTES`], for a chunk.
 const LEAST_CHUNK_BYTES: usize = 16 << 10;
 
 /// A reader needs an excerpt, then perhaps a footer, then a chunk. Each kind has its own memory and queue, so a reader

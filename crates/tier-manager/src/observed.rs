@@ -32,7 +32,6 @@ pub(crate) struct Observed {
     pub failed_lookups: BTreeMap<(Uuid, i32), (Instant, String)>,
     /// The latest error of each activity that fails, and since when it does.
     pub problems: BTreeMap<Activity, (String, Instant)>,
-    /// The counters of topics.
     pub topics: BTreeMap<Uuid, TopicTier>,
     /// By topic, since when records wait for their upload.
     pub pending_since_ms: BTreeMap<Uuid, i64>,

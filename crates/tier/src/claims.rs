@@ -45,7 +45,6 @@ impl Provenance {
 }
 
 impl Claims {
-    /// Lists them.
     pub async fn list(store: &dyn Store, store_id: Uuid) -> Result<Self, TierError> {
         let mut names = store.list(keys::claims(store_id)).await?;
         names.retain(|it| parse(it).is_some());

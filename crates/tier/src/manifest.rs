@@ -37,7 +37,7 @@ impl Manifest {
         }
     }
 
-    /// The same for a reader of records; see [`Part::download_or_newer`].
+    /// As [`Self::load`], for a reader of records; see [`Part::download_or_newer`].
     pub(crate) async fn load_or_newer(
         parts: &dyn Parts,
         pointer: &TierPointer,
@@ -49,7 +49,7 @@ impl Manifest {
         Self::in_content(parts.load(part.clone()).await?, &part)
     }
 
-    /// The same from the store, past any cache.
+    /// As [`Self::load_or_newer`], from the store, past any cache.
     pub(crate) async fn download_or_newer(
         store: &dyn Store,
         pointer: &TierPointer,
@@ -70,7 +70,7 @@ impl Manifest {
         Ok(self.keys_with(&self.all_entries(parts).await?))
     }
 
-    /// The same, given all its entries.
+    /// As [`Self::keys`], given all its entries.
     pub(crate) fn keys_with(&self, entries: &[Entry]) -> Vec<String> {
         let pointer = &self.pointer;
         let listed = entries.iter().chain(&self.stored.pages).map(|it| it.key(pointer));

@@ -16,7 +16,6 @@ use crate::{Manifest, Part, Parts, TierError};
 /// What a consumer asks for.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchLimits {
-    /// Most bytes.
     pub max_bytes: usize,
     /// Whether the first batch is returned even if it is larger.
     pub at_least_one: bool,
@@ -31,7 +30,6 @@ pub struct RemoteBatches {
     pub records: Bytes,
     /// The aborted transactions that overlap them, by their first offset.
     pub aborted: Vec<AbortedTransaction>,
-    /// Their chunk.
     pub chunk: Part,
     /// Whether they are its last ones.
     pub ends_chunk: bool,

@@ -22,7 +22,6 @@ use crate::{Manifest, Store, TierError, keys};
 pub struct Restore {
     /// Store id of the old cluster.
     pub source: Uuid,
-    /// Its newest backup.
     pub backup: Backup,
     /// The metadata in that.
     pub old: Image,

@@ -31,7 +31,7 @@ pub async fn newest(store: &dyn Store, store_id: Uuid) -> Result<Option<Bytes>, 
     }
 }
 
-/// The same, and why a newer one cannot be read.
+/// As [`newest`], and why a newer one cannot be read.
 pub(crate) async fn newest_sound(
     store: &dyn Store,
     store_id: Uuid,

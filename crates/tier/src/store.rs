@@ -23,7 +23,7 @@ pub trait Store: Send + Sync {
     /// The objects anywhere below a folder, by the rest of their keys.
     fn list(&self, folder: String) -> Answer<'_, Vec<String>>;
 
-    /// The same with their sizes.
+    /// As [`Self::list`], with their sizes.
     fn list_sizes(&self, folder: String) -> Answer<'_, Listing> {
         Box::pin(async move { Ok(self.list(folder).await?.into_iter().map(|name| (name, None)).collect()) })
     }

@@ -8,7 +8,6 @@ use crate::{Manifest, Store, TierError, keys};
 /// The newest manifest of a partition, where that is not the one of the pointer.
 #[derive(Debug)]
 pub struct Successor {
-    /// Its first offset.
     pub start: Offset,
     /// The offset after its last record.
     pub end: Offset,

@@ -31,7 +31,6 @@ pub enum ClientAuth {
 pub struct Server {
     /// For handshakes.
     pub config: Arc<ServerConfig>,
-    /// The listener's certificate.
     pub certificate: Certificate,
     /// Whether clients show certificates.
     pub client_auth: ClientAuth,

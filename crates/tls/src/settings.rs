@@ -63,7 +63,7 @@ impl Settings {
         Self { given: KEYS.into_iter().filter_map(given).collect(), is_between_nodes: false }
     }
 
-    /// The same settings, except for those of the key store that `find` returns. It works as for [`Settings::collect`].
+    /// These settings, except for those of the key store that `find` returns. It works as for [`Settings::collect`].
     pub fn with_keystore(&self, find: impl Fn(&str) -> Option<(String, String)>) -> Self {
         let keys = [KEYSTORE, KEYSTORE_KEY, KEYSTORE_CHAIN, KEYSTORE_PASSWORD, KEY_PASSWORD];
         let mut settings = self.clone();
@@ -71,7 +71,7 @@ impl Settings {
         settings
     }
 
-    /// The same settings for connections between nodes: the accepting end always asks for a certificate. One for servers
+    /// These settings for connections between nodes: the accepting end always asks for a certificate. One for servers
     /// will do, unless `ssl.client.auth` is `required`.
     pub fn between_nodes(self) -> Self {
         Self { is_between_nodes: true, ..self }

@@ -8,9 +8,7 @@ use milena_admin::TopicPartition;
 pub struct Entry {
     /// The group, if the line names one.
     pub group: Option<String>,
-    /// The partition.
     pub partition: TopicPartition,
-    /// Its committed offset.
     pub offset: i64,
 }
 

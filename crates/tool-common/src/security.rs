@@ -42,7 +42,7 @@ impl SecurityArgs {
         self.user.as_deref()
     }
 
-    /// The same flags for any working directory.
+    /// These flags for any working directory.
     pub fn with_absolute_paths(mut self) -> Outcome<Self> {
         for path in [&mut self.command_config, &mut self.password_file, &mut self.ca].into_iter().flatten() {
             *path = std::path::absolute(&*path)?;

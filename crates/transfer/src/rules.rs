@@ -11,7 +11,7 @@ use milena_metadata::{Image, Record};
 /// More producer ids than a source gives out after it was last read. A new producer with the id of an old one would have
 /// its batches taken for repeats.
 const PRODUCER_ID_MARGIN: i64 = 1_000_000_000;
-/// The same for the schema ids of a context. Copied records may name them.
+/// As `PRODUCER_ID_MARGIN`, for the schema ids of a context. Copied records may name them.
 pub const SCHEMA_ID_MARGIN: i32 = 100_000;
 
 /// Makes the cluster of `image` skip the ids that another one may have given out since it had these.

@@ -29,7 +29,6 @@ pub enum Command {
     DeleteTopics {
         /// Clock of the proposer.
         now_ms: i64,
-        /// Ids of the topics.
         topic_ids: Vec<TopicId>,
     },
     /// Removes transactional ids that have been idle for too long.
@@ -54,7 +53,6 @@ pub struct InitProducerId {
 /// Adds partitions to the transaction, and begins it if none is open. Their topics must exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddPartitions {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -67,13 +65,11 @@ pub struct AddPartitions {
 /// A group whose offsets become part of the transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddOffsets {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
     /// Producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
-    /// Group id.
     pub group: String,
 }
 
@@ -81,7 +77,6 @@ pub struct AddOffsets {
 /// the same index, only if the transaction accepts the offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitOffsets {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -98,7 +93,6 @@ pub struct CommitOffsets {
 /// EndTxn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndTransaction {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -115,7 +109,6 @@ pub struct EndTransaction {
 /// Ignored unless the transaction it names is still open and past its deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimeOut {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -128,7 +121,6 @@ pub struct TimeOut {
 /// Ignored unless it matches the current, decided transaction and the epoch of its markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MarkersWritten {
-    /// The transactional id.
     pub transactional_id: String,
     /// Clock of the proposer.
     pub now_ms: i64,
@@ -143,7 +135,6 @@ pub struct MarkersWritten {
 /// A transactional id that the proposer found idle. It is kept if it has been updated since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Idle {
-    /// The transactional id.
     pub transactional_id: String,
     /// [`Transaction::update_time_ms`](crate::Transaction::update_time_ms) as the proposer saw it.
     pub update_time_ms: i64,

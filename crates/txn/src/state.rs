@@ -54,7 +54,6 @@ impl State {
         }
     }
 
-    /// The state of this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }

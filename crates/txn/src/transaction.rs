@@ -152,7 +152,6 @@ impl Transaction {
         self.producer
     }
 
-    /// The current state.
     pub fn state(&self) -> State {
         self.state
     }

@@ -20,7 +20,6 @@ pub enum DecodeError {
     InvalidLength {
         /// Where the length ends and its content should start.
         at: usize,
-        /// The length read.
         length: i64,
     },
     /// Null where this version of the message allows none.
@@ -50,7 +49,6 @@ pub enum DecodeError {
     /// The API is known, this version of it cannot be decoded.
     #[error("{api} version {version} is not supported")]
     UnsupportedVersion {
-        /// Which API.
         api: ApiKey,
         /// The version asked for.
         version: i16,
@@ -71,7 +69,6 @@ pub enum EncodeError {
     /// The API has no such version.
     #[error("{api} version {version} is not supported")]
     UnsupportedVersion {
-        /// Which API.
         api: ApiKey,
         /// The version asked for.
         version: i16,

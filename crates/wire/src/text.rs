@@ -13,7 +13,6 @@ use bytestring::ByteString;
 pub struct Text(ByteString);
 
 impl Text {
-    /// The empty text.
     pub const EMPTY: Text = Text(ByteString::new());
 
     /// A static text, without allocation.

@@ -33,13 +33,10 @@ pub struct Examination {
     pub quorum: Option<Quorum>,
     /// Brokers that are not reached at their advertised address, with the error.
     pub misadvertised: BTreeMap<i32, String>,
-    /// All topics.
     pub topics: Vec<TopicDescription>,
     /// Reassignments under way.
     pub moves: Moves,
-    /// Settings by topic.
     pub topic_settings: BTreeMap<String, Vec<Entry>>,
-    /// Settings by broker.
     pub broker_settings: BTreeMap<i32, Vec<Entry>>,
     /// Reports by broker.
     pub hosts: BTreeMap<i32, ExaminedHost>,
@@ -169,7 +166,7 @@ impl Examination {
         answer.map_err(|why| self.unchecked.push(format!("{what}: {why}"))).ok()
     }
 
-    /// The same for an answer that may never come.
+    /// As [`Self::known`], for an answer that may never come.
     pub async fn in_time<T>(
         &mut self,
         what: &str,

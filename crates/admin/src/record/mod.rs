@@ -30,7 +30,6 @@ pub struct NewRecord {
     pub partition: Option<i32>,
     /// Milliseconds since 1970, if the line names them; otherwise now.
     pub timestamp: Option<i64>,
-    /// Key.
     pub key: Option<Vec<u8>>,
     /// Value; none deletes the key from a compacted topic.
     pub value: Option<Vec<u8>>,

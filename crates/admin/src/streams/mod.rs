@@ -17,14 +17,12 @@ use crate::{TopicPartition, check, topics};
 
 pub use processors::{Node, NodeKind, ProcessorGraph, Processors};
 
-/// A streams group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroup {
     /// What it has in common with all groups. A member's partitions are the inputs of its active tasks.
     pub group: GroupDescription,
     /// The tasks of each member, in the order of `group.members`.
     threads: Vec<StreamThread>,
-    /// The epoch of the topology.
     pub topology_epoch: i32,
     /// The parts of the topology, by number.
     pub subtopologies: Vec<Subtopology>,
@@ -61,9 +59,7 @@ pub struct Tasks {
 /// One partition of a subtopology. It prints as in the log of Kafka Streams: `1_0`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Task {
-    /// Id of the subtopology.
     pub subtopology: String,
-    /// Partition.
     pub partition: i32,
 }
 
@@ -76,7 +72,6 @@ impl fmt::Display for Task {
 /// A part of a topology, joined to the others only through topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Subtopology {
-    /// Its id.
     pub id: String,
     /// Topics of the user that it reads.
     pub source_topics: Vec<String>,

@@ -35,7 +35,6 @@ pub struct ProcessorGraph {
 /// One step of a subtopology.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its name.
     pub name: String,
     /// What it does.
     pub kind: NodeKind,

@@ -69,7 +69,7 @@ pub struct Manifests {
     pub users: BTreeMap<String, User>,
     /// Topics whose resources say that they are to be left alone.
     pub paused_topics: BTreeSet<String>,
-    /// The same for users.
+    /// As `paused_topics`, for users.
     pub paused_users: BTreeSet<String>,
     /// How many resources of each other kind there are.
     pub skipped: BTreeMap<String, usize>,

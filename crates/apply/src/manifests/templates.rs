@@ -37,7 +37,7 @@ pub(super) fn has_placeholder(text: &str) -> bool {
         || (text != AZURE_GROUP && text.split('$').skip(1).any(is_variable))
 }
 
-/// The same for a password, which may have any character by chance.
+/// As [`has_placeholder`], for a password, which may have any character by chance.
 pub(super) fn password_has_placeholder(text: &str) -> bool {
     let is_name = |it: &str| it.len() > 1 && it.chars().all(|it| it.is_alphanumeric() || " _.".contains(it));
     let text = text.trim();

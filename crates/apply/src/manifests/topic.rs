@@ -17,7 +17,7 @@ pub struct Topic {
     pub place: Place,
     /// `None`: a new topic gets the brokers' default, and an existing one stays as it is.
     pub partitions: Option<(i32, Place)>,
-    /// The same.
+    /// `None` means what it does for `partitions`.
     pub replicas: Option<(i16, Place)>,
     pub config: BTreeMap<String, (String, Place)>,
 }

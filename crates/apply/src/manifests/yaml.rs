@@ -167,7 +167,7 @@ impl Node {
         }
     }
 
-    /// The same value, which mistakes call by this name.
+    /// This value, which mistakes call by this name.
     pub fn named(name: &str, node: &Node) -> Self {
         Self { name: name.into(), ..node.clone() }
     }

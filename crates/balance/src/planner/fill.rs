@@ -14,7 +14,7 @@ use crate::layout::{BrokerState, COUNT, SIZE, TRAFFIC, Weight};
 
 /// The loads of source and destination must differ by this fraction of a share, beyond the replica itself.
 const SMALLEST_GAP: f64 = 0.01;
-/// The same for brokers that have equally many replicas of the topic.
+/// As [`SMALLEST_GAP`], for brokers that have equally many replicas of the topic.
 const EXCHANGE_GAP: f64 = 0.1;
 /// Partitions among which one plan chooses for a receiver.
 const SHORTLIST: usize = 1_000;

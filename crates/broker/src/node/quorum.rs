@@ -47,7 +47,6 @@ pub(crate) struct Quorum {
 }
 
 impl Quorum {
-    /// All groups.
     pub(crate) fn groups(&self) -> [GroupHandle; 4] {
         [
             self.cluster.handle(),

@@ -67,7 +67,6 @@ enum ImportStatus {
 }
 
 impl ImportArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let failure = |error: Error| Failure::new(printable(&error.to_string()));
         if self.undo {

@@ -26,7 +26,6 @@ pub enum SecurityCommand {
 }
 
 impl SecurityCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             SecurityCommand::Init(it) => it.run(),

@@ -25,10 +25,8 @@ pub struct Node<'a> {
     pub new_secret: &'a dyn Fn() -> String,
 }
 
-/// The certificate of a listener.
 #[derive(Debug, Clone)]
 pub struct ListenerCertificate {
-    /// Name of the listener.
     pub listener: String,
     /// What the certificate says.
     pub certificate: Certificate,

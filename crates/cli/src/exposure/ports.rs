@@ -72,7 +72,6 @@ impl Port {
         ports
     }
 
-    /// The ports for clients.
     pub fn for_clients(config: &BrokerConfig) -> Vec<Self> {
         // Without configuration the broker only serves this machine.
         let is_private = !config.is_set("listeners") && !config.is_set("advertised.listeners");

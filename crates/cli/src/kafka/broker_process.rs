@@ -12,7 +12,6 @@ use crate::broker_settings::{self, SettingsArgs};
 use crate::container;
 use crate::serve::ServeArgs;
 
-/// A broker's process.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct BrokerProcess {
     pub pid: u32,

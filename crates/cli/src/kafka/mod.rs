@@ -51,7 +51,6 @@ const fn absent(name: &'static str, class: &'static str, why: &'static str) -> T
 
 const APACHES_WORKS: &str = "Apache Kafka's own works with this broker";
 
-/// Every tool.
 const TOOLS: &[Tool] = &[
     tool("kafka-topics", "TopicCommand", topics::main),
     tool("kafka-console-producer", "ConsoleProducer", console_producer::main),

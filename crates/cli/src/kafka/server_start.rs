@@ -18,7 +18,6 @@ pub const CLASS: &str = "Kafka";
 
 const USAGE: &str = "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*";
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let Some(call) = Call::parse(arguments) else {
         complain!("{USAGE}");
@@ -40,7 +39,6 @@ pub fn main(arguments: &[String]) -> ExitCode {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Call {
     daemon: bool,
-    /// The properties file.
     pub file: String,
     /// Settings that win over it.
     pub overrides: Vec<String>,

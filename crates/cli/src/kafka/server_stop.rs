@@ -11,7 +11,6 @@ use super::broker_process::BrokerProcess;
 
 const USAGE: &str = "Usage: kafka-server-stop [--process-role=value] [--node-id=value]";
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let Some(wanted) = BrokerFilter::parse(arguments) else {
         complain!("{USAGE}");

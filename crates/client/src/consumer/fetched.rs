@@ -17,9 +17,7 @@ use crate::Error;
 /// Records of one partition, in order: one batch as it was produced.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The partition's high watermark at the time of the response; -1 in a share group.
     pub high_watermark: i64,

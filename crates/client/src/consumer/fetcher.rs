@@ -64,7 +64,7 @@ impl Fetcher {
         self.positions = partitions.into_iter().map(|(it, spec)| (it, Position::Wanted(spec))).collect();
     }
 
-    /// The same, but partitions that stay keep their positions.
+    /// As [`Self::assign`], but partitions that stay keep their positions.
     pub(crate) fn reassign(&mut self, partitions: BTreeMap<TopicPartition, OffsetSpec>) {
         self.epochs.retain(|it, _| partitions.contains_key(it));
         self.positions.retain(|it, _| partitions.contains_key(it));

@@ -13,7 +13,6 @@ pub enum OffsetSpec {
     Timestamp(i64),
     /// The record with the greatest timestamp.
     MaxTimestamp,
-    /// This offset.
     At(i64),
 }
 
@@ -92,7 +91,6 @@ impl Default for ConsumerOptions {
 /// How a consumer belongs to a group (the classic protocol, range assignor).
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// Name of the group.
     pub group_id: String,
     /// Name of a static member, which keeps its partitions over a restart (KIP-345).
     pub instance_id: Option<String>,

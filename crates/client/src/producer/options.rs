@@ -9,7 +9,6 @@ use milena_records::{Compression, CompressionLevel};
 pub enum Acks {
     /// No acknowledgement: the producer learns neither offsets nor errors.
     None,
-    /// The leader's.
     Leader,
     /// The acknowledgement of all in-sync replicas.
     #[default]
@@ -40,7 +39,6 @@ pub struct ProducerOptions {
     pub transaction_timeout: Duration,
     /// Codec of the batches.
     pub compression: Compression,
-    /// Compression level.
     pub level: CompressionLevel,
     /// The longest time that a record waits for others to share its batch.
     pub linger: Duration,

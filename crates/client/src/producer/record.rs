@@ -16,7 +16,6 @@ const HEADER_OVERHEAD: usize = 10;
 /// A record to be sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProducerRecord<'a> {
-    /// Its topic.
     pub topic: &'a str,
     /// Its partition, if it is not to be chosen by key.
     pub partition: Option<i32>,
@@ -26,7 +25,6 @@ pub struct ProducerRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// Its value; none for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Its headers.
     pub headers: &'a [RecordHeader<'a>],
 }
 

@@ -10,9 +10,7 @@ pub enum LoginFault {
         "{message} (user {user}, {mechanism}); check user and password, and that the user has one for {mechanism}"
     )]
     Refused {
-        /// The user name.
         user: String,
-        /// The SASL mechanism.
         mechanism: Mechanism,
         /// The broker's error message.
         message: String,

@@ -73,8 +73,8 @@ impl Security {
         Self::from_properties_or(properties, |_| Ok(None))
     }
 
-    /// The same for a program that may have a JAAS file. `from_file` is asked for the login module of a mechanism if
-    /// `sasl.jaas.config` is not set; its error is a sentence.
+    /// As [`Self::from_properties`], for a program that may have a JAAS file. `from_file` is asked for the login module
+    /// of a mechanism if `sasl.jaas.config` is not set; its error is a sentence.
     pub fn from_properties_or(
         properties: &BTreeMap<String, String>,
         from_file: impl FnOnce(Mechanism) -> Result<Option<JaasModule>, String>,

@@ -24,7 +24,6 @@ type PartitionId = (Uuid, i32);
 /// How a [`ShareConsumer`] behaves. The start offset and the isolation level are settings of the group.
 #[derive(Clone, Debug)]
 pub struct ShareOptions {
-    /// Name of the group.
     pub group_id: String,
     /// The maximum number of records that one fetch acquires (`max.poll.records`).
     pub max_records: u32,

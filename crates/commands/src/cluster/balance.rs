@@ -86,7 +86,6 @@ struct MoveRow<'a> {
 }
 
 impl BalanceArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         use BalanceCommand::{Even, Pause, Resume};
         let connection = match &self.command {

@@ -61,7 +61,6 @@ pub struct ReplaceArgs {
 }
 
 impl DrainArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let (client, id) = (self.connection.open().await?, self.id);
         begin(&client, id, self.as_far_as_possible).await?;
@@ -83,7 +82,6 @@ impl DrainArgs {
 }
 
 impl UndrainArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let (client, id) = (self.connection.open().await?, self.id);
         if !drain::end(&client, id).await? {
@@ -94,7 +92,6 @@ impl UndrainArgs {
 }
 
 impl ReplaceArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let (client, id) = (self.connection.open().await?, self.id);
         // Without a controller no broker is fenced, however long it has been dead.

@@ -36,7 +36,6 @@ pub struct EventsArgs {
 }
 
 impl EventsArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let now = Zoned::now();
         let filter = EventFilter {

@@ -30,7 +30,6 @@ pub struct HealthArgs {
 }
 
 impl HealthArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let deadline = Instant::now() + self.connection.timeout;
         loop {

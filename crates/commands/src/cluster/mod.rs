@@ -61,7 +61,6 @@ pub enum ClusterCommand {
 }
 
 impl ClusterCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             ClusterCommand::Describe(it) => it.run().await,

@@ -41,7 +41,6 @@ struct Report {
 }
 
 impl VerifyArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let mut members = cluster::members(&client).await?.brokers;

@@ -64,7 +64,6 @@ impl Log {
         }
     }
 
-    /// The topic's id.
     pub fn id(&self) -> String {
         match &self.place {
             Place::Present(id) => id.to_string(),
@@ -95,7 +94,7 @@ impl Log {
         self.scan_matches(partition, offsets, None, visit).await
     }
 
-    /// The same for the records that a search admits.
+    /// As [`Self::scan`], for the records that a search admits.
     pub async fn scan_matches(
         &self,
         partition: i32,

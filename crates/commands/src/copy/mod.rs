@@ -143,7 +143,6 @@ struct CopiedPartition {
 }
 
 impl CopyArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let source = Log::present(&self.connection.open().await?, &self.from.topic, true).await?;
         let (client, chosen) = (self.target.open(&source.client).await?, self.chosen(&source)?);

@@ -90,7 +90,7 @@ pub(super) fn table(members: &[ShownMember]) -> Option<Table> {
     Some(table)
 }
 
-/// The same for a streams group.
+/// As [`table`], for a streams group.
 pub(super) fn tasks_table(members: &[ShownMember]) -> Option<Table> {
     members.first()?;
     let columns = [

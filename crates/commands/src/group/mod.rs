@@ -52,7 +52,6 @@ pub enum GroupCommand {
 }
 
 impl GroupCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             GroupCommand::List(it) => it.run().await,

@@ -28,7 +28,6 @@ pub struct ExportArgs {
 }
 
 impl ExportArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let is_share = groups::is_share(&client, &self.group).await;
@@ -57,7 +56,6 @@ pub struct DeleteOffsetsArgs {
 }
 
 impl DeleteOffsetsArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         if groups::is_share(&client, &self.group).await {

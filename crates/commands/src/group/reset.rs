@@ -67,7 +67,6 @@ struct Reset {
 }
 
 impl ResetArgs {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let (kind, old) = self.present_offsets(&client).await?;

@@ -64,7 +64,6 @@ pub struct GetArgs {
 }
 
 impl SchemaCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             Self::List(args) => args.run().await,

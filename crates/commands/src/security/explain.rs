@@ -87,7 +87,6 @@ impl ExplainArgs {
         Ok(Explained { allowed: rule.allows(), reason })
     }
 
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         let client = self.connection.open().await?;
         let explained = self.run_with(&client).await?;

@@ -47,7 +47,6 @@ pub struct InitArgs {
 }
 
 impl InitArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let server_properties = self.dir.join(SERVER_PROPERTIES);
         if self.if_not_exists && server_properties.exists() {

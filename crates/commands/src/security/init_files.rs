@@ -15,7 +15,6 @@ pub struct Plan {
     pub host: String,
     /// Name of the first user.
     pub user: String,
-    /// Its password.
     pub password: String,
     /// The secret by which nodes recognise each other.
     pub peer_secret: String,

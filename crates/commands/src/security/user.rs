@@ -23,7 +23,6 @@ pub enum UserCommand {
 }
 
 impl UserCommand {
-    /// Runs the command.
     pub async fn run(self) -> Outcome {
         match self {
             Self::List(it) => it.run().await,

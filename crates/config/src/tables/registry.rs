@@ -2,7 +2,6 @@
 
 use crate::setting::{settings, words::*};
 
-/// The levels of compatibility.
 pub const LEVELS: &[&str] =
     &["NONE", "BACKWARD", "FORWARD", "FULL", "BACKWARD_TRANSITIVE", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE"];
 

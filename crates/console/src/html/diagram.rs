@@ -42,7 +42,7 @@ impl Diagram {
         self.add(name, note, false)
     }
 
-    /// The same for a topic, whose box links to its page.
+    /// As [`Self::step`], for a topic, whose box links to its page.
     pub fn topic(&mut self, name: &str, note: &str) -> usize {
         self.add(name, note, true)
     }

@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use super::units::count;
 use crate::http::PageRequest;
 
-/// Rows of a page.
 const ROWS: usize = 100;
 
 /// A table, or the text `empty` if it has no rows. A heading that begins with `#` marks a column of numbers.

@@ -18,7 +18,6 @@ const DAY_MS: i64 = 86_400_000;
 const ASKED: usize = 5_000;
 /// Events on the page of a broker or a partition.
 const HISTORY: usize = 15;
-/// Bars of the chart.
 const BARS: usize = 96;
 
 /// The events of the brokers that answer, newest first, or why there are none.

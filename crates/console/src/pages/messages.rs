@@ -18,11 +18,9 @@ use crate::records::scan::{LONGEST, Scanned, scan};
 use crate::records::{export, view};
 use crate::visit::Visit;
 
-/// Records of a page.
 const PAGE: usize = 50;
 /// Records of one poll of the live view. Older ones are counted.
 const TAIL: usize = 200;
-/// Records of a download.
 const DOWNLOAD: usize = 10_000;
 /// Time after which a search shows what it has found so far.
 const SEARCH: Duration = Duration::from_millis(600);

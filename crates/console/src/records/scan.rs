@@ -17,7 +17,6 @@ use super::range::{Hit, UnreadRange};
 use crate::http::PageResult;
 use crate::visit::Visit;
 
-/// Longest scan.
 pub(crate) const LONGEST: Duration = Duration::from_secs(10);
 /// Time beyond its wait in which a scan finishes the chunks that it has begun.
 const GRACE: Duration = Duration::from_millis(500);

@@ -2,7 +2,6 @@
 
 use milena_registry_client::RegistryClient;
 
-/// A schema registry.
 pub struct SchemaRegistry {
     pub(crate) client: RegistryClient,
     pub(crate) url: String,

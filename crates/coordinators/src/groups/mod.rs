@@ -126,7 +126,6 @@ impl Coordination {
         }
     }
 
-    /// Heartbeat.
     pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<(), Refusal> {
         match self.call(|id| Event::Heartbeat(id, heartbeat)).await {
             Some(Reply::Heartbeat(result)) => result,
@@ -216,7 +215,6 @@ impl Coordination {
         }
     }
 
-    /// LeaveGroup.
     pub async fn leave(&self, leave: Leave) -> Result<Vec<milena_group::LeftMember>, Refusal> {
         match self.call_in_time(|id| Event::Leave(id, leave)).await? {
             Some(Reply::Leave(result)) => result,
@@ -237,7 +235,6 @@ impl Coordination {
         let _ = self.calls.send(Call::Notice(Event::KeepOffsets(earlier)));
     }
 
-    /// OffsetDelete.
     pub async fn delete_offsets(&self, delete: DeleteOffsets) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         match self.call_in_time(|id| Event::DeleteOffsets(id, delete)).await? {
             Some(Reply::DeleteOffsets(result)) => result,
@@ -258,7 +255,7 @@ impl Coordination {
         self.groups.read().unwrap()
     }
 
-    /// The same without a lock, for a caller that walks all groups. It takes constant time.
+    /// As [`Self::known`], without a lock, for a caller that walks all groups. It takes constant time.
     pub fn snapshot(&self) -> Groups {
         self.known().clone()
     }

@@ -40,7 +40,6 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(640);
 /// Longest wait for current metadata, which shows whether a topic was deleted.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// The marker sender.
 pub(crate) struct MarkerSender {
     /// Raft term of `coordination`.
     pub(crate) term: u64,
@@ -352,7 +351,7 @@ fn leave_to_leaders(image: &Image, marker: &Marker) -> Result<Decision<Vec<Parti
 }
 
 impl MarkerJob {
-    /// The same marker for some of its partitions.
+    /// This marker for some of its partitions.
     fn of(&self, partitions: Vec<Partition>) -> Self {
         let marker = Marker { partitions, ..self.marker };
         Self { transactional_id: Arc::clone(&self.transactional_id), marker, ..*self }

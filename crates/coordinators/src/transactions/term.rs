@@ -46,7 +46,6 @@ pub struct TermTasks {
     pub controller: Controller,
     /// Hands out producer ids.
     pub producer_ids: ProducerIds,
-    /// The current settings.
     pub settings: Arc<Settings>,
     /// Writes markers to the partitions of this broker.
     pub local: Arc<dyn Transactional>,

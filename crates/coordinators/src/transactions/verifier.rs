@@ -108,11 +108,8 @@ impl Support {
 /// A partition to which a transaction writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// Topic id.
     pub topic_id: Uuid,
-    /// Topic name.
     pub topic: Arc<str>,
-    /// Partition index.
     pub index: i32,
 }
 

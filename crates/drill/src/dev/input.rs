@@ -28,7 +28,6 @@ pub enum Action {
     Resume,
 }
 
-/// One line.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     Cluster(Order),

@@ -59,7 +59,6 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Starts the processes.
     pub fn start(args: &DevArgs, seed: Option<u64>) -> Outcome<Self> {
         let directory = match &args.data_dir {
             Some(path) => Directory::named(path, args.brokers)?,

@@ -45,7 +45,6 @@ pub struct RecoverArgs {
 }
 
 impl RecoverArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let (root, meta) = identify(&self.dir)?;
         let (dir, new) = (lock(&root)?, root.join(NEW));

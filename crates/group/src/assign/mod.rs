@@ -15,7 +15,7 @@ use crate::topic::{PartitionSet, TopicId};
 pub enum Assignor {
     /// Equal numbers of partitions, with the fewest moves.
     Uniform,
-    /// The same run of partitions in each topic.
+    /// One and the same run of partitions in each topic.
     Range,
 }
 

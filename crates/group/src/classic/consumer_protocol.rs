@@ -16,7 +16,6 @@ pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<&str>> {
 /// A `ConsumerProtocolSubscription`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicSubscription<'a> {
-    /// Version of the format.
     pub version: i16,
     /// Subscribed names.
     pub topics: Vec<&'a str>,

@@ -23,11 +23,9 @@ pub struct Description {
 /// One member for DescribeGroups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// Client id.
     pub client_id: String,
     /// Peer address with a leading slash.
     pub client_host: String,

@@ -13,10 +13,8 @@ pub struct Protocol {
     pub metadata: Bytes,
 }
 
-/// JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Join {
-    /// Group id.
     pub group: String,
     /// Empty when the member has none yet.
     pub member_id: String,
@@ -49,10 +47,8 @@ impl Join {
     }
 }
 
-/// SyncGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sync {
-    /// Group id.
     pub group: String,
     /// From the JoinGroup response.
     pub member_id: String,
@@ -68,10 +64,8 @@ pub struct Sync {
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// Heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Group id.
     pub group: String,
     /// From the JoinGroup response.
     pub member_id: String,
@@ -84,9 +78,7 @@ pub struct Heartbeat {
 /// LeaveGroup; before v3 with one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leave {
-    /// Group id.
     pub group: String,
-    /// The members that leave.
     pub members: Vec<LeavingMember>,
 }
 
@@ -102,7 +94,6 @@ pub struct LeavingMember {
 /// A successful JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joined {
-    /// Generation id.
     pub generation: i32,
     /// Null before v7.
     pub protocol_type: Option<String>,
@@ -121,7 +112,6 @@ pub struct Joined {
 /// One member as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -129,7 +119,6 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A refused JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinRefused {
     /// Why.
@@ -141,9 +130,7 @@ pub struct JoinRefused {
 /// A successful SyncGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synced {
-    /// The group's protocol type.
     pub protocol_type: Option<String>,
-    /// The generation's protocol.
     pub protocol_name: Option<String>,
     /// Empty if the leader did not name the member.
     pub assignment: Bytes,

@@ -24,7 +24,6 @@ pub struct ConsumerDescription {
 /// One member for ConsumerGroupDescribe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedConsumer {
-    /// Member id.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
@@ -32,7 +31,6 @@ pub struct DescribedConsumer {
     pub rack_id: Option<String>,
     /// Member epoch; -2 while a static member is away.
     pub member_epoch: i32,
-    /// Client id.
     pub client_id: String,
     /// Peer address with a leading slash.
     pub client_host: String,

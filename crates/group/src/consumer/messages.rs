@@ -10,7 +10,6 @@ use crate::topic::PartitionSet;
 /// ConsumerGroupHeartbeat. A field that is `None` has not changed since the member's last heartbeat.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ConsumerHeartbeat {
-    /// Group id.
     pub group: String,
     /// Chosen by the client; in version 0 by the broker.
     pub member_id: String,

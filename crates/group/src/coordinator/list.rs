@@ -7,9 +7,7 @@ use crate::{GroupState, GroupType};
 /// One group for ListGroups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// Group id.
     pub group: String,
-    /// Its type.
     pub group_type: GroupType,
     /// Empty for simple consumers.
     pub protocol_type: String,

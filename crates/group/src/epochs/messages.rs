@@ -16,9 +16,7 @@ pub const PAUSE_EPOCH: i32 = -2;
 /// A ConsumerGroupHeartbeat that only names its member. Clients send it while nothing changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BareHeartbeat<'a> {
-    /// Group id.
     pub group: &'a str,
-    /// Member id.
     pub member_id: &'a str,
     /// The last epoch that the member received.
     pub member_epoch: i32,
@@ -31,7 +29,6 @@ pub struct BareHeartbeat<'a> {
 pub struct MemberUpdate {
     /// Id of the answered member.
     pub member_id: String,
-    /// Its epoch.
     pub member_epoch: i32,
     /// When to send the next heartbeat; 0 after leaving.
     pub heartbeat_interval_ms: i32,

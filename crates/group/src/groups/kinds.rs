@@ -182,7 +182,7 @@ impl Membership {
         }
     }
 
-    /// The same for a transaction.
+    /// As [`Self::check_commit`], for a transaction.
     pub fn check_txn_commit<'a>(
         &self,
         committer: &Committer<'_>,

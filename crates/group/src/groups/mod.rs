@@ -73,7 +73,6 @@ pub enum Answer {
     GroupDeleted(Result<(), Refusal>),
     /// The numbers of items that expiry or a topic's deletion has removed.
     Removed {
-        /// Committed offsets.
         offsets: u64,
         /// Groups with nothing left.
         groups: u64,

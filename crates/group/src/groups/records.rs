@@ -44,7 +44,6 @@ pub enum RestoreError {
     /// The value does not decode.
     #[error("value of key {key:?} does not decode: {source}")]
     Malformed {
-        /// Key of the pair.
         key: Vec<u8>,
         /// What is wrong with the value.
         source: NotWhole,

@@ -45,7 +45,7 @@ impl GroupTable {
         self.0.iter().map(|(id, group)| (&**id, &**group))
     }
 
-    /// The same for the ids after `after`.
+    /// As [`Self::iter`], for the ids after `after`.
     pub fn after<'a>(
         &'a self,
         after: Option<&str>,

@@ -23,12 +23,10 @@ impl Groups {
 }
 
 impl<'a> GroupView<'a> {
-    /// Group id.
     pub fn id(self) -> &'a str {
         self.id
     }
 
-    /// Its type.
     pub fn group_type(self) -> GroupType {
         self.entry.membership.group_type()
     }

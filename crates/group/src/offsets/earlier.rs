@@ -13,7 +13,6 @@ const LIMITS: Limits = Limits { changes_per_partition: 32, changes: 10_000, offs
 /// The offsets of a group before one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EarlierOffsets {
-    /// Group id.
     pub group: String,
     /// The time of the change, in milliseconds since 1970.
     pub time_ms: i64,

@@ -22,9 +22,7 @@ pub struct CommitInTransaction {
     pub instance_id: Option<String>,
     /// -1 as for `member_id`.
     pub generation: i32,
-    /// Producer of the transaction.
     pub producer_id: i64,
-    /// Its epoch.
     pub producer_epoch: i16,
     /// Of partitions that exist; the outcomes are in this order.
     pub offsets: Vec<OffsetToCommit>,

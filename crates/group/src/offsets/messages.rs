@@ -24,11 +24,8 @@ pub struct CommitOffsets {
 /// One partition's offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetToCommit {
-    /// Id of the topic.
     pub topic_id: TopicId,
-    /// Its name.
     pub topic: String,
-    /// Partition index.
     pub partition: i32,
     /// Next offset to read.
     pub offset: i64,
@@ -38,10 +35,8 @@ pub struct OffsetToCommit {
     pub metadata: String,
 }
 
-/// OffsetDelete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteOffsets {
-    /// Group id.
     pub group: String,
     /// Topic id, topic name and partition; the reply answers in this order.
     pub partitions: Vec<(TopicId, String, i32)>,

@@ -44,7 +44,7 @@ impl OffsetRecords {
         self.missing_by(groups, group, |_, name| Some(name))
     }
 
-    /// The same, with the names that topics have now. Offsets of a topic without one are not shown.
+    /// As [`Self::missing`], with the names that topics have now. Offsets of a topic without one are not shown.
     pub fn missing_by<'a>(
         &self,
         groups: &'a Groups,
@@ -88,7 +88,7 @@ impl OffsetRecords {
         gone.into_iter().chain(put).chain(members).collect()
     }
 
-    /// The same of all groups that belong in the partition.
+    /// As [`Self::missing_by`], of all groups that belong in the partition.
     pub fn missing_of_all(&self, groups: &Groups, belongs: impl Fn(&str) -> bool) -> Vec<OffsetRecord> {
         self.groups(groups, belongs).into_iter().flat_map(|group| self.missing(groups, group)).collect()
     }

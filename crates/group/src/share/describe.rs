@@ -20,11 +20,9 @@ pub struct ShareDescription {
 /// One member for ShareGroupDescribe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedShareMember {
-    /// Member id.
     pub member_id: String,
     /// `client.rack`.
     pub rack_id: Option<String>,
-    /// Client id.
     pub client_id: String,
     /// Peer address with a leading slash.
     pub client_host: String,

@@ -8,7 +8,6 @@ use crate::topic::TopicId;
 /// ShareGroupHeartbeat. A field that is `None` has not changed since the member's last heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareHeartbeat {
-    /// Group id.
     pub group: String,
     /// Chosen by the client.
     pub member_id: String,
@@ -65,7 +64,6 @@ impl ShareHeartbeat {
 /// AlterShareGroupOffsets or DeleteShareGroupOffsets, of the topics that exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangeShareOffsets {
-    /// Group id.
     pub group: String,
     /// Whether a group that does not exist is created.
     pub creates_group: bool,

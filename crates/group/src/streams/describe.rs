@@ -38,7 +38,6 @@ pub struct StreamsDescription {
 /// One member for StreamsGroupDescribe.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DescribedStreamsMember {
-    /// Member id.
     pub member_id: String,
     /// Member epoch; -2 while a static member is away.
     pub member_epoch: i32,
@@ -46,7 +45,6 @@ pub struct DescribedStreamsMember {
     pub instance_id: Option<String>,
     /// `client.rack`.
     pub rack_id: Option<String>,
-    /// Client id.
     pub client_id: String,
     /// Peer address with a leading slash.
     pub client_host: String,

@@ -60,7 +60,7 @@ pub struct StreamsHeartbeat {
     pub topology: Option<Topology>,
     /// The tasks that the member has. Lists without the revoked ones acknowledge the revocation.
     pub owned: Option<TaskLists>,
-    /// The same for all threads of an instance.
+    /// Shared by all threads of an instance.
     pub process_id: Option<String>,
     /// `application.server`.
     pub endpoint: Option<Endpoint>,
@@ -79,7 +79,6 @@ pub struct StreamsHeartbeat {
 /// A successful StreamsGroupHeartbeat.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StreamsUpdate {
-    /// The member's epoch.
     pub member_epoch: i32,
     /// When to send the next heartbeat; 0 after leaving.
     pub heartbeat_interval_ms: i32,
@@ -135,9 +134,7 @@ pub enum StatusCode {
 /// StreamsGroupTopologyDescriptionUpdate.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DescriptionUpdate {
-    /// Group id.
     pub group: String,
-    /// Member id.
     pub member_id: String,
     /// Of the described topology.
     pub topology_epoch: i32,

@@ -22,7 +22,6 @@ pub(crate) struct PartitionFolder {
     names: Vec<String>,
 }
 
-/// The end of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogEnd {
     /// Leader epoch of its last batch; -1 if it has none.

@@ -34,7 +34,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The same arguments give the same records in the same order, so that a restart can continue among them.
+    /// Equal arguments give the same records in the same order, so that a restart can continue among them.
     pub fn new(
         metadata: &Metadata,
         reports: &Reports,

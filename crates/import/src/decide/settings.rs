@@ -156,7 +156,7 @@ impl Translated {
         values
     }
 
-    /// The same server.properties would otherwise refuse records that Apache Kafka 3 has accepted.
+    /// An unchanged server.properties would otherwise refuse records that Apache Kafka 3 has accepted.
     fn keep_old_defaults(&mut self, metadata: &Metadata, config: &BrokerConfig) {
         if metadata.metadata_version() >= Some(METADATA_4_0) {
             return;

@@ -31,7 +31,6 @@ const OTHERS: &[(i16, &str, i16)] = &[
 const SPEC: Spec =
     Spec { intro: "This tool helps to retrieve broker version information.", flags: FLAGS, throw };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, |options| options.require(&["bootstrap-server"]), work)
 }

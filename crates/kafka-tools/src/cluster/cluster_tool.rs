@@ -60,7 +60,6 @@ struct Connection {
     command_config: Option<String>,
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let command: Command = match tool::parse("kafka-cluster", arguments) {
         Ok(command) => command,

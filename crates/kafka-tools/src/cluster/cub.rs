@@ -54,7 +54,6 @@ enum Command {
     },
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let (bootstrap, config, expected, timeout) = match tool::parse("cub", arguments) {
         Ok(Command::KafkaReady { bootstrap, config, expected, timeout, .. }) => {

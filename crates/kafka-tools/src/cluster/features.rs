@@ -99,7 +99,6 @@ fn downgrade(is_unsafe: bool) -> i8 {
     if is_unsafe { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE }
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let arguments: Arguments = match tool::parse("kafka-features", arguments) {
         Ok(arguments) => arguments,

@@ -40,7 +40,6 @@ const SPEC: Spec = Spec {
 /// The flags that select partitions.
 const CHOICES: &[&str] = &["topic", "all-topic-partitions", "path-to-json-file"];
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

@@ -56,7 +56,6 @@ impl Command {
     }
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let command = arguments.iter().find_map(|word| Command::named(word));
     let long = |word: &String| match word.as_str() {

@@ -72,7 +72,6 @@ const ACTIONS: &[(&str, &[&str], &[&str])] = &[
 /// Options that every action takes.
 const ALWAYS: &[&str] = &["bootstrap-server", "command-config"];
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }
@@ -363,7 +362,7 @@ async fn assignment_of(client: &Client, names: &[String]) -> Result<Assignment, 
     }
 }
 
-/// The same of those topics that are there.
+/// As [`assignment_of`], of those topics that are there.
 async fn existing_of(client: &Client, names: &[String]) -> Result<Assignment, Refusal> {
     let topics = topics::list(client).await?;
     let wanted = topics.into_iter().filter(|topic| names.contains(&topic.name));

@@ -36,7 +36,6 @@ pub fn read_file(path: &str) -> Result<String, Exception> {
     })
 }
 
-/// Reads a properties file.
 pub fn read_properties(path: &str) -> Result<BTreeMap<String, String>, Exception> {
     let found = properties::parse(path, &read_file(path)?)
         .map_err(|error| Exception::illegal_argument(error.to_string()))?;
@@ -136,7 +135,7 @@ pub fn hash_order<T>(items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
     hash_order_by(items, 16, |item| milena_group::java_hash(name(item)))
 }
 
-/// The same for items that have another `hash`, in a table of at least so many buckets.
+/// As [`hash_order`], for items that have another `hash`, in a table of at least so many buckets.
 ///
 /// The table doubles whenever it is more than three quarters full; an item's bucket is its spread hash in that table.
 pub fn hash_order_by<T>(mut items: Vec<T>, mut buckets: usize, hash: impl Fn(&T) -> i32) -> Vec<T> {

@@ -21,7 +21,6 @@ const API_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Spec {
     /// What the tool does, first line of `--help`.
     pub intro: &'static str,
-    /// Its flags.
     pub flags: &'static [Flag],
     /// Prints an exception as Apache's tool does and says how to exit.
     pub throw: fn(&Exception, When) -> ExitCode,

@@ -52,7 +52,6 @@ const TOOL: ConsoleTool = ConsoleTool {
     old_config_flag: "consumer-config",
 };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

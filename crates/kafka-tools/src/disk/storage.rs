@@ -68,7 +68,6 @@ struct FormatArgs {
     initial_controllers: Option<String>,
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let command: Command = match tool::parse("kafka-storage", arguments) {
         Ok(command) => command,

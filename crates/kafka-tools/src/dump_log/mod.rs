@@ -46,7 +46,6 @@ const SPEC: Spec = Spec {
 /// The maximum number of bytes that the records of a batch may inflate to.
 const INFLATED_LIMIT: usize = 1 << 30;
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

@@ -56,7 +56,6 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }
@@ -248,7 +247,7 @@ pub fn print_deleted_groups(
     write_deleted_groups(&mut output::stdout(), noun, results, "")
 }
 
-/// The same, with `end` after the names of the groups that were deleted although others were not.
+/// As [`print_deleted_groups`], with `end` after the names of the groups that were deleted although others were not.
 pub fn write_deleted_groups(
     out: &mut impl Write,
     noun: &str,

@@ -28,7 +28,6 @@ const SPEC: Spec = Spec { intro: "This tool helps to list groups of all types.",
 const TYPES: &[(&str, &str)] =
     &[("classic", "Classic"), ("consumer", "Consumer"), ("share", "Share"), ("streams", "Streams")];
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

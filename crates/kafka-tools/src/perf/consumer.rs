@@ -47,7 +47,6 @@ const FLAGS: &[Flag] = &[
 const SPEC: Spec =
     Spec { intro: "This tool is used to verify the consumer performance.", flags: FLAGS, throw };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

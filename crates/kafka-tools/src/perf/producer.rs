@@ -109,7 +109,6 @@ enum Payloads {
     Number,
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let arguments: Arguments = match tool::parse("producer-performance", arguments) {
         Ok(arguments) => arguments,

@@ -61,9 +61,7 @@ impl Pattern {
 /// The resources that a flag names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resources {
-    /// Their kind.
     pub kind: ResourceType,
-    /// A name.
     pub name: String,
     /// How it is meant.
     pub pattern: Pattern,

@@ -14,7 +14,6 @@ use crate::common::exception::Exception;
 use crate::common::options::{Flag, Options, Refusal, switch, value};
 use crate::common::tool::{self, Spec, When};
 
-/// The flags.
 pub const FLAGS: &[Flag] = &[
     value("bootstrap-server", "server to connect to", "The broker to connect to."),
     value("bootstrap-controller", "controller to connect to", "The controller to connect to."),
@@ -48,7 +47,6 @@ pub const FLAGS: &[Flag] = &[
 
 const SPEC: Spec = Spec { intro: "This tool helps to manage acls on kafka.", flags: FLAGS, throw };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, |options| async move { work(&options).await })
 }

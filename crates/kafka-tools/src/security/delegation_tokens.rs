@@ -51,7 +51,6 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

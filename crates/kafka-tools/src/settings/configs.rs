@@ -17,7 +17,6 @@ use crate::common::java;
 use crate::common::options::{Flag, Options, Refusal, switch, value};
 use crate::common::tool::{self, Spec, When};
 
-/// The flags.
 pub const FLAGS: &[Flag] = &[
     value("bootstrap-server", "server to connect to", "The broker to connect to."),
     value("bootstrap-controller", "controller to connect to", "The controller to connect to."),
@@ -60,7 +59,6 @@ const SPEC: Spec = Spec {
     throw,
 };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let line = without_passwords(arguments);
     tool::run(&SPEC, arguments, check, |options| async move {

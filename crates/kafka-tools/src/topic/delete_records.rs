@@ -38,7 +38,6 @@ const SPEC: Spec = Spec {
 /// How long a leader waits for its followers to delete the records too.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

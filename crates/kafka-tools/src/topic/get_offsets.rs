@@ -37,7 +37,6 @@ const FLAGS: &[Flag] = &[
 const SPEC: Spec =
     Spec { intro: "An interactive shell for getting topic-partition offsets.", flags: FLAGS, throw };
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     tool::run(&SPEC, arguments, check, work)
 }

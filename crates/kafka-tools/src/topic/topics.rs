@@ -58,7 +58,6 @@ const SPEC: Spec =
 /// What Apache's tool says instead of the above when it is called without arguments.
 const WITHOUT_ARGUMENTS: &str = "Create, delete, describe, or change a topic.";
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     if arguments.is_empty() {
         return tool::usage(&SPEC, WITHOUT_ARGUMENTS);

@@ -115,7 +115,6 @@ struct FindHangingArgs {
     partition: Option<i32>,
 }
 
-/// Runs the tool.
 pub fn main(arguments: &[String]) -> ExitCode {
     let arguments: Arguments = match tool::parse("kafka-transactions", arguments) {
         Ok(arguments) => arguments,

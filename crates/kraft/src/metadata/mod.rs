@@ -88,7 +88,6 @@ impl Metadata {
 /// Names by entity type (`user`, `client-id`, `ip`). `None` is the default of its type.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
-/// A broker's registration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Broker {
     /// Broker epoch.
@@ -99,7 +98,6 @@ pub struct Broker {
     pub endpoints: Vec<Endpoint>,
     /// The features that it can run.
     pub features: Vec<SupportedFeature>,
-    /// Its rack.
     pub rack: Option<String>,
     /// Whether it is fenced.
     pub fenced: bool,
@@ -111,10 +109,8 @@ pub struct Broker {
     pub log_dirs: Vec<Uuid>,
 }
 
-/// A topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topic {
-    /// Topic id.
     pub id: Uuid,
     /// Partitions by index.
     pub partitions: BTreeMap<i32, Partition>,
@@ -135,9 +131,7 @@ pub struct Partition {
     pub leader: i32,
     /// Whether the leader was elected uncleanly and has not recovered yet.
     pub recovering: bool,
-    /// Leader epoch.
     pub leader_epoch: i32,
-    /// Partition epoch.
     pub partition_epoch: i32,
     /// The log directory of each replica, or nothing.
     pub directories: Vec<Uuid>,
@@ -150,7 +144,6 @@ pub struct Partition {
 /// An ACL, with the codes of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
-    /// Type of the resource.
     pub resource_type: i8,
     /// Name or prefix of the resource.
     pub resource_name: String,
@@ -160,7 +153,6 @@ pub struct Acl {
     pub principal: String,
     /// An address, or `*`.
     pub host: String,
-    /// The operation.
     pub operation: i8,
     /// 2 denies, 3 allows.
     pub permission: i8,
@@ -169,13 +161,9 @@ pub struct Acl {
 /// What SCRAM keeps of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// Salt.
     pub salt: Vec<u8>,
-    /// Stored key.
     pub stored_key: Vec<u8>,
-    /// Server key.
     pub server_key: Vec<u8>,
-    /// Iterations.
     pub iterations: i32,
 }
 

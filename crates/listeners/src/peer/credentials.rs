@@ -58,7 +58,7 @@ pub struct Proving {
     pub port: NodePort,
     /// `None` if the settings have none.
     pub credentials: Option<Credentials>,
-    /// The same credentials, if they are certificates.
+    /// `credentials`, if they are certificates.
     pub certificates: Option<Arc<Certificates>>,
 }
 

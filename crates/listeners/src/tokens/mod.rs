@@ -89,7 +89,6 @@ enum Failed {
 }
 
 impl Tokens {
-    /// The name of the listener.
     pub fn listener(&self) -> &str {
         &self.listener
     }

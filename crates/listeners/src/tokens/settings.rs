@@ -41,7 +41,6 @@ pub enum TokenError {
     /// The address of the key set, or the truststore for its server.
     #[error("{setting}: {source}")]
     Address {
-        /// Name of the setting.
         setting: String,
         /// What is wrong.
         source: Box<InvalidAddress>,
@@ -51,12 +50,7 @@ pub enum TokenError {
     NoIssuer(String),
     /// Not a number, or a negative one.
     #[error("{setting}={value:?}: expected a number that is not negative")]
-    Number {
-        /// Name of the setting.
-        setting: String,
-        /// Its value.
-        value: String,
-    },
+    Number { setting: String, value: String },
 }
 
 impl Tokens {

@@ -80,7 +80,6 @@ pub struct CleaningStats {
     pub bytes_after: u64,
     /// Records read by it.
     pub records_before: u64,
-    /// Records that stayed.
     pub records_after: u64,
     /// Records without a key, which are dropped.
     pub keyless: u64,

@@ -75,7 +75,7 @@ impl CleanedSegment {
         Self::create_as(CLEANED, storage, dir, base, buffer_bytes)
     }
 
-    /// The same with another `ending` of the names, for a writer that may run beside a cleaning.
+    /// As [`Self::create`], with another `ending` of the names, for a writer that may run beside a cleaning.
     pub fn create_as(
         ending: &'static str,
         storage: &Arc<Storage>,

@@ -16,7 +16,6 @@ pub(crate) enum Outcome {
     Keep,
     /// Replace it with this batch.
     Replace(StoredBatch),
-    /// Drop it.
     Drop,
 }
 

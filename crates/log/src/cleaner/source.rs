@@ -63,7 +63,6 @@ impl BatchSource {
         })
     }
 
-    /// The next batch, whole.
     pub fn next(&mut self, pace: &mut Pace<'_>) -> Result<Option<(BatchHeader, Bytes)>, CleaningError> {
         self.batch_at = self.position;
         if self.position == self.end {

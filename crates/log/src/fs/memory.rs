@@ -203,7 +203,6 @@ impl MemoryFs {
         state.names.get(path).and_then(|inode| state.reserved.get(inode)).copied().unwrap_or(0)
     }
 
-    /// A file's content.
     pub fn content(&self, path: &Path) -> Option<Vec<u8>> {
         let state = self.lock();
         match state.inodes.get(state.names.get(path)?) {

@@ -54,7 +54,6 @@ pub trait FileSystem: Debug + Send + Sync {
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
     /// Renames a file, replacing what had that name, or a directory to a free name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Unlinks a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory and all in it.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
@@ -88,8 +87,8 @@ pub trait Volume: Send + Sync {
 pub trait File: Debug + Send + Sync {
     /// Appends to `into` what lies at `position`, at most its spare capacity; 0 at the end of the file.
     fn read_at(&self, into: &mut Vec<u8>, position: u64) -> io::Result<usize>;
-    /// The same for at most `len` bytes. With [`Wait::Never`], bytes that are not in the page cache give `WouldBlock`
-    /// where that can be known.
+    /// As [`Self::read_at`], for at most `len` bytes. With [`Wait::Never`], bytes that are not in the page cache give
+    /// `WouldBlock` where that can be known.
     fn read_part(&self, into: &mut Vec<u8>, position: u64, len: usize, _wait: Wait) -> io::Result<usize> {
         let mut part = Vec::with_capacity(len);
         self.read_at(&mut part, position)?;

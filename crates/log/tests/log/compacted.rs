@@ -196,7 +196,7 @@ pub fn records(log: &Log) -> Vec<Row> {
     rows(&opened(log))
 }
 
-/// The same, of batches.
+/// As `records`, of batches.
 pub fn records_in(batches: &[StoredBatch]) -> Vec<Row> {
     rows(&opened_all(batches))
 }
@@ -226,7 +226,7 @@ pub fn latest(log: &Log) -> BTreeMap<String, String> {
     latest_of(&opened(log))
 }
 
-/// The same, of batches.
+/// As `latest`, of batches.
 pub fn latest_in(batches: &[StoredBatch]) -> BTreeMap<String, String> {
     latest_of(&opened_all(batches))
 }

@@ -16,7 +16,6 @@ pub enum BrokerList {
 }
 
 impl BrokerList {
-    /// Name of the setting.
     pub fn setting(self) -> &'static str {
         match self {
             Self::Drain => "milena.balance.drain.brokers",

@@ -56,7 +56,6 @@ impl Operation {
 pub struct Target {
     /// Kafka's type code.
     pub code: i8,
-    /// Its name.
     pub name: String,
 }
 
@@ -93,7 +92,7 @@ pub fn alter_incrementally(
     alter(image, config, Some(receiver), alterations, validate_only)
 }
 
-/// The same for a request to a controller (KIP-919), which may name any node.
+/// As [`alter_incrementally`], for a request to a controller (KIP-919), which may name any node.
 pub fn alter_as_controller(
     image: &Image,
     config: &BrokerConfig,

@@ -13,7 +13,6 @@ use milena_records::LeaderEpoch;
 /// The ISR that a leader wants for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewIsr {
-    /// Id of the topic.
     pub topic: Uuid,
     /// Number of the partition.
     pub index: i32,

@@ -17,7 +17,7 @@ type Leaderships = BTreeMap<BrokerId, usize>;
 pub(super) struct Successors {
     /// The leaderships of each broker, including those chosen so far. Counted at the first choice.
     led: Option<Leaderships>,
-    /// The same for each topic. These come first, because an idle topic does not make up for a busy one.
+    /// As `led`, for each topic. These come first, because an idle topic does not make up for a busy one.
     by_topic: BTreeMap<Uuid, Leaderships>,
 }
 

@@ -74,7 +74,6 @@ impl Kind for BrokerRegistered {
 /// A broker was fenced, unfenced, or began to shut down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerChanged {
-    /// The broker's id.
     pub id: BrokerId,
     /// Whether it is fenced now.
     pub fenced: bool,
@@ -106,10 +105,8 @@ impl Kind for BrokerChanged {
     }
 }
 
-/// A broker was unregistered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerUnregistered {
-    /// The broker's id.
     pub id: BrokerId,
 }
 

@@ -37,7 +37,6 @@ impl Kind for ControllerRegistered {
 /// A node is no longer a dedicated controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerUnregistered {
-    /// The node's id.
     pub id: BrokerId,
 }
 

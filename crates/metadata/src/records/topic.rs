@@ -19,7 +19,6 @@ use crate::{Image, Resource, Topic, names};
 pub struct TopicCreated {
     /// Its id, new for every creation.
     pub id: Uuid,
-    /// Its name.
     pub name: String,
 }
 
@@ -43,7 +42,6 @@ impl Kind for TopicCreated {
 /// A topic, its partitions and its settings are gone. Its folder in tiered storage is marked as deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDeleted {
-    /// The topic's id.
     pub id: Uuid,
 }
 

@@ -37,7 +37,6 @@ pub(crate) struct SourceGroups {
     pub(crate) unsettled: Option<String>,
 }
 
-/// One group.
 #[derive(Default)]
 pub(crate) struct GroupOffsets {
     pub(crate) kind: OffsetKind,

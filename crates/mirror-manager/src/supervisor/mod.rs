@@ -52,7 +52,7 @@ pub(crate) struct Observed {
     failing_since: Option<Instant>,
     /// When the offsets that are stored here were read.
     offsets_read_at: Option<Instant>,
-    /// The same, also if the source refuses some groups.
+    /// As `offsets_read_at`, also if the source refuses some groups.
     deletions_read_at: Option<Instant>,
     /// When the offsets that wait for the copies were read.
     offsets_wait_since: Option<Instant>,

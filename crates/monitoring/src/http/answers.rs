@@ -35,7 +35,6 @@ impl HttpPages for NodePages {
     }
 }
 
-/// Answers a request.
 pub(super) async fn answer(
     node: &dyn Probed,
     viewers: &Viewers,

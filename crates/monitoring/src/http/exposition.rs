@@ -91,7 +91,7 @@ impl Page {
         self.family(name, Kind::Gauge, help).sample(&[], value);
     }
 
-    /// The same for a value that may be unknown; then the family has no sample.
+    /// As [`Self::gauge`], for a value that may be unknown; then the family has no sample.
     pub(super) fn known_gauge(&mut self, name: &str, help: &str, value: Option<f64>) {
         let mut family = self.family(name, Kind::Gauge, help);
         if let Some(value) = value {

@@ -263,7 +263,6 @@ fn traffic(page: &mut Page, services: &Services) {
     }
 }
 
-/// The log cleaner.
 fn cleaner(page: &mut Page, services: &Services) {
     let meters = &services.cleaner;
     let name = |metric: &str| format!("kafka_log_logcleaner_{metric}");

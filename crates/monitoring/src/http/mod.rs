@@ -58,7 +58,6 @@ const LIMITS: ConnectionLimits =
 
 /// The open listener.
 pub struct HttpPort {
-    /// Its address.
     pub address: SocketAddr,
     /// Takes further pages, such as the console.
     pub routes: Arc<Routes>,

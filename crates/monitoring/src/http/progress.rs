@@ -15,7 +15,6 @@ impl Progress {
         *self.0.lock().unwrap() = step.into();
     }
 
-    /// The current step.
     pub(crate) fn step(&self) -> String {
         self.0.lock().unwrap().clone()
     }

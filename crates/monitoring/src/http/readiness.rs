@@ -125,7 +125,7 @@ impl Readiness {
         self.is_ready() && !self.is_needed()
     }
 
-    /// The same answer for tools.
+    /// This answer for tools.
     pub(crate) fn into_report(self) -> StopReport {
         let at_risk =
             (!self.at_risk.is_empty()).then(|| format!("it is needed by {}", some_of(&self.at_risk)));

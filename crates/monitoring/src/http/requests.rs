@@ -81,7 +81,7 @@ fn recent_times(page: &mut Page, summaries: &[(&str, Summary)]) {
     }
 }
 
-/// The same threads do the work of Kafka's network threads and of its request handlers; the caller is one of them.
+/// One pool of threads does the work of Kafka's network threads and of its request handlers; the caller is one of them.
 fn idle_share(page: &mut Page, services: &Services, now: Instant) {
     let runtime = tokio::runtime::Handle::current().metrics();
     let threads = runtime.num_workers();

@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint};
 const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 /// Longest wait for the response to the call, and until the other machine acknowledges sent data.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for a distant node.
+/// As [`TIMEOUT`], for a distant node.
 const DISTANT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between heartbeats that fill a packet. The first one on a connection does.
 const PADDING_INTERVAL: Duration = Duration::from_secs(2);

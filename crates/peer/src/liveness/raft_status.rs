@@ -9,7 +9,6 @@ use std::time::Duration;
 pub struct RaftStatus {
     /// If this node is the controller: its term, and how long ago a quorum is known to have followed it.
     pub controller: Option<(u64, Duration)>,
-    /// Ends of its logs.
     pub ends: Vec<LogEnd>,
 }
 

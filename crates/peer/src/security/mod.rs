@@ -109,7 +109,6 @@ impl PeerSecurity {
         self.shared.kafka_clients.get_or_init(|| to);
     }
 
-    /// The current mode.
     pub fn mode(&self) -> Mode {
         self.shared.current.borrow().mode
     }

@@ -57,7 +57,6 @@ impl GroupHandle {
         Box::pin(async move { self.change(voters.into(), true).await })
     }
 
-    /// Removes learners.
     pub fn remove_learners(&self, nodes: BTreeSet<NodeId>) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move { self.change(ChangeMembers::RemoveNodes(nodes), false).await })
     }

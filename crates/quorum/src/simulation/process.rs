@@ -20,7 +20,6 @@ pub struct Place<'a> {
     pub node: usize,
     /// Number of nodes that form the group, those with the lowest numbers; others wait until they are added.
     pub founders: usize,
-    /// The group that runs.
     pub group: GroupId,
     /// Entries after which a snapshot is written and most of the log is purged.
     pub snapshot_after: u64,
@@ -85,7 +84,6 @@ impl<A: Send + Sync + 'static> Process<A> {
         Ok(Self { runtime, node, group, wire: place.wire.clone(), end, clock_us: 0 })
     }
 
-    /// Its group.
     pub fn group(&self) -> &Proposer<A> {
         &self.group
     }

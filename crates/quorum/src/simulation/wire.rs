@@ -26,7 +26,6 @@ pub enum Purpose {
     Liveness,
     /// Appends.
     Entries,
-    /// Snapshots.
     Snapshots,
 }
 

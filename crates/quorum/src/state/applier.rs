@@ -19,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 
 /// Entries after which a batch is closed, so that its proposers do not wait for later entries.
 const BATCH_ENTRIES: usize = 1024;
-/// The same for their changes.
+/// As [`BATCH_ENTRIES`], for their changes.
 const BATCH_CHANGES: usize = 1024;
 /// Bytes of commands and changes after which a batch is closed.
 const BATCH_BYTES: u64 = 1 << 20;

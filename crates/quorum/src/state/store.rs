@@ -94,7 +94,6 @@ impl StateStore {
         self.sums.lock().unwrap().get(&group).into_iter().flatten().copied().collect()
     }
 
-    /// The state of a group.
     pub(crate) fn group(self: &Arc<Self>, group: GroupId) -> GroupState {
         let table = Arc::clone(self.tables.lock().unwrap().entry(group).or_default());
         self.remember(group, &table.lock().unwrap());

@@ -11,7 +11,6 @@ pub(crate) struct Position {
     pub index: u64,
 }
 
-/// A vote as stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StoredVote {
     pub term: u64,

@@ -45,7 +45,6 @@ const CACHE_BYTES: usize = 2 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("raft log {file}: damage at position {position}: {what}", file = file.display())]
 pub struct Damage {
-    /// The segment file.
     pub file: PathBuf,
     /// Position in the file where the first damaged record starts.
     pub position: u64,

@@ -24,7 +24,6 @@ pub struct Recovery {
     pub segments: usize,
     /// Bytes read.
     pub bytes: u64,
-    /// Records replayed.
     pub records: u64,
     /// Bytes truncated at the end: a write that a crash interrupted before it was acknowledged.
     pub torn_bytes: u64,

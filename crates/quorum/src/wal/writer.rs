@@ -24,7 +24,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     /// The segment being written, once it is open.
     file: Option<(u32, Arc<dyn DiskFile>)>,
-    /// The same segment for direct writes, if the disk takes them.
+    /// The segment of `file`, for direct writes, if the disk takes them.
     direct: Option<Arc<dyn DiskFile>>,
 }
 

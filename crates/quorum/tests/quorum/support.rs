@@ -30,7 +30,6 @@ impl Map {
         if is_unreadable { Err(Unreadable(UNREADABLE.to_owned())) } else { Ok(()) }
     }
 
-    /// All its pairs.
     pub fn pairs(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         self.state.lock().unwrap().clone()
     }

@@ -10,7 +10,6 @@ use crate::stored::Setting;
 use crate::stored::record::Kind;
 use crate::{Code, Refusal, Version, subject};
 
-/// Longest config.
 const MAX_CONFIG_BYTES: usize = 64 << 10;
 /// What a request and its answer call the level.
 const GIVEN_LEVEL: &str = "compatibility";

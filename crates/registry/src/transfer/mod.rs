@@ -38,11 +38,9 @@ pub enum Item {
         /// As `GET /config` has it.
         config: Map<String, Value>,
     },
-    /// Its mode.
     Mode {
         /// Empty for the default context.
         subject: String,
-        /// The name of the mode.
         mode: String,
     },
 }
@@ -53,7 +51,6 @@ pub struct Page {
     /// In an export, the revision of the state.
     #[serde(default)]
     pub revision: u64,
-    /// The items.
     pub items: Vec<Item>,
 }
 

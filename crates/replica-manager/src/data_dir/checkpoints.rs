@@ -32,7 +32,8 @@ impl DataDir {
         self.write_unless_closed(open, false)
     }
 
-    /// The same for the last time. A job that ends after the stop would find no open partition, and leave all out.
+    /// As [`Self::write_checkpoints`], for the last time. A job that ends after the stop would find no open partition,
+    /// and leave all out.
     pub(crate) fn close_checkpoints(&self, rows: Vec<CheckpointRow>) -> Result<(), Error> {
         self.write_unless_closed(|| rows, true)
     }

@@ -13,15 +13,12 @@ use super::{Replica, now};
 /// The offsets of a leader at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderOffsets {
-    /// Its epoch.
     pub leader_epoch: LeaderEpoch,
     /// Whether it still copies. Offsets of a promoted partition say nothing about the source.
     pub is_mirrored: bool,
     /// Whether the log has no record.
     pub is_empty: bool,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The last stable offset.
     pub last_stable_offset: Offset,
     /// The source's transactions that it has aborted.
     pub aborted: Vec<AbortedCopy>,

@@ -18,7 +18,7 @@ impl Replica {
         self.read_waiting(read, false).await
     }
 
-    /// The same. With `may_queue` it waits for the disk behind other such reads, and has a low priority.
+    /// As [`Self::read`]. With `may_queue` it waits for the disk behind other such reads, and has a low priority.
     pub(super) async fn read_waiting<R>(&self, mut read: R, may_queue: bool) -> R::Output
     where
         R: Read<Plan: Send, Output: Send> + Send + 'static,

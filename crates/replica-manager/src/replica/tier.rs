@@ -98,7 +98,7 @@ impl Replica {
         self.fetch_as(ReadPattern::Sequential, from, read_committed, at_least_one).await
     }
 
-    /// The same for a reader of either pattern.
+    /// As [`Self::fetch`], for a reader of either pattern.
     pub async fn fetch_as(
         self: &Arc<Self>,
         pattern: ReadPattern,

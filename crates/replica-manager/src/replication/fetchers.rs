@@ -43,7 +43,7 @@ impl Fetchers {
         Self::reporting_to(None, context, shutdown)
     }
 
-    /// The same, and tells failure detection of leaders that cannot be reached.
+    /// As [`Self::new`], and tells failure detection of leaders that cannot be reached.
     pub fn reporting_to(
         liveness: Option<Liveness>,
         context: FetcherContext,

@@ -138,15 +138,12 @@ pub struct IsrUpdater {
     pub queue: Arc<IsrQueue>,
     /// Commits changes of the metadata.
     pub controller: Controller,
-    /// The current settings.
     pub settings: Arc<Settings>,
-    /// This broker.
     pub broker: BrokerId,
     /// Broker epoch of this process.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// A requested change.
 struct RequestedChange {
     replica: Arc<Replica>,
     change: IsrChange,

@@ -8,9 +8,7 @@ use crate::replica::Replica;
 /// A partition, by topic id and index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionKey {
-    /// Id of the topic.
     pub topic: Uuid,
-    /// Partition index.
     pub index: i32,
 }
 

@@ -57,7 +57,6 @@ pub struct StrayReview {
     pub partitions: Arc<Partitions>,
     /// `None` on a single broker.
     pub peers: Option<Peers>,
-    /// This broker.
     pub broker: BrokerId,
 }
 

@@ -27,11 +27,8 @@ pub struct FetchFrom {
 pub struct Fetched {
     /// Whole batches; the first may begin before the requested offset.
     pub records: Bytes,
-    /// The high watermark.
     pub high_watermark: Offset,
-    /// The last stable offset.
     pub last_stable_offset: Offset,
-    /// The log start offset.
     pub log_start: Offset,
     /// Aborted transactions that overlap the records, by their first offset; only for `read_committed` consumers.
     pub aborted: Vec<AbortedTransaction>,

@@ -107,7 +107,6 @@ pub enum FetchRefusal {
     NotLeader {
         /// The leader, or -1.
         leader: i32,
-        /// Its epoch.
         leader_epoch: i32,
     },
     /// The client's leader epoch is older or newer than the current one.

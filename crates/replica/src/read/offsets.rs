@@ -30,9 +30,7 @@ pub enum OffsetQuery {
 /// Response to ListOffsets; -1 in each field without a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// Timestamp of the record.
     pub timestamp: i64,
-    /// Its offset.
     pub offset: i64,
     /// The leader epoch that wrote it.
     pub leader_epoch: i32,

@@ -36,7 +36,6 @@ pub struct Session {
     pub(crate) peer: SocketAddr,
     /// Lets a restore name the client, and end the connection.
     pub(crate) link: Arc<ClientLink>,
-    /// Its zone.
     pub(crate) zone: ClientZone,
     /// The client's principal and address.
     pub client: Client,
@@ -79,7 +78,7 @@ impl Session {
         Self::of_parts(listener, peer, principal, (&services.cluster, &services.access, &services.quotas))
     }
 
-    /// The same on a node that may be no broker.
+    /// As [`Self::new`], on a node that may be no broker.
     pub(crate) fn of_parts(
         listener: Arc<str>,
         peer: SocketAddr,

@@ -42,7 +42,6 @@ pub(crate) type Pending = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 /// A request that must reach a certain point before later ones may start.
 pub(crate) type Gate = Pin<Box<dyn Future<Output = Started> + Send>>;
 
-/// A started request.
 pub(crate) enum Started {
     Done(Outcome),
     /// After its first poll it is polled only when all earlier requests are complete.
@@ -89,8 +88,8 @@ impl Responder {
         Self { version, correlation_id, throttle: Duration::ZERO }
     }
 
-    /// The same for a throttled client: the response contains the throttle time, and the connection is not read
-    /// meanwhile, because some clients ignore that time (KIP-219). Of several times the longest holds.
+    /// As [`Self::new`], for a throttled client: the response contains the throttle time, and the connection is not
+    /// read meanwhile, because some clients ignore that time (KIP-219). Of several times the longest holds.
     pub(crate) fn throttled(self, throttle: Duration) -> Self {
         Self { throttle: self.throttle.max(throttle), ..self }
     }

@@ -42,7 +42,6 @@ pub struct Services {
     pub coordination: Coordination,
     /// Delivers records to share groups.
     pub shares: Arc<Shares>,
-    /// The schema registry.
     pub registry: Arc<RegistryManager>,
     /// The transaction coordinator.
     pub transactions: TransactionCoordinator,

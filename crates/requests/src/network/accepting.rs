@@ -37,7 +37,6 @@ const RATE: &str = "max.connection.creation.rate";
 
 /// A listener for clients: how they are let in, and how many.
 pub struct ClientListener {
-    /// Name of the listener.
     pub name: Arc<str>,
     /// Key and certificates, if connections are encrypted.
     pub tls: Option<Arc<ListenerTls>>,

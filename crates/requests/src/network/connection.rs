@@ -52,7 +52,7 @@ pub struct Limits {
     pub max_idle: Duration,
     /// Bytes of requests in memory, of all connections together.
     pub budget: MemoryBudget,
-    /// The same for clients that have not logged in.
+    /// As `budget`, for clients that have not logged in.
     pub login_budget: MemoryBudget,
     /// Bytes of responses that wait to be sent, of all connections together. Fetches return less data or wait
     /// for it; other requests do not.

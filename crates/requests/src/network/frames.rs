@@ -75,7 +75,7 @@ impl FrameReader {
         }
     }
 
-    /// The same for a client that has not logged in: memory is only allocated for bytes that arrive.
+    /// As [`Self::new`], for a client that has not logged in: memory is only allocated for bytes that arrive.
     pub(crate) fn for_login(limit: usize, budget: &MemoryBudget) -> Self {
         Self { chunk: LOGIN_CHUNK, common: LOGIN_CHUNK, ..Self::new(limit, budget) }
     }

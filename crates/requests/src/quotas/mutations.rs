@@ -50,7 +50,7 @@ impl MutationQuota {
         self.wait
     }
 
-    /// The same for the field of a response.
+    /// As [`Self::wait`], for the field of a response.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         self.wait.as_millis() as i32
     }

@@ -47,7 +47,7 @@ impl AvroSchema {
         decode::decode(&self.0, bytes, Style::Display { shows_times: false })
     }
 
-    /// The same with dates and times in ISO 8601.
+    /// As [`Self::decode`], with dates and times in ISO 8601.
     pub fn decode_with_times(&self, bytes: &[u8]) -> Result<String, Undecodable> {
         decode::decode(&self.0, bytes, Style::Display { shows_times: true })
     }

@@ -23,8 +23,8 @@ pub(super) fn normalized(types: &Types) -> File {
     Normalizer { types, first_fault: None, is_described: false }.file()
 }
 
-/// The same without what differs between a file and its descriptor: the options that are not read from that, and the
-/// names for JSON that some compilers fill in.
+/// As [`normalized`], without what differs between a file and its descriptor: the options that are not read from that,
+/// and the names for JSON that some compilers fill in.
 pub(super) fn as_described(types: &Types) -> File {
     Normalizer { types, first_fault: None, is_described: true }.file()
 }

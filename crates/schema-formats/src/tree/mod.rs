@@ -19,7 +19,6 @@ pub const MAX_NESTING: usize = 300;
 /// A JSON value. It is displayed without blanks, and with the escapes that Java's Jackson writes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Json {
-    /// `null`.
     Null,
     /// `true` or `false`.
     Bool(bool),
@@ -27,7 +26,6 @@ pub enum Json {
     Number(String),
     /// A string, with its escapes resolved.
     Text(String),
-    /// An array.
     Array(Vec<Json>),
     /// An object. A key that was written twice has its first position and its last value.
     Object(Vec<(String, Json)>),
@@ -64,7 +62,7 @@ impl Json {
         if let Self::Object(members) = self { Some(members) } else { None }
     }
 
-    /// The same value with the keys of all objects in Java's order, which is that of UTF-16.
+    /// This value with the keys of all objects in Java's order, which is that of UTF-16.
     pub fn sorted(mut self) -> Self {
         self.change_each(&|value| {
             if let Self::Object(members) = value {
@@ -74,7 +72,7 @@ impl Json {
         self
     }
 
-    /// The same value with each number replaced.
+    /// This value with each number replaced.
     pub(crate) fn with_numbers(mut self, replacement: fn(&str) -> Self) -> Self {
         self.change_each(&|value| {
             if let Self::Number(text) = value {

@@ -32,7 +32,6 @@ pub struct TokenRules {
 /// The user that a token authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenUser {
-    /// Name of the user.
     pub name: String,
     /// When the token expires, in milliseconds since 1970.
     pub ends_ms: u64,
@@ -44,7 +43,7 @@ impl KeySet {
         self.check_allowing(token, rules, false, now)
     }
 
-    /// The same. With `any_audience`, rules that name no audience accept all.
+    /// As [`Self::check`]. With `any_audience`, rules that name no audience accept all.
     pub fn check_allowing(
         &self,
         token: &str,
@@ -56,7 +55,8 @@ impl KeySet {
         Ok(TokenUser { name: user.name().to_owned(), ends_ms })
     }
 
-    /// The same with further rules. Returns the principal with its groups, and when the token expires.
+    /// As [`Self::check_allowing`], with further rules. Returns the principal with its groups, and when the token
+    /// expires.
     pub fn authenticate(
         &self,
         token: &str,

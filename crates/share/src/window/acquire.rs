@@ -59,7 +59,6 @@ impl Acquisition {
         }
     }
 
-    /// The member that fetches.
     pub fn member(&self) -> &Arc<str> {
         &self.member
     }
@@ -95,7 +94,7 @@ impl Window {
         self.next_offset_from(i64::MIN, fetch, limits)
     }
 
-    /// The same for a fetch that passes over the offsets below `from`.
+    /// As [`Self::next_offset`], for a fetch that passes over the offsets below `from`.
     pub fn next_offset_from(&self, from: i64, fetch: &Acquisition, limits: &Limits) -> Option<i64> {
         if fetch.is_complete || self.has_unknown_locks() {
             return None;

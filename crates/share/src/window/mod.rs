@@ -49,7 +49,6 @@ pub enum Cause {
 /// Neighbouring records that wait for the dead letter queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GivenUp {
-    /// Their offsets.
     pub offsets: Range<i64>,
     /// How often each was delivered.
     pub deliveries: i16,

@@ -1,4 +1,4 @@
-//! The same consumer with the classic protocol, eager or cooperative. It cannot tell which type its group has.
+//! The simulated consumer with the classic protocol, eager or cooperative. It cannot tell which type its group has.
 
 use bytes::Bytes;
 use milena_group::{

@@ -35,7 +35,6 @@ const HEALING_MS: u64 = 50_000;
 /// What a run came to.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct ConsumersOutcome {
-    /// Target assignments.
     pub targets: usize,
     /// Changes of the group's type.
     pub conversions: usize,

@@ -108,7 +108,6 @@ impl Member {
         Some(commit(member_id, self.instance.clone(), self.generation, owned, next_offset))
     }
 
-    /// A commit without a member.
     pub(super) fn commit_without_member(&self, next_offset: &mut i64) -> CommitOffsets {
         commit(String::new(), None, -1, &[0], next_offset)
     }

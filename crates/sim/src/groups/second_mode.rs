@@ -12,7 +12,6 @@ use crate::Mode;
 use crate::consensus::{Consensus, Failed, News};
 use crate::random::Random;
 
-/// Nodes that vote.
 const NODES: usize = 3;
 
 /// When the world begins, in milliseconds of its clock.

@@ -20,7 +20,7 @@ use cluster::{Cluster, MS, Outage};
 
 /// Longest time until the end of a process is fenced and known to all, an election included.
 const KILL_NOTICED: Time = 20 * MS;
-/// The same for a node that is silent.
+/// As [`KILL_NOTICED`], for a node that is silent.
 const SILENCE_NOTICED: Time = 450 * MS;
 /// Longest time until a node that has returned has a lease, and all nodes know that it is alive.
 const RETURN_NOTICED: Time = 2_100 * MS;
@@ -30,7 +30,6 @@ const APPLIED_NOTICED: Time = 5 * MS;
 /// Heartbeats that a node of a cluster at rest sends in a second, answers too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeats {
-    /// The controller.
     pub of_controller: u64,
     /// The busiest broker that does not vote.
     pub of_broker: u64,

@@ -84,7 +84,6 @@ enum Finished<A> {
     Read { ticket: u64, before: u64, index: Option<u64> },
 }
 
-/// The cluster.
 pub(crate) struct Cluster<A> {
     now: Time,
     random: Random,

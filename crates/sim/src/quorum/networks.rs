@@ -24,7 +24,6 @@ const REQUEST_US: Time = 5 * SECOND;
 /// Time between two looks of the client.
 const PACE_US: Time = 100_000;
 
-/// Runs a seed.
 pub fn run(seed: u64, trace: bool) -> Outline {
     let mut random = Random::new(seed, 25);
     let count = [3, 3, 5][random.below(3)];

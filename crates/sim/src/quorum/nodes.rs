@@ -67,7 +67,6 @@ impl Replica for Groups {
 
 type Notes<R> = Arc<Mutex<Vec<News<<R as Replica>::View, <R as Replica>::Answer>>>>;
 
-/// The nodes.
 pub(crate) struct Nodes<R: Replica> {
     cluster: Cluster<R::Answer>,
     notes: Notes<R>,

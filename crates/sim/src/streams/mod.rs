@@ -33,7 +33,6 @@ const HEALING_MS: u64 = 50_000;
 /// What a run came to.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct StreamsOutcome {
-    /// Target assignments.
     pub targets: usize,
     /// Requests to shut the application down.
     pub shutdowns: usize,

@@ -219,7 +219,7 @@ fn a_rule_decides_otherwise_when_it_is_taken_back() {
     assert_eq!(taken, Judgement::Append);
 }
 
-/// The same on the leader's side.
+/// Checks the decisions of a leader directly.
 #[test]
 fn a_leader_decides_otherwise_when_a_rule_is_taken_back() {
     let fetch = FollowerFetch {
@@ -300,7 +300,7 @@ fn a_partition_opens_transactions_otherwise_when_a_rule_is_taken_back() {
     assert_eq!((forgotten(), with(Some(Bug::DropOpenTxnsFromSnapshot), forgotten)), (false, true));
 }
 
-/// The same at the controller.
+/// Checks the decisions of the controller directly.
 #[test]
 fn a_controller_decides_otherwise_when_a_rule_is_taken_back() {
     let ids = |list: &[i32]| list.iter().copied().map(BrokerId).collect::<Vec<_>>();

@@ -15,13 +15,11 @@ use crate::{Store, TierError};
 /// Where a group goes on in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
-    /// The group.
     pub group: String,
     /// Whether it is a share group.
     pub is_share: bool,
     /// Id and name of the topic.
     pub topic: (Uuid, String),
-    /// The partition's number.
     pub partition: i32,
     /// The next offset to read.
     pub offset: i64,

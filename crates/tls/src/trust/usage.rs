@@ -11,7 +11,6 @@ use super::refusal::Refusal;
 pub(crate) enum Role {
     /// A client of a listener.
     Client,
-    /// A server.
     Server,
     /// A server that is judged by the machine's authorities. They restrict intermediate ones by the extended key usage.
     PublicServer,

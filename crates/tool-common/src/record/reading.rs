@@ -40,7 +40,6 @@ pub enum Stopped {
     Signal(u8),
     /// The reader of the output has gone, or it cannot be written.
     Output(io::Error),
-    /// Reading failed.
     Failed(Error),
 }
 

@@ -37,7 +37,6 @@ impl Sent {
 pub type Settled = (Sent, Result<Delivered, Error>);
 
 impl Sending {
-    /// Starts a producer.
     pub async fn start(client: &Client, options: ProducerOptions) -> Result<Self, Error> {
         Ok(Sending { producer: Producer::start(client, options).await?, pending: VecDeque::new() })
     }

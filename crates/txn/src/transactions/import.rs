@@ -20,7 +20,6 @@ pub struct ImportedTransaction {
     pub previous_producer_id: Option<i64>,
     /// The producer id from the end of this transaction on.
     pub next_producer_id: Option<i64>,
-    /// Its state.
     pub state: State,
     /// Whether its end has bumped the epoch.
     pub version: TransactionVersion,

@@ -13,7 +13,6 @@ use crate::transaction::{Partitions, ProducerIdAndEpoch, Transaction};
 /// WriteTxnMarkers carries these fields and the coordinator epoch, which is the Raft term of `coordination`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MarkersDue<'a> {
-    /// The transactional id.
     pub transactional_id: &'a str,
     /// Id and epoch that the markers carry.
     pub producer: ProducerIdAndEpoch,

@@ -137,7 +137,6 @@ impl JoinService {
         Ok(())
     }
 
-    /// Changes the state.
     pub(crate) fn set_state(&self, state: StartState) {
         *self.state.lock().unwrap() = state;
     }

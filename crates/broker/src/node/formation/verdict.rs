@@ -14,7 +14,6 @@ use milena_wire::Uuid;
 /// Most voters chosen from a list of addresses; further nodes become observers.
 const MAX_VOTERS: usize = 5;
 
-/// A new node's configuration.
 #[derive(Debug, Clone)]
 pub(crate) struct NewNode {
     pub(crate) node: u64,

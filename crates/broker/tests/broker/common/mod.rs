@@ -46,12 +46,12 @@ impl Broker {
         Self::try_start(dir, settings, None).unwrap()
     }
 
-    /// The same, optionally with the id that the cluster must have.
+    /// As [`Self::start`], optionally with the id that the cluster must have.
     pub fn try_start(dir: &Path, settings: &[&str], cluster_id: Option<&str>) -> Result<Self, StartError> {
         Self::start_in(dir, settings, cluster_id.map(|id| ("CLUSTER_ID", id)).as_slice())
     }
 
-    /// The same with environment variables.
+    /// As [`Self::try_start`], with environment variables.
     pub fn start_in(dir: &Path, settings: &[&str], environment: &[(&str, &str)]) -> Result<Self, StartError> {
         let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let (runtime, control) = (runtime().unwrap(), runtime().unwrap());
@@ -74,7 +74,6 @@ impl Broker {
         (dir, broker)
     }
 
-    /// The broker's id.
     pub fn id(&self) -> i32 {
         self.server.as_ref().map_or(-1, Server::node_id)
     }
@@ -98,7 +97,6 @@ impl Broker {
     }
 }
 
-/// A client's connection.
 pub struct Connection {
     pub stream: TcpStream,
     correlation_id: i32,
@@ -153,7 +151,7 @@ impl Connection {
         self.create_replicated_topic(name, partitions, 1);
     }
 
-    /// The same with several replicas.
+    /// As [`Self::create_topic`], with several replicas.
     pub fn create_replicated_topic(&mut self, name: &str, partitions: i32, replication_factor: i16) {
         let topic = CreatableTopic {
             name: name.into(),

@@ -39,7 +39,6 @@ struct Report {
 }
 
 impl CheckArgs {
-    /// Runs the command.
     pub fn run(self) -> Outcome {
         let report = Report::of(&load(self.settings).map_err(Failure::new)?)?;
         output::print(self.format, &report, tables)?;

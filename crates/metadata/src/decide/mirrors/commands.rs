@@ -18,7 +18,6 @@ pub type Changed = Result<Decision<Vec<String>>, MirrorRefusal>;
 /// The topics of a mirror that a command is about.
 #[derive(Debug, Clone, Copy)]
 pub struct Selection<'a> {
-    /// Name of the mirror.
     pub mirror: &'a str,
     /// Names in which `*` stands for any text. Without any, the command is about the whole mirror.
     pub topics: &'a [String],

@@ -26,7 +26,7 @@ pub(crate) async fn answer(
     alter(context, request, false).await
 }
 
-/// The same at a controller's port, which also takes the settings of other nodes.
+/// As [`answer`], at a controller's port, which also takes the settings of other nodes.
 pub(crate) async fn answer_as_controller(
     context: Context<Arc<Cluster>>,
     request: IncrementalAlterConfigsRequest,

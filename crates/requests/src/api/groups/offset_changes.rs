@@ -268,7 +268,7 @@ impl BegunChange {
         outcome
     }
 
-    /// The same for an answer by partition. Nothing has changed if each was refused.
+    /// As [`Self::end`], for an answer by partition. Nothing has changed if each was refused.
     pub(crate) fn end_each(self, outcome: &Result<Vec<Result<(), Refusal>>, Refusal>) {
         let best =
             |each: &Vec<Result<(), Refusal>>| each.iter().copied().reduce(Result::or).unwrap_or(Ok(()));

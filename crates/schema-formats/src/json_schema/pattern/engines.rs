@@ -76,7 +76,7 @@ impl Engines {
             + self.backtracking.as_ref().map_or(0, |it| it.bytes + it.stack_bytes)
     }
 
-    /// The same without the stack, whose growth the steps have paid for.
+    /// As [`Self::bytes`], without the stack, whose growth the steps have paid for.
     pub fn compiled_bytes(&self) -> usize {
         self.bytes() - self.backtracking.as_ref().map_or(0, |it| it.stack_bytes)
     }

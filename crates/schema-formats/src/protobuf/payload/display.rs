@@ -36,7 +36,7 @@ impl ProtobufSchema {
         Self::parse_named(schema, &named)
     }
 
-    /// The same with the path by which each reference is imported, before its text.
+    /// As [`Self::parse`], with the path by which each reference is imported, before its text.
     pub fn parse_named(schema: &str, references: &[(String, String)]) -> Result<Self> {
         // Not every registry insists on the line with the syntax.
         let read = |it: &str| {
@@ -49,13 +49,13 @@ impl ProtobufSchema {
         }
     }
 
-    /// The same schema, which shows timestamps in ISO 8601 or as their fields. This is cheap.
+    /// This schema, which shows timestamps in ISO 8601 or as their fields. This is cheap.
     #[must_use]
     pub fn showing_times(&self, shows_times: bool) -> Self {
         Self { types: Arc::clone(&self.types), shows_times, ..*self }
     }
 
-    /// The same schema, which also shows the fields that writers leave out because they have their default.
+    /// This schema, which also shows the fields that writers leave out because they have their default.
     #[must_use]
     pub fn showing_defaults(&self) -> Self {
         Self { types: Arc::clone(&self.types), shows_defaults: true, ..*self }
@@ -69,7 +69,7 @@ impl ProtobufSchema {
         Ok(out)
     }
 
-    /// The same with the path apart from the message. An empty path means the first type.
+    /// As [`Self::decode`], with the path apart from the message. An empty path means the first type.
     pub fn decode_at(&self, path: &[u8], bytes: &[u8]) -> Result<String> {
         let mut out = String::new();
         let message = self.type_at(&mut Payload(if path.is_empty() { &[0] } else { path }))?;

@@ -22,7 +22,7 @@ pub struct BlockingKey {
 pub(super) struct Keys {
     /// The unfinished records, with their times.
     by_offset: BTreeMap<i64, (KeyHash, i64)>,
-    /// The same, and those of `unstored`.
+    /// Those of `by_offset`, and those of `unstored`.
     by_key: BTreeSet<(KeyHash, i64)>,
     /// Finished records, each with the version of the window that must be stored before its key is free.
     unstored: VecDeque<(u64, KeyHash, i64)>,

@@ -22,7 +22,7 @@ pub(crate) fn plan(plan: &Plan, mode: Mode) {
     again(mode, &format!("--seed {} --events {}", plan.seed, plan.events));
 }
 
-/// The same for a simulation that draws its incidents as it runs. `run` returns the violation and the incidents.
+/// As [`plan`], for a simulation that draws its incidents as it runs. `run` returns the violation and the incidents.
 pub(crate) fn incidents(
     seed: u64,
     mode: Mode,

@@ -12,7 +12,6 @@ pub(super) const PROTECTED_MS: i64 = 120_000;
 /// A number of sessions and of their partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Sessions.
     pub sessions: usize,
     /// Partitions of all of them.
     pub partitions: usize,

@@ -25,7 +25,6 @@ const SWEEP_MS: i64 = 10_000;
 /// Time for which a connection that found nothing to evict gets only free room. Java asks with every fetch.
 const REFUSED_MS: i64 = 30_000;
 
-/// All fetch sessions.
 pub struct FetchSessions {
     limits: Usage,
     state: Mutex<State>,
