@@ -13,7 +13,7 @@ import usual
 from goals import AIMS
 from harness.broker import Broker
 from harness.waiting import until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 from host import back_memory, cpu_seconds, memory_mib
 from rounds import Series
 from table import prompt_deletion
@@ -71,7 +71,7 @@ class Cluster:
         try:
             with Peer(node.address) as peer:
                 return len(peer.ask("Metadata", 7, topics=[], allow_auto_topic_creation=False)["brokers"])
-        except (OSError, Refused):
+        except OSError:
             return 0
 
 

@@ -53,7 +53,7 @@ def connections(peer: wire.Peer) -> None:
     try:
         new.ask("Metadata", 9, topics=[])
         held.append(new)
-    except (wire.Refused, ConnectionError):
+    except ConnectionError:
         new.socket.close()
         time.sleep(0.05)
 

@@ -13,7 +13,7 @@ import old_data
 import wide
 from goals import TARGETS
 from harness.broker import CACHE, REPO, Broker
-from harness.wire import Peer, Refused, batch, create_topic, produce
+from harness.wire import Peer, batch, create_topic, produce
 from host import cpu_seconds, memory_mib
 from table import prompt_deletion
 
@@ -101,7 +101,7 @@ def first_acknowledged(broker):
                     while time.monotonic() - began < 60:
                         if produce(peer, "first", batch(), acks=1)["error_code"] == 0:
                             return time.monotonic() - began
-            except (OSError, Refused):
+            except OSError:
                 time.sleep(0.001)
         raise RuntimeError(f"no record was acknowledged within 60 s, see {broker.directory}/first.log")
     finally:

@@ -10,7 +10,7 @@ import time
 import rounds
 from harness.broker import MILENA
 from harness.waiting import LIMIT, until
-from harness.wire import Peer, Refused, create_topic
+from harness.wire import Peer, create_topic
 from rounds import Series
 from warmth import MOST_ROUNDS, STEADY_ROUNDS, is_warm
 
@@ -19,7 +19,7 @@ DELETE_DELAY = "log.segment.delete.delay.ms"
 # The only objection that leaves a row its ratio.
 UNSETTLED = "Kafka's rounds did not settle, so its best one counts"
 # How a load fails on a side that starves.
-FAILURES = (RuntimeError, AssertionError, OSError, Refused, subprocess.SubprocessError)
+FAILURES = (RuntimeError, AssertionError, OSError, subprocess.SubprocessError)
 
 
 class Bench:

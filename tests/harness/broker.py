@@ -5,6 +5,8 @@ they talk to, and were written against Apache Kafka first.
 """
 
 import contextlib
+import fcntl
+import functools
 import os
 import pathlib
 import random
@@ -28,27 +30,31 @@ VENV = "venv-newest" if FULL else "venv-current"
 taken = set()
 
 
+@functools.cache
+def port_claims():
+    """A lock on byte N of this file keeps other test processes from port N, until this one ends."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    return (CACHE / "ports.lock").open("ab")
+
+
 def free_port(count):
-    """The first of `count` adjacent loopback ports that were free a moment ago (Kafka's controller takes the second).
+    """The first of `count` adjacent loopback ports that no other test has (Kafka's controller takes the second).
 
     They are below those that systems give to outgoing connections: one of these would keep a killed broker from its port.
     """
+    claims = port_claims()
     while True:
         first = random.randrange(11_000, 32_000)
         wanted = range(first, first + count)
         if not taken.isdisjoint(wanted):
             continue
-        sockets = [socket.socket() for _ in wanted]
-        try:
-            for port, each in zip(wanted, sockets):
-                each.bind(("127.0.0.1", port))
+        with contextlib.suppress(OSError):
+            fcntl.lockf(claims, fcntl.LOCK_EX | fcntl.LOCK_NB, count, first)
             taken.update(wanted)
+            for port in wanted:
+                with socket.socket() as probe:
+                    probe.bind(("127.0.0.1", port))
             return first
-        except OSError:
-            continue
-        finally:
-            for each in sockets:
-                each.close()
 
 
 class Broker:

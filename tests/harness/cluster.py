@@ -11,7 +11,7 @@ from harness import wire
 from harness.broker import KIND, MILENA, Broker, free_port
 from harness.renaming import first_name
 from harness.waiting import LIMIT, until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 
 NOT_LEADER_OR_FOLLOWER = 6
 
@@ -77,7 +77,7 @@ class Cluster:
             try:
                 with Peer(self.brokers[i].address, patience=patience) as peer:
                     return peer.ask(name, version, **fields)
-            except (OSError, Refused) as error:
+            except OSError as error:
                 last = error
         raise last
 
@@ -109,7 +109,7 @@ class Cluster:
             with Peer(self.brokers[self.leader(topic, partition)].address) as peer:
                 return wire.produce(peer, topic, records, partition=partition, **options)["error_code"]
 
-        until(answer, f"{topic}-{partition} does not answer with {wanted}", meets=lambda code: code == wanted, ignoring=(OSError, Refused))
+        until(answer, f"{topic}-{partition} does not answer with {wanted}", meets=lambda code: code == wanted, ignoring=OSError)
 
     def coordinator(self, group, key_type=0):
         """Of a group, or with 1 as `key_type` of a transactional id."""
@@ -135,7 +135,7 @@ class Cluster:
     def is_whole(self, topic):
         try:
             partitions = self.partitions(topic).values()
-        except (OSError, Refused, ValueError):
+        except (OSError, ValueError):
             return False
         return bool(partitions) and all(p["leader_id"] >= 0 and len(p["isr_nodes"]) == len(p["replica_nodes"]) for p in partitions)
 

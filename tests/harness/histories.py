@@ -9,7 +9,6 @@ from confluent_kafka import Producer
 from harness.committed import Tail, read
 from harness.drivers import BY_NAME
 from harness.programs import Program
-from harness.wire import Refused
 
 PARTITIONS = 3
 # kafka-python 3.0.12 forgets a request when the coordinator refuses the connection, and its commit then waits for ever: what says
@@ -177,7 +176,7 @@ def stable(cluster, topic, partitions=PARTITIONS):
             asked = [{"name": topic, "partitions": [{"partition_index": partition, "current_leader_epoch": -1, "timestamp": -1}]}]
             try:
                 answer = cluster.ask("ListOffsets", 6, to=cluster.leader(topic, partition), replica_id=-1, isolation_level=isolation, topics=asked)
-            except (OSError, Refused):
+            except OSError:
                 return False
             found = answer["topics"][0]["partitions"][0]
             if found["error_code"]:

@@ -19,7 +19,7 @@ from confluent_kafka.admin import (
 )
 
 from harness.waiting import until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 
 # Numbers that DescribeConfigs gives to the origin of a setting.
 TOPIC_CONFIG = 1
@@ -86,7 +86,7 @@ def offsets_of(admin: AdminClient, group: str) -> list[list[Any]]:
         try:
             with Peer(f"{broker.host}:{broker.port}") as peer:
                 answer = peer.ask("OffsetFetch", 5, group_id=group, topics=None)
-        except (OSError, Refused):
+        except OSError:
             continue
         found = [(topic["name"], it) for topic in answer["topics"] for it in topic["partitions"]]
         if answer["error_code"] == 0 and not any(it["error_code"] for _, it in found):

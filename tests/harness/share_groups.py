@@ -21,7 +21,6 @@ from harness.share_sessions import (
 )
 from harness.subscribers import Subscriber
 from harness.waiting import until
-from harness.wire import Refused
 
 # Partition and offset.
 Place = tuple[int, int]
@@ -136,7 +135,7 @@ class ShareGroup:
                 answer = self.cluster.ask(
                     name, version, to=self.cluster.coordinator(self.name), **fields
                 )
-            except (OSError, Refused):
+            except OSError:
                 return False
             (answer,) = answer.get("groups", [answer])
             return answer["error_code"] not in NO_COORDINATOR
@@ -220,7 +219,7 @@ class ShareGroup:
                 session = ShareSession(
                     leader.address, self.name, "by-hand", self.topic_id()
                 )
-            except (OSError, Refused):
+            except OSError:
                 return False
             ranges = fetch(session, 5_000)
             if not ranges:

@@ -41,7 +41,7 @@ def build(holder, version, fields):
     return holder(version=version, **values)
 
 
-class Refused(Exception):
+class Refused(ConnectionError):
     """The broker closed the connection instead of answering."""
 
 
@@ -70,7 +70,10 @@ class Peer:
         return bytes(request.encode(version=version, header=True, framed=True))
 
     def send(self, name, version, **fields):
-        self.socket.sendall(self.encode(name, version, **fields))
+        try:
+            self.socket.sendall(self.encode(name, version, **fields))
+        except ConnectionError as error:
+            raise Refused(str(error)) from error
         return self.correlation
 
     def frame(self):

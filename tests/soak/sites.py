@@ -23,7 +23,6 @@ from harness.clocks import shifted_by
 from harness.cluster import Cluster
 from harness.network import Namespace, NamespacedBroker, host
 from harness.waiting import until
-from harness.wire import Refused
 from model import Broken, Pending
 
 # What the cluster gets to heal, and an operator to finish a step while one broker is sick.
@@ -47,7 +46,7 @@ class Failed(Exception):
     """A command or a request has failed; it may pass later."""
 
 
-PASSING = (Failed, Pending, KafkaException, Refused, OSError, subprocess.TimeoutExpired)
+PASSING = (Failed, Pending, KafkaException, OSError, subprocess.TimeoutExpired)
 
 
 def shell(*words: object) -> None:

@@ -193,7 +193,7 @@ def farewell(cluster, topic, old):
                     except OSError:
                         refused += 1
                 time.sleep(0.01)
-        except (OSError, Refused):
+        except OSError:
             pass
     cluster.brokers[old].stop()
     return told, refused
@@ -223,7 +223,7 @@ def test_a_zombie_acknowledges_nothing(cluster):
         for peer in peers:
             try:
                 answer = peer.receive("Produce", 9)["responses"][0]["partition_responses"][0]
-            except (Refused, OSError):
+            except OSError:
                 continue
             if answer["error_code"] == 0:
                 acknowledged.add(answer["base_offset"])
@@ -301,7 +301,7 @@ def test_a_coordinator_that_nobody_follows_names_nobody(cluster):
     def told():
         try:
             return cluster.ask("FindCoordinator", 4, to=old, key_type=0, coordinator_keys=["left-alone"])["coordinators"][0]
-        except (Refused, ConnectionError):
+        except ConnectionError:
             # For a second its clients are to look for the others.
             return {"error_code": None, "node_id": -1}
 
@@ -375,7 +375,7 @@ def test_a_leader_that_may_have_successors_sends_no_consumer_back(cluster):
             with Peer(cluster.brokers[old].address) as peer:
                 (fetched,) = wire.fetch(peer, "replaced", 1000)["responses"]
                 (ended,) = peer.ask("OffsetForLeaderEpoch", 2, topics=[{"topic": "replaced", "partitions": [epoch]}])["topics"]
-        except (Refused, OSError):
+        except OSError:
             # For a second its clients are to look for the others.
             return None
         return fetched["partitions"][0]["error_code"], ended["partitions"][0]["error_code"]
@@ -681,7 +681,7 @@ class Committer(threading.Thread):
                         offset += 1
                         if not self.commit(peer, offset) or not self.fetch(peer):
                             break
-            except (OSError, Refused, AssertionError):
+            except (OSError, AssertionError):
                 pass
             time.sleep(0.02)
 
@@ -782,7 +782,7 @@ class Member:
             to = self.cluster.coordinator(self.group)
             return self.cluster.ask(name, version, to=to, patience=30, group_id=self.group, **fields)
 
-        return until(answer, f"{name} found no coordinator", meets=lambda it: it["error_code"] not in (14, 15, 16), ignoring=(OSError, Refused))
+        return until(answer, f"{name} found no coordinator", meets=lambda it: it["error_code"] not in (14, 15, 16), ignoring=OSError)
 
     def join(self):
         """Joins as clients do: with a new id if the group does not know the old one."""

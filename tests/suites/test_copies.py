@@ -22,7 +22,6 @@ from harness.waiting import LIMIT, until
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="Apache Kafka does not compare its voters")
 
 SETTINGS = PATIENT | {"min.insync.replicas": "2"}
-NOT_YET = (OSError, wire.Refused)
 PRODUCER_FENCED = 90
 VOTERS = "controller.quorum.voters"
 
@@ -69,7 +68,7 @@ def commit(cluster, group, *numbers):
         return answer["topics"][0]["partitions"][0]["error_code"] == 0
 
     for number in numbers:
-        until(lambda number=number: is_taken(number), ignoring=NOT_YET)
+        until(lambda number=number: is_taken(number), ignoring=OSError)
 
 
 def committed(cluster, group):
@@ -77,7 +76,7 @@ def committed(cluster, group):
         topics = [{"name": "t", "partition_indexes": [0]}]
         return cluster.ask("OffsetFetch", 5, to=cluster.coordinator(group), group_id=group, topics=topics)
 
-    answer = until(ask, meets=lambda it: it["error_code"] == 0, ignoring=NOT_YET)
+    answer = until(ask, meets=lambda it: it["error_code"] == 0, ignoring=OSError)
     return int(answer["topics"][0]["partitions"][0]["metadata"] or -1)
 
 
@@ -299,7 +298,7 @@ def test_member_that_knows_another_leader_of_the_same_term_joins(cluster):
     for broker in cluster.brokers.values():
         snapshot(broker)
     leader.kill()
-    until(lambda: cluster.brokers[cluster.controller()] is not leader, ignoring=NOT_YET)
+    until(lambda: cluster.brokers[cluster.controller()] is not leader, ignoring=OSError)
     successor = cluster.brokers[cluster.controller()]
     (witness,) = [it for it in followers if it is not successor]
     cluster.stop()
@@ -314,7 +313,7 @@ def initialize(cluster, producer=(-1, -1), code=0):
         fields = {"transaction_timeout_ms": 60_000, "producer_id": producer[0], "producer_epoch": producer[1]}
         return cluster.ask("InitProducerId", 4, to=cluster.coordinator("shop", 1), transactional_id="shop", **fields)
 
-    answer = until(ask, meets=lambda it: it["error_code"] == code, ignoring=NOT_YET)
+    answer = until(ask, meets=lambda it: it["error_code"] == code, ignoring=OSError)
     return answer["producer_id"], answer["producer_epoch"]
 
 

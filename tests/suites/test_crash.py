@@ -18,7 +18,7 @@ from harness import wire
 from harness.broker import KIND, Broker
 from harness.drivers import NEUTRAL
 from harness.waiting import until
-from harness.wire import Peer, Refused, batch, create_topic, fetch
+from harness.wire import Peer, batch, create_topic, fetch
 
 KILLS = int(os.environ.get("MILENA_KILLS", "5"))
 CODECS = ("none", "lz4", "zstd")
@@ -50,7 +50,7 @@ class Sender:
                         producer = (answer["producer_id"], answer["producer_epoch"])
                     while not self.stopped.is_set():
                         self.send(peer, producer)
-            except (Refused, OSError):
+            except OSError:
                 time.sleep(0.01)
 
     def send(self, peer, producer):

@@ -12,7 +12,6 @@ from harness.cluster import Cluster, Load, judged
 from harness.disks import ext4_disk, held_still
 from harness.drivers import NEUTRAL
 from harness.waiting import until
-from harness.wire import Refused
 from test_dir_moves import move, places, wait_only_in
 
 pytestmark = pytest.mark.skipif(KIND == "apache", reason="it is about Milena's own detection of dead disks")
@@ -57,7 +56,7 @@ def test_another_broker_leads_until_the_new_disk_works_again(cluster, topic):
                 load.wait_acked(20)
                 assert not (second / f"{topic}-0").exists()
         # It sends clients away until it has seen a write finish.
-        until(lambda: places(cluster, 1, topic), "broker 1 takes no client", ignoring=(OSError, Refused))
+        until(lambda: places(cluster, 1, topic), "broker 1 takes no client", ignoring=OSError)
         cluster.wait_all_alive()
         cluster.wait_whole(topic)
         wait_only_in(cluster, 1, topic, str(second))

@@ -72,7 +72,7 @@ class Bystander:
                         self.errors.append(answer)
                     self.slowest = max(self.slowest, time.monotonic() - began)
                     self.sent += 1
-        except (Refused, OSError) as error:
+        except OSError as error:
             self.errors.append(error)
 
 
@@ -553,7 +553,7 @@ def test_one_address_may_have_as_many_connections_as_is_set(peer, broker):
         with Peer(broker.address, source=source) as another:
             try:
                 return another.ask("ApiVersions", 0)["error_code"] == NONE
-            except (Refused, OSError):
+            except OSError:
                 return False
 
     limit(0, "127.0.0.9", code=INVALID_REQUEST)

@@ -375,7 +375,7 @@ def test_three_nodes_that_stopped_one_after_the_other_wait_for_the_last(tmp_path
         for broker in early:
             broker.launch()
         until(lambda: all("waiting for broker" in it.log.read_text() for it in early), early[0].log.read_text)
-        with pytest.raises((OSError, wire.Refused)), wire.Peer(early[0].address, patience=1.0) as peer:
+        with pytest.raises(OSError), wire.Peer(early[0].address, patience=1.0) as peer:
             peer.ask("Metadata", 12, topics=[])
         cluster.brokers[3].start()
         for broker in early:

@@ -19,7 +19,7 @@ from harness.damage import overwrite
 from harness.power import Machine, PoweredCluster, obstacle
 from harness.steady_writers import Record, Transactor, Writer
 from harness.waiting import until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 from kafka.record import MemoryRecords
 
 pytestmark = pytest.mark.skipif(KIND != "milena", reason="Apache Kafka does not sync its coordinators' state")
@@ -182,7 +182,7 @@ class Trial:
         partitions, aborted = TOPICS[topic][0], set().union(*(it.aborted for it in self.writers))
         for index in range(partitions):
             what = f"a transaction hangs in {topic}-{index}"
-            until(lambda index=index: is_stable(self.cluster, topic, index), what, ignoring=(OSError, Refused))
+            until(lambda index=index: is_stable(self.cluster, topic, index), what, ignoring=OSError)
         for level in ["read_committed", *(["read_uncommitted"] if topic == "transactions" else [])]:
             for index, found in read(self.cluster, topic, partitions, level).items():
                 written = [

@@ -17,7 +17,7 @@ from harness.drivers import BY_NAME, lately
 from harness.monitoring import milena
 from harness.tools import Tools
 from harness.waiting import until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 
 PRODUCER = BY_NAME[os.environ.get("MILENA_ROLES_CLIENT", "confluent-kafka")]
 offsets = itertools.count(1)
@@ -53,7 +53,7 @@ def commit(cluster, group, topic):
                 if answer["topics"][0]["partitions"][0]["error_code"]:
                     return False
                 return committed(peer, group, topic) == offset
-        except (OSError, Refused, IndexError):
+        except (OSError, IndexError):
             return False
 
     until(done, lambda: f"offset {offset} was not committed")
@@ -70,7 +70,7 @@ def recalled(cluster, group, topic):
     try:
         with Peer(cluster.brokers[cluster.coordinator(group)].address) as peer:
             return committed(peer, group, topic)
-    except (OSError, Refused, IndexError):
+    except (OSError, IndexError):
         return None
 
 

@@ -130,7 +130,7 @@ class Drill:
         def known():
             try:
                 found.update({role: role(self.cluster, asked) for role in ROLES})
-            except wire.Refused:
+            except ConnectionError:
                 # A broker that knows no controller answers no Metadata.
                 return False
             return not {-1, without} & set(found.values())

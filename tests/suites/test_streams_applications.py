@@ -17,7 +17,6 @@ from harness.programs import STREAMS_VERSIONS, Program, streams_java
 from harness.streams_groups import configure, describe, names, partition_counts
 from harness.streams_wire import StreamsPeer
 from harness.waiting import until
-from harness.wire import Refused
 from test_ecosystem import Lines, Orders, exactly
 from test_streams_tools import diagrams
 
@@ -63,7 +62,7 @@ class Application:
         return self.cluster.brokers[self.cluster.coordinator(self.name)]
 
     def described(self):
-        with contextlib.suppress(OSError, Refused), StreamsPeer(self.coordinator().address) as peer:
+        with contextlib.suppress(OSError), StreamsPeer(self.coordinator().address) as peer:
             return describe(peer, self.name)
         return {"group_state": "", "members": []}
 

@@ -87,7 +87,7 @@ def commit(peer, group, topic="t"):
 def is_served(peer):
     try:
         return peer.ask("Metadata", 9, topics=[]) is not None
-    except (wire.Refused, ConnectionError):
+    except ConnectionError:
         return False
 
 
