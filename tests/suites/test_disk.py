@@ -82,8 +82,8 @@ def begin(cluster, topic, leader):
 
 
 def fill(directory):
-    """Not a byte is left."""
-    with open(directory / "somebody-elses", "wb", buffering=0) as file:
+    """Not a byte is left. It appends: a new file would for a moment give the broker all the room of the former one."""
+    with open(directory / "somebody-elses", "ab", buffering=0) as file:
         chunk = bytes(1 << 20)
         while chunk:
             try:
