@@ -168,5 +168,6 @@ def test_registration_outlasts_its_time_out_while_a_snapshot_arrives(tmp_path):
         began = [datetime.fromisoformat(it.split()[0]) for it in lines if SNAPSHOT in it]
         assert len(began) <= 4 and (began[-1] - began[0]).total_seconds() < 2
         size = (behind.data / "raft/coordination.snapshot").stat().st_size
-        assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 2 * size
+        # The log behind the snapshot adds a third. A second whole transfer would not fit.
+        assert size < cluster.bytes_through(int(behind.settings["node.id"])) < 1.6 * size
         cluster.wait_whole("t")
