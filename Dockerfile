@@ -8,7 +8,7 @@
 # The output of `deploy/licences print` at prebuilt/licences.txt saves the download of the libraries too.
 # Every stage runs on the image's platform, so `--platform linux/arm64` needs nothing else from this file.
 
-FROM rust:1.95-slim-bookworm AS sources
+FROM rust:1.100-slim-bookworm AS sources
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends python3
 WORKDIR /milena
 # .dockerignore lets through only what the build reads, so that other edits cause no compilation.

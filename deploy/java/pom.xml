@@ -13,11 +13,12 @@
     </license>
   </licenses>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <spring.version>6.0.23</spring.version>
   </properties>
-  <!-- All are `provided`: the jar adds nothing to a user's class path, and works without Spring. -->
+  <!-- All are `provided`: the jar adds nothing to a user's class path, and works without Spring.
+       JUnit and Spring have the oldest versions that the jar supports, so that it uses nothing newer. -->
   <dependencies>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
@@ -49,19 +50,19 @@
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.1</version>
+        <version>3.16.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.6</version>
+        <version>3.7.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <archive>
             <manifestEntries>

@@ -16,7 +16,7 @@ import time
 REPO = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(os.environ.get("MILENA_TEST_CACHE", REPO / ".cache"))
 DEBIAN = "debian:bookworm-slim"
-RUST = "rust:1.95-slim-bookworm"
+RUST = "rust:1.100-slim-bookworm"
 START_PATIENCE = 60
 PULL_PATIENCE = 120
 

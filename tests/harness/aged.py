@@ -35,7 +35,7 @@ class Size(NamedTuple):
     partitions: int
     readers: int
 
-    def tenth(self) -> "Size":
+    def tenth(self) -> Size:
         return Size(*(it // 10 for it in self))
 
 
@@ -122,7 +122,7 @@ def run(folder: pathlib.Path, size: Size, limit_bytes: int, alone_seconds: float
         with broker:
             try:
                 return measure(broker, size, (end, stored_bytes), alone_seconds)
-            except (OSError, EOFError, wire.Refused):
+            except OSError, EOFError:
                 # Its sockets close before it has ended.
                 time.sleep(2)
                 if not broker.alive() and broker.process.returncode == -9:
@@ -217,7 +217,7 @@ def produce(address: str, parent: Connection) -> None:
 
     A record's time begins when it was due, so a stall counts for each record that it has held up.
     """
-    with wire.Peer(address, LIMIT) as peer, contextlib.suppress(ConnectionError, wire.Refused):
+    with wire.Peer(address, LIMIT) as peer, contextlib.suppress(ConnectionError):
         fields = wire.produce_fields(LIVE, wire.batch([(None, bytes(RECORD_BYTES))]), acks=1)
         request, due, taken = peer.encode("Produce", 3, **fields), time.monotonic(), []
         while True:

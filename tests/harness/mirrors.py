@@ -26,7 +26,7 @@ class Mirror:
     def __init__(self, target: Any, login: tuple[object, ...] = ()) -> None:
         self.target, self.login, self.name = target, login, f"m{next(numbers)}"
 
-    def create(self, source: str, *flags: object) -> "Mirror":
+    def create(self, source: str, *flags: object) -> Mirror:
         self.run("create", "--source", source, *flags)
         return self
 

@@ -67,7 +67,7 @@ def batch(whole: bytes) -> str:
 def payload(stored: bytes) -> str:
     try:
         content = gzip.decompress(stored)
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         return stored.hex()
     _, compress = wire.COMPRESS["gzip"]
     return f"<gzip of {content.hex()}>" if compress(content) == stored else stored.hex()

@@ -15,7 +15,7 @@ from kafka.errors import for_code
 from harness import wire
 from harness.cluster import Cluster
 from harness.waiting import LIMIT, until
-from harness.wire import Peer, Refused
+from harness.wire import Peer
 
 CONCURRENT_TRANSACTIONS = 51
 TRANSACTIONAL = 0x10
@@ -30,7 +30,7 @@ class Record(NamedTuple):
     size: int
 
     @classmethod
-    def of(cls, offset: int, key: bytes, value: bytes) -> "Record":
+    def of(cls, offset: int, key: bytes, value: bytes) -> Record:
         return cls(offset, key, value.partition(PADDING)[0], len(value))
 
 
@@ -103,7 +103,7 @@ class Writer:
         def attempt() -> bool:
             for leader in {self.leaders.get(it, -1) for it in left} - {-1}:
                 data = [{"index": it, "records": batches[it]} for it in left if self.leaders.get(it) == leader]
-                with contextlib.suppress(OSError, Refused):
+                with contextlib.suppress(OSError):
                     for answer in self.produce(leader, data):
                         if is_accepted(answer["error_code"], f"{self.name} to {self.topic}-{answer['index']}"):
                             self.note(answer["index"], answer["base_offset"], left.pop(answer["index"]))
@@ -111,7 +111,7 @@ class Writer:
                 self.leaders = self.find_leaders()
             return not left
 
-        until(attempt, lambda: f"{self.topic} {list(left)} takes no records", ignoring=(OSError, Refused))
+        until(attempt, lambda: f"{self.topic} {list(left)} takes no records", ignoring=OSError)
         return values
 
     def record(self) -> tuple[bytes, bytes]:
@@ -150,7 +150,7 @@ class Writer:
             return self.cluster.ask(request, 5, to=to, transactional_id=self.transactional_id, **fields)
 
         what = f"{request} of {self.name}"
-        answer = until(ask, what, meets=lambda it: is_accepted(it["error_code"], what), ignoring=(OSError, Refused))
+        answer = until(ask, what, meets=lambda it: is_accepted(it["error_code"], what), ignoring=OSError)
         return answer["producer_id"], answer["producer_epoch"]
 
 

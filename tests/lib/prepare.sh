@@ -23,6 +23,7 @@ renew_stamp() {
 
 venv() {
     local folder=$cache/$1 list=$2
+    python3 -c 'import sys; sys.exit("Python 3.15 or later is needed" if sys.version_info < (3, 15) else 0)' || return 1
     python3 -m venv --clear "$folder" && "$folder/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$list" "${@:3}"
 }
 

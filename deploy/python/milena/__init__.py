@@ -21,7 +21,7 @@ from typing import Any, Self
 
 __all__ = ["Cluster", "Fault", "MilenaError", "Node", "start"]
 
-_running: list["Cluster"] = []
+_running: list[Cluster] = []
 
 
 class MilenaError(Exception):
@@ -44,7 +44,7 @@ class Node:
 class Fault:
     """A fault that is armed."""
 
-    cluster: "Cluster"
+    cluster: Cluster
     id: int
 
     def wait(self, seconds: float = 60) -> str:
@@ -62,7 +62,7 @@ def start(
     chaos: bool = False,
     seed: int | None = None,
     without: Iterable[str] = (),
-) -> "Cluster":
+) -> Cluster:
     """Returns when all brokers and topics are ready. `topics` has the number of partitions for each name.
 
     With `faults` the cluster takes `fault` and `report`. `chaos` also draws faults from `seed`, except those `without`.

@@ -1,8 +1,5 @@
 """The fixtures `kafka` and `kafka_cluster`, and the brokers' logs and faults in the report of a failed test."""
 
-# Every pytest loads this module, also one too old to have the types.
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -80,7 +80,7 @@ class Sent:
     def is_open(self) -> bool:
         return self.transaction is not None and not self.is_commit_requested
 
-    def may_follow(self, later: "Sent") -> bool:
+    def may_follow(self, later: Sent) -> bool:
         """The last requests of a stopped producer may arrive after those of the next one."""
         return not self.is_answered and self.writer != later.writer
 
