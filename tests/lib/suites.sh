@@ -61,7 +61,7 @@ find_suites() {
             core) suite_core[$name]=1 ;;
             "part "*)
                 part=${part#part }
-                if [ "${suite_part[$name]:=$part}" != "$part" ] || [[ " all cargo clients ${!rust_parts[*]} " == *" $part "* ]]; then
+                if [ "${suite_part[$name]:=$part}" != "$part" ] || [[ " all cargo clients repeat ${!rust_parts[*]} " == *" $part "* ]]; then
                     echo "$file: the suite $name is in another part, or the name $part is reserved" >&2
                     exit 2
                 fi
@@ -174,6 +174,27 @@ real_clients() {
         count "$wanted" 0 1 0 0 0
     fi
 }
+
+# repeat_suite [--short] [--busy] COUNT SUITE: stops at the first round that fails.
+repeat_suite() {
+    local find=find_suites busy=false round
+    while [ $# -gt 2 ]; do
+        case $1 in --short) find=short_form ;; --busy) busy=true ;; *) usage ;; esac
+        shift
+    done
+    [[ $# == 2 && $1 =~ ^[1-9][0-9]*$ ]] || usage
+    $find
+    [ -n "${suite_files[$2]:-}" ] || { echo "no suite has the name $2; suites: $(without "" "${!suite_files[@]}")" >&2; exit 2; }
+    begin_run ""
+    build_broker && find_clients && ready "$2" || return
+    if $busy; then lane busy keep_busy; fi
+    for ((round = 1; round <= $1; round++)); do
+        foreground step "$2 round $round" run_suite "$2" || return
+    done
+}
+
+# Ends with the run, even if that is killed.
+keep_busy() { while kill -0 $$ 2>/dev/null; do :; done; }
 
 # run_suites NAME...
 run_suites() {

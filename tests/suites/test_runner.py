@@ -136,6 +136,11 @@ def test_changed_runs_the_tests_of_the_edit(project, edited, runs, says):
     assert says in project.check("changed", f"{FIRST} {runs}")
 
 
+def test_repeat_runs_all_rounds_and_stops_at_the_first_failure(project):
+    assert "4 passed, 0 failed" in project.check("repeat --short --busy 2 disk", "disk1 disk2 " * 2)
+    project.check("repeat 3 disk", "disk1 disk2", failing="disk1")
+
+
 def test_suite_without_a_time_and_crate_without_a_suite_stop_the_run(project):
     project.write("tests/suites/test_new.py", "# suite: new, covers typo\n")
     project.write("crates/tier/Cargo.toml", "")
