@@ -108,13 +108,8 @@ enum Source {
 
 impl Document {
     /// The document at an address. `tls` says which servers are trusted: without a truststore, those that the machine
-    /// trusts.
-    pub fn new(address: &str, tls: &Settings) -> Result<Self, InvalidAddress> {
-        Self::allowing(address, tls, Unencrypted::Loopback)
-    }
-
-    /// As [`Self::new`], with a choice of the servers that may answer without encryption.
-    pub fn allowing(address: &str, tls: &Settings, unencrypted: Unencrypted) -> Result<Self, InvalidAddress> {
+    /// trusts. `unencrypted` says which may answer without encryption.
+    pub fn new(address: &str, tls: &Settings, unencrypted: Unencrypted) -> Result<Self, InvalidAddress> {
         Ok(Self(match Address::parse(address.trim(), unencrypted)? {
             Address::File(path) => Source::File(path),
             Address::Web(url) => {

@@ -251,11 +251,6 @@ impl Detector {
         skips
     }
 
-    /// The monitored peers.
-    pub fn watched(&self) -> impl Iterator<Item = NodeId> {
-        self.peers.keys().copied()
-    }
-
     /// Updates the verdicts; to be called every [`Detector::tick_interval`].
     pub fn tick(&mut self, now: Duration) {
         self.advance(now);

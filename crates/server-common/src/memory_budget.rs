@@ -52,12 +52,6 @@ impl MemoryBudget {
         Charge { shared: Arc::clone(&self.shared), bytes: 0, place: None }
     }
 
-    /// Bytes that are free.
-    #[inline]
-    pub fn left(&self) -> usize {
-        self.shared.limit.saturating_sub(self.shared.used.load(Ordering::Relaxed))
-    }
-
     /// Bytes in use.
     pub fn used(&self) -> usize {
         self.shared.used.load(Ordering::Relaxed)

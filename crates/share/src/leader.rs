@@ -17,13 +17,8 @@ pub struct LeaderState {
 impl LeaderState {
     /// Creates the state from the response to a take-over. `end_of_epoch` returns the end offset of a leader epoch in
     /// the partition's log. After an unclean election it may be below offsets that the group has finished; the records
-    /// after it are new.
-    pub fn new(state: &PartitionState, end_of_epoch: impl FnOnce(i32) -> Option<i64>) -> Self {
-        Self::with_schedule(state, [], end_of_epoch)
-    }
-
-    /// As [`Self::new`], for a state with delayed records, whose pages [`crate::ShareStates::pages`] has.
-    pub fn with_schedule(
+    /// after it are new. [`crate::ShareStates::pages`] has the `pages` of delayed records.
+    pub fn new(
         state: &PartitionState,
         pages: impl IntoIterator<Item = Page>,
         end_of_epoch: impl FnOnce(i32) -> Option<i64>,

@@ -48,7 +48,7 @@ impl TokenSource {
             Some(text) => text.to_ascii_lowercase().parse().map_err(|_| InvalidSecurity::Boolean(setting)),
         };
         let unencrypted = if is_on(ALLOW_HTTP)? { Unencrypted::Anywhere } else { Unencrypted::Loopback };
-        let document = Document::allowing(address, &tls, unencrypted)?;
+        let document = Document::new(address, &tls, unencrypted)?;
         let request = if document.is_file() {
             None
         } else {

@@ -46,11 +46,6 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
     topic::TOPIC.iter().find(|row| row.name == name)
 }
 
-/// Whether the setting of a topic or a broker that is called `name` is a floating-point number.
-pub fn is_double(name: &str) -> bool {
-    topic(name).or(broker(name).map(|(.., row)| row)).is_some_and(|row| row.kind == crate::ConfigType::Double)
-}
-
 /// Whether DescribeConfigs lists a setting that is not set. Those of tiers and schemas that Kafka 4.4 lacks are not.
 pub fn is_always_shown(name: &str) -> bool {
     let of_tiers = ["milena.tier.backup", "milena.tier.max.", crate::tier::PLUG_IN];

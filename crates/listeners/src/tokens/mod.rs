@@ -106,7 +106,7 @@ impl Tokens {
 
     /// Another document of the identity provider, whose server is trusted like that of the keys.
     pub fn document_at(&self, address: &str) -> Result<Document, InvalidAddress> {
-        Document::allowing(address, &self.provider.0, self.provider.1)
+        Document::new(address, &self.provider.0, self.provider.1)
     }
 
     /// The principal whom a token proves now, and when it expires.

@@ -100,7 +100,7 @@ impl Tokens {
         });
         let allows_http = config.oauthbearer_allow_http() || config.java_properties().allows_url(&address);
         let unencrypted = if allows_http { Unencrypted::Anywhere } else { Unencrypted::Loopback };
-        let document = Document::allowing(&address, &tls, unencrypted);
+        let document = Document::new(&address, &tls, unencrypted);
         let document =
             document.map_err(|source| TokenError::Address { setting, source: Box::new(source) })?;
         let ms = |key, default| find.number(key, default).map(Duration::from_millis);

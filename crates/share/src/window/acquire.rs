@@ -68,11 +68,6 @@ impl Acquisition {
         &self.acquired
     }
 
-    /// Whether the fetch takes nothing more of this partition.
-    pub fn is_complete(&self) -> bool {
-        self.is_complete
-    }
-
     /// The version of the window that must be stored before the member gets the records.
     pub fn lock_version(&self) -> Option<u64> {
         self.lock_version.filter(|_| !is_on(Bug::DeliverBeforeLockStored))

@@ -27,7 +27,7 @@ pub(super) struct Tenure {
     pub proposed_at: u64,
     /// Records that a member has accepted, with the version of the window that must be stored first.
     unconfirmed: Vec<(u64, RecordId)>,
-    /// The same for released records, with the earliest end of their pause.
+    /// As `unconfirmed`, for released records, with the earliest end of their pause.
     unconfirmed_pauses: Vec<(u64, RecordId, i64)>,
 }
 
@@ -261,10 +261,9 @@ impl SharesWorld {
                 let pages = self.states.pages(&id(tenure.partition));
                 let knows_locks = state.locks().is_some();
                 let end = state.seen_in_epoch.and_then(|epoch| log.replicas.end_of_epoch(epoch));
-                let state = LeaderState::with_schedule(state, pages, |_| end);
+                let state = LeaderState::new(state, pages, |_| end);
                 let window = &mut tenure.state.insert(state).window;
                 window.set_rules(self.rules);
-                window.allow_stored_locks(self.may_store_locks);
                 window.inherit_locks(self.now.monotonic_ms);
                 if !knows_locks {
                     window.await_unknown_locks(log.end(), &self.limits);

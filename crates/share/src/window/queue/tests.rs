@@ -31,7 +31,7 @@ fn id() -> SharePartitionId {
 fn take_over(states: &mut ShareStates, rules: QueueRules) -> LeaderState {
     let take_overs = vec![TakeOver { key: id().to_message(), start_offset: Some(0), ..TakeOver::default() }];
     states.apply(1, &Command { take_overs, ..Command::default() }, &mut Changes::ignored());
-    let mut leader = LeaderState::with_schedule(states.get(&id()).unwrap(), states.pages(&id()), |_| None);
+    let mut leader = LeaderState::new(states.get(&id()).unwrap(), states.pages(&id()), |_| None);
     leader.window.set_rules(rules);
     leader
 }
