@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use milena_admin::record::Consumed;
-use milena_schema_formats::json::{self, JsonPiece};
 use milena_records::Record;
+use milena_schema_formats::json::{self, JsonPiece};
 
 use super::dead_letter::Origin;
 use super::decode::{Decoded, RecordDecoder};
@@ -184,7 +184,7 @@ fn formatted(text: &str) -> Markup {
 /// Position, 16 bytes as hex, and the same as characters.
 fn dump(bytes: &[u8]) -> String {
     let line = |(at, bytes): (usize, &[u8])| {
-        let hex: Vec<_> = bytes.chunks(1).map(milena_schema_formats::hex).collect();
+        let hex: Vec<_> = bytes.chunks(1).map(hex::encode).collect();
         let text: String =
             bytes.iter().map(|it| if it.is_ascii_graphic() { *it as char } else { '.' }).collect();
         format!("{:06x}  {:47}  {text}\n", at * 16, hex.join(" "))
