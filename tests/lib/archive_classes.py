@@ -8,6 +8,7 @@ Runs a few tools against a broker (MILENA_BIN) and keeps what they have loaded.
 
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
@@ -41,7 +42,9 @@ def loaded(version, directory):
             listed = directory / f"{number}.classes"
             java, *rest = Tools(version).command(tool, *arguments)
             subprocess.run([java, f"-XX:DumpLoadedClassList={listed}", *rest], input="one\n", text=True, capture_output=True, timeout=90, check=True)
-            lines.update(dict.fromkeys(listed.read_text().splitlines(keepends=True)))
+            # Each list numbers its classes from 0. Only classes of other loaders, which name a source, need the numbers.
+            text = re.sub(r"(?m) id: \d+$|^.* source: .*\n", "", listed.read_text())
+            lines.update(dict.fromkeys(text.splitlines(keepends=True)))
     return lines
 
 
@@ -53,7 +56,7 @@ def main(version):
         classes, made = directory / "classes", directory / target.name
         classes.write_text("".join(loaded(version, directory)))
         dump = ["java", "-Xmx512m", "-XX:+UseSerialGC", "-Xshare:dump", f"-XX:SharedClassListFile={classes}", f"-XX:SharedArchiveFile={made}"]
-        subprocess.run([*dump, "-cp", jvm.libraries(version)], capture_output=True, timeout=90, check=True)
+        subprocess.run([*dump, "-cp", jvm.libraries(version)], timeout=90, check=True)
         os.replace(made, target)
 
 
