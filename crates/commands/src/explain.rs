@@ -129,11 +129,9 @@ impl PartitionArgs {
             it.partitions.is_empty() || it.partitions.iter().any(|it| Some(it) == name.as_ref())
         });
         let mut explained = facts.explain_observed(&write_errors.collect(), &closed.collect(), &stalls);
-        explained
-            .now
-            .extend(conditions::broken_links(hosts.values().flatten().map(|it| &it.host), |[_, to]| {
-                facts.replicas.contains(to)
-            }));
+        explained.now.extend(conditions::broken_links(hosts.values().flatten(), |[_, to]| {
+            facts.replicas.contains(to)
+        }));
         if partition.isr.len() > 2
             && members.brokers.iter().any(|it| Some(it.id) == partition.leader && it.rack.is_some())
         {
