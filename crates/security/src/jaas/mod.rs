@@ -118,7 +118,7 @@ pub struct JaasFile(BTreeMap<String, Vec<JaasModule>>);
 impl JaasFile {
     /// Reads a file. Values are as they are written: see [`JaasModule::expanded`].
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut text = Text::new(text);
+        let mut text = Text::of_file(text);
         let mut sections = BTreeMap::new();
         while !text.at_end()? {
             let name = text.word("{};=")?;

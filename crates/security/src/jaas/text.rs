@@ -7,11 +7,17 @@ use super::{JaasError, JaasFault};
 pub(super) struct Text<'a> {
     all: &'a str,
     rest: &'a str,
+    /// Whether it was decoded from a file: invalid bytes are then U+FFFD, and UTF-16 without its mark has zeros.
+    is_file: bool,
 }
 
 impl<'a> Text<'a> {
     pub fn new(all: &'a str) -> Self {
-        Self { all, rest: all }
+        Self { all, rest: all, is_file: false }
+    }
+
+    pub fn of_file(all: &'a str) -> Self {
+        Self { is_file: true, ..Self::new(all) }
     }
 
     /// An error at the next character.
@@ -68,8 +74,8 @@ impl<'a> Text<'a> {
         self.skip_blanks()?;
         let start = self.clone();
         let word = self.bare_or_quoted(ends)?;
-        // Invalid bytes of a file arrive as U+FFFD, and UTF-16 without its mark has zeros.
-        if start.rest[..start.rest.len() - self.rest.len()].contains([char::REPLACEMENT_CHARACTER, '\0']) {
+        let written = &start.rest[..start.rest.len() - self.rest.len()];
+        if self.is_file && written.contains([char::REPLACEMENT_CHARACTER, '\0']) {
             return Err(start.error(JaasFault::Encoding));
         }
         Ok(word)
